@@ -27,6 +27,8 @@ from refjs.wire.client import MsgReceived
 
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z")
 _MIDNIGHT: Final = "T00:00:00Z"
+_LAYOUT: Final = "2006-01-02T15:04:05Z"
+"""How a complaint about a time says what one looks like."""
 _ACK_TIME: Final = re.compile(r"(\$JS\.ACK\.\S+\.)(\d{19})(?=\.)")
 _IDENTITY: Final = re.compile(r"(Nats-Stream-Source: [^\r]*) \w{8}\r")
 _TOKEN: Final = re.compile(r"(\$JS\.(?:FC\.[^.]+|SNAPSHOT\.RESTORE)\.[^.]+)\.\w+")
@@ -69,7 +71,7 @@ def observe(recording: Recording) -> Observations:
     lanes = {lane: [_describe(each, recording) for each in heard] for lane, heard in recording.lanes.items()}
     for lane, described in lanes.items():
         if lane.startswith(UNORDERED):
-            described.sort(key=_without_times)
+            described.sort(key=without_times)
     if recording.errors:
         lanes["-ERR"] = list(recording.errors)
     return lanes
@@ -81,7 +83,8 @@ def agrees(recording: Recording, lane: str, expected: Sequence[Json]) -> bool:
     return _compare(list(expected), heard, "", ANY_TIME) is None
 
 
-def _without_times(described: Json) -> str:
+def without_times(described: Json) -> str:
+    """Return what was heard as text, without when."""
     return _MOMENT.sub("@", json.dumps(described))
 
 
@@ -169,7 +172,7 @@ def _neutral(text: str, recording: Recording) -> str:
 
 def _nanos(match: re.Match[str]) -> Nanos | None:
     """Return a time that a server told; None for none, and for a midnight, which only a trace itself has written."""
-    if match[0].endswith(_MIDNIGHT):
+    if match[0].endswith(_MIDNIGHT) or match[0] == _LAYOUT:
         return None
     return _seconds(match[1]) * SECOND + int((match[2] or "").ljust(9, "0"))
 

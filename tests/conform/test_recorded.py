@@ -1,0 +1,22 @@
+"""The recorded answers to the generated cases: ``python -m tests.tools.recorded_answers`` keeps them current."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.conform.families import cases
+from refjs.conform.families.recorded import key_of, recorded
+from tests.tools.recorded_answers import answers_to
+
+
+def test_each_case_is_recorded_and_nothing_else() -> None:
+    """A new or changed case has its answers written down with it."""
+    assert {key_of(case.trace) for case in cases()} == recorded().keys()
+
+
+@pytest.mark.parametrize("every", [20, pytest.param(1, marks=pytest.mark.slow)])
+def test_the_reference_answers_as_was_recorded(every: int) -> None:
+    """No answer to a generated case changes unnoticed."""
+    changed = [case.name for case in [*cases()][::every] if answers_to(case.trace) != recorded()[key_of(case.trace)]]
+
+    assert changed == []
