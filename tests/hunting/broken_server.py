@@ -1,4 +1,4 @@
-"""refjs with one rule broken: ``python -m tests.hunting.broken_server NUMBER serve -p 4222 -js``."""
+"""refjs with rules broken: ``python -m tests.hunting.broken_server NUMBER,NUMBER serve -p 4222 -js``."""
 
 from __future__ import annotations
 
@@ -27,36 +27,40 @@ def broken_source(rule: Broken, source: str) -> str:
 class _Loader(SourceFileLoader):
     """Compiles the broken source of one module, and leaves nothing of it in a cache."""
 
-    rule: Broken
+    rules: Sequence[Broken]
 
     def get_code(self, fullname: str) -> CodeType:
         path = self.get_filename(fullname)
-        return compile(broken_source(self.rule, self.get_data(path).decode()), path, "exec")
+        source = self.get_data(path).decode()
+        for rule in self.rules:
+            source = broken_source(rule, source)
+        return compile(source, path, "exec")
 
 
 class _Finder(MetaPathFinder):
-    """Finds the module with the broken rule before Python does."""
+    """Finds the modules with broken rules before Python does."""
 
-    def __init__(self, rule: Broken) -> None:
-        self._rule = rule
+    def __init__(self, rules: Sequence[Broken]) -> None:
+        self._rules = rules
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        if fullname != name_of(self._rule):
+        rules = [rule for rule in self._rules if name_of(rule) == fullname]
+        if not rules:
             return None
         spec = PathFinder.find_spec(fullname, path, target)
         assert spec is not None
         assert spec.origin is not None
         loader = _Loader(fullname, spec.origin)
-        loader.rule = self._rule
+        loader.rules = rules
         spec.loader = loader
         return spec
 
 
 def main() -> int:
-    """Break the rule that the first argument numbers, and run refjs, or a module behind ``-m``, with the others."""
-    sys.meta_path.insert(0, _Finder(BROKEN[int(sys.argv.pop(1))]))
+    """Break the rules that the first argument numbers, and run refjs, or a module behind ``-m``, with the others."""
+    sys.meta_path.insert(0, _Finder([BROKEN[int(number)] for number in sys.argv.pop(1).split(",")]))
     if sys.argv[1] == "-m":
         del sys.argv[1]
         runpy.run_module(sys.argv.pop(1), run_name="__main__", alter_sys=True)

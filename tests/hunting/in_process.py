@@ -11,7 +11,7 @@ import argparse
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from itertools import chain, islice
 from pathlib import Path
@@ -59,11 +59,16 @@ def _play(trace: Trace) -> dict[str, list[Json]]:
     return dict(said(try_here(trace), restarts=need_of(trace) is Need.RESTARTS))
 
 
-def _write(file: Path, globs: Sequence[str], count: int) -> None:
-    """Write what this refjs does in every script."""
-    with file.open("wb") as out:
-        for name, trace in _scripts(globs, count):
-            out.write(msgspec.json.encode(Played(name, trace, _play(trace))) + b"\n")
+def try_builds(numbers: Sequence[int], scripts: Iterable[tuple[str, Trace]], *flags: str) -> None:
+    """Play the scripts with this refjs, then with each build in a process of its own, which prints what finds it."""
+    with TemporaryDirectory() as folder:
+        file = Path(folder, "played.jsonl")
+        with file.open("wb") as out:
+            for name, trace in scripts:
+                out.write(msgspec.json.encode(Played(name, trace, _play(trace))) + b"\n")
+        for number in map(str, numbers):
+            command = [*_BROKEN, number, "-m", "tests.hunting.in_process", number, "--played", str(file), *flags]
+            subprocess.run(command, check=True)
 
 
 def _differing(file: Path) -> Iterator[str]:
@@ -106,13 +111,8 @@ def main() -> int:
     if args.played is not None:
         _look(args.numbers[0], args.played, vectors=args.vectors, most=args.most)
         return 0
-    with TemporaryDirectory() as folder:
-        file = Path(folder, "played.jsonl")
-        _write(file, args.case or ["*"], args.random)
-        flags = ["--played", str(file), "--most", str(args.most), *(["--vectors"] if args.vectors else [])]
-        for number in args.numbers or range(len(BROKEN)):
-            command = [*_BROKEN, str(number), "-m", "tests.hunting.in_process", str(number), *flags]
-            subprocess.run(command, check=True)
+    flags = ["--most", str(args.most), *(["--vectors"] if args.vectors else [])]
+    try_builds(args.numbers or range(len(BROKEN)), _scripts(args.case or ["*"], args.random), *flags)
     return 0
 
 
