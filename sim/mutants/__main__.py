@@ -21,7 +21,8 @@ from sim.mutants.table import table
 _RESULTS: Final = Path("build/sensitivity.jsonl")
 _PAGE: Final = Path("docs/sensitivity.md")
 _REACH: Final = Path("build/reach.jsonl")
-_REACH_SEEDS: Final = 20
+_REACH_SEEDS: Final = 100
+_TRIES: Final = 20
 
 
 def main() -> int:
@@ -35,10 +36,15 @@ def main() -> int:
     counting.add_argument(
         "--reach", action="store_true", help="count how often scenarios come by each fault, and why not"
     )
-    counting.add_argument("--scenario", action="append", help=f"default {' and '.join(reach.SCENARIOS)}")
+    counting.add_argument("--scenario", action="append", help=f"default {', '.join(reach.SCENARIOS)}")
     counting.add_argument(
         "--rules", type=int, default=100, metavar="N", help="how many faults rules make (default 100)"
     )
+    counting.add_argument("--sample", type=int, default=1, metavar="N", help="which of them are drawn (default 1)")
+    counting.add_argument(
+        "--tries", type=int, default=_TRIES, metavar="N", help=f"runs for a fault written by hand (default {_TRIES})"
+    )
+    counting.add_argument("--any", action="store_true", help="try no more scenarios once a judge objects to a fault")
     counting.add_argument("--module", action="append", help="of which modules (default: of the whole core)")
     args = parser.parse_args()
     args.results = args.results or (_REACH if args.reach else _RESULTS)
@@ -65,25 +71,25 @@ def _hunt(args: Namespace) -> int:
 
 def _count(args: Namespace) -> int:
     """Print how many runs of each scenario reach each fault, and to how many of those a judge objects."""
-    by_rule = reach.sampled(args.module or reach.core_modules(), args.rules)
+    by_rule = reach.sampled(args.module or reach.core_modules(), args.rules, args.sample)
     everything: list[reach.Fault] = [*MUTANTS, *by_rule]
     faults = [fault for fault in everything if args.only in fault.name]
-    rows = {(row.name, row.scenario): row for row in reach.known(args.results)}
-    names = {fault.name for fault in faults}
     scenarios = args.scenario or reach.SCENARIOS
+    names = {fault.name for fault in faults}
+    known = [row for row in reach.known(args.results) if row.name in names and row.scenario in scenarios]
+    counted = {row.name for row in known}
+    survey = reach.Survey([fault for fault in faults if fault.name not in counted], tries=args.tries, anywhere=args.any)
     try:
-        with args.results.open("ab") as file:
-            for fault, scenario in product(faults, scenarios):
-                if (fault.name, scenario) not in rows:
-                    row = rows[fault.name, scenario] = reach.measure(fault, scenario, range(args.seeds))
-                    file.write(msgspec.json.encode(row) + b"\n")
-                    file.flush()
+        for seed, scenario in product(range(args.seeds), scenarios):
+            survey.add(scenario, seed)
     except CompiledCoreError as error:
         print(f"sim.mutants: {error}")
         return 2
     except KeyboardInterrupt:
         print("interrupted: what follows is what was counted so far")
-    for line in reach.table([row for row in rows.values() if row.name in names and row.scenario in scenarios]):
+    with args.results.open("ab") as file:
+        file.writelines(msgspec.json.encode(row) + b"\n" for row in survey.rows)
+    for line in reach.table([*known, *survey.rows]):
         print(line)
     return 0
 

@@ -1,30 +1,30 @@
 """``python -m sim.mutants --reach``: how often scenarios come by a fault, and how often a judge then objects.
 
 Runs are deterministic: where a faulty core has the sound core's history, byte for byte, nothing has reached the fault.
-So a run in which the sound core never calls the faulty function need not be repeated.  Faults are those written by
-hand, and all that rules make of the code (``sim.mutants.rules``).
+So a run in which the sound core never comes by the place of a fault need not be repeated (``sim.mutants.probes``).
+Faults are those written by hand, and all that rules make of the code (``sim.mutants.rules``).
 """
 
 from __future__ import annotations
 
 import signal
-import sys
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import cache, partial
-from importlib import import_module
 from pathlib import Path
-from time import perf_counter
-from types import CodeType, FrameType, FunctionType
-from typing import Final, TypeAlias, final
+from time import process_time
+from types import CodeType
+from typing import Final, NamedTuple, TypeAlias, final
 
 import msgspec
 
 from refjs.types.rng import Rng
 from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.mutants.probes import Probes
 from sim.mutants.rules import RuleMutant, mutants_of, path_of
-from sim.mutants.seeding import CompiledCoreError, Mutant, planted
+from sim.mutants.seeding import Mutant, code_of, planted, running
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Scenario, clear_away, draw_plan, run
 
@@ -34,7 +34,6 @@ PACKAGES: Final = ("stream", "consumer", "raft", "storage", "replica", "jetstrea
 """The packages whose modules rules make faults of."""
 ELSEWHERE: Final = frozenset(
     {
-        "cluster.codec",
         "cluster.founding",
         "cluster.frames",
         "cluster.hello",
@@ -44,21 +43,25 @@ ELSEWHERE: Final = frozenset(
 )
 """Those of their modules that no simulated server runs.
 
-Messages between servers are handed over as they are, not as bytes on a route, which servers are a cluster is given,
-and no disk is encrypted.
+Routes have neither frames nor greetings, which servers found a cluster is given, and no disk is encrypted.
 """
-SCENARIOS: Final = ("anything", "conversations")
-"""One that draws what befalls servers, and one that draws what they are asked for."""
+SCENARIOS: Final = ("scripts", "anything", "scripts_small", "anything_small", "conversations")
+"""Those that draw what servers are asked for, and those that draw what befalls them."""
+_ALONE: Final = 1
+"""In so many runs a fault by rule is tried alone: most are found in the first one that comes by."""
 _ENDLESS: Final = "never ends"
-_PATIENCE: Final = 20
+_PATIENCE: Final = 10
 """So many times as long as with the sound core may a run take: some faults never end."""
 _SHORTEST: Final = 5.0
-"""Nor is a run given up before it has taken so many seconds of the clock."""
+"""Nor is a run given up before it has taken so many seconds of a processor."""
 
 
 @final
 class Reached(msgspec.Struct, frozen=True):
-    """Of so many runs of a scenario with a fault, how many went otherwise, and to how many of those a judge objects."""
+    """Of so many runs of a scenario with a fault, how many went otherwise, and to how many of those a judge objects.
+
+    Only runs with this fault alone count as going otherwise, and the first objection is the last run.
+    """
 
     name: str
     scenario: str
@@ -74,8 +77,14 @@ class _Run(msgspec.Struct, frozen=True):
     fingerprint: str
     violated: frozenset[str]
     seconds: float
-    called: frozenset[str] = frozenset()
-    """The functions of the core that ran, each with its module."""
+
+
+class _Trial(NamedTuple):
+    """A run, and how it goes with the sound core."""
+
+    scenario: str
+    seed: int
+    sound: _Run
 
 
 def sampled(modules: Sequence[str], most: int, seed: int = 1) -> list[RuleMutant]:
@@ -96,24 +105,76 @@ def core_modules() -> list[str]:
     return [f"refjs.{name}" for name in names if name not in ELSEWHERE]
 
 
-def measure(fault: Fault, scenario: str, seeds: Iterable[int]) -> Reached:
-    """Run a scenario with the fault until a judge objects, and compare each run with that of the sound core."""
-    runs = differ = objected = 0
-    by: dict[str, None] = {}
-    for seed in seeds:
-        if objected:
-            break
-        sound = _sound(scenario, seed)
-        if isinstance(fault, RuleMutant) and f"{fault.module}:{fault.function}" not in sound.called:
-            runs += 1
-            continue
-        faulty = _faulty(fault, scenario, seed, _SHORTEST + _PATIENCE * sound.seconds)
-        new = sorted(faulty.violated - sound.violated)
-        runs += 1
-        differ += faulty.fingerprint != sound.fingerprint
-        objected += bool(new)
-        by |= dict.fromkeys(new)
-    return Reached(fault.name, scenario, runs, differ, objected, tuple(by))
+@final
+class Survey:
+    """Counts, a run at a time, what differs with each of some faults and what judges object to.
+
+    A fault is tried alone in the first runs that come by it.  Faults by rule that nothing has objected to by then share
+    their runs, and only where something is new is each half tried, down to the one that it comes of.  Those written
+    by hand stay alone, for so many ``tries``.  With ``anywhere`` an objection in one scenario is enough for a fault.
+    """
+
+    def __init__(self, faults: Sequence[Fault], *, tries: int, anywhere: bool = False) -> None:
+        self._faults = faults
+        self._tries = tries
+        self._anywhere = anywhere
+        self._probes = Probes([fault for fault in faults if isinstance(fault, RuleMutant)])
+        self._tried = Counter[tuple[str, str]]()
+        self._rows: dict[tuple[str, str], Reached] = {}
+        self._reached: set[tuple[str, str]] = set()
+        self._objected: set[tuple[str, str]] = set()
+
+    @property
+    def rows(self) -> list[Reached]:
+        """What has been counted so far."""
+        return list(self._rows.values())
+
+    def add(self, scenario: str, seed: int) -> None:
+        """Count one more run of a scenario."""
+        left = [fault for fault in self._faults if self._key(fault, scenario) not in self._objected]
+        if not left:
+            return
+        with self._probes.watching() as passed:
+            sound = _played(scenario_named(scenario), seed)
+        trial = _Trial(scenario, seed, sound)
+        shared: dict[bool, dict[tuple[str, str], RuleMutant]] = {False: {}, True: {}}
+        for fault in left:
+            self._count(fault, scenario, runs=1)
+            key = self._key(fault, scenario)
+            if isinstance(fault, RuleMutant) and fault.name not in passed:
+                continue
+            if self._tried[key] < (_ALONE if isinstance(fault, RuleMutant) else self._tries):
+                self._tried[key] += 1
+                self._try([fault], trial)
+            elif isinstance(fault, RuleMutant):
+                pool, place = shared[key in self._reached], (fault.module, fault.function)
+                if place not in pool or seed % 2:  # a function has one fault at a time
+                    pool[place] = fault
+        for pool in shared.values():
+            self._try(list(pool.values()), trial)
+
+    def _try(self, faults: Sequence[Fault], trial: _Trial) -> None:
+        if not faults:
+            return
+        faulty = _faulty(faults, trial)
+        differs, new = faulty.fingerprint != trial.sound.fingerprint, faulty.violated - trial.sound.violated
+        key = self._key(faults[0], trial.scenario)
+        if len(faults) == 1:
+            self._count(faults[0], trial.scenario, differ=differs, by=tuple(sorted(new)))
+            self._reached.update([key] if differs else [])
+            self._objected.update([key] if new else [])
+        elif new or (differs and key not in self._reached):
+            self._try(faults[: len(faults) // 2], trial)
+            self._try(faults[len(faults) // 2 :], trial)
+
+    def _key(self, fault: Fault, scenario: str) -> tuple[str, str]:
+        return fault.name, "" if self._anywhere else scenario
+
+    def _count(self, fault: Fault, scenario: str, *, runs: int = 0, differ: int = 0, by: tuple[str, ...] = ()) -> None:
+        row = self._rows.get((fault.name, scenario), Reached(fault.name, scenario, 0, 0, 0))
+        self._rows[fault.name, scenario] = Reached(
+            fault.name, scenario, row.runs + runs, row.differ + differ, int(bool(by)), by
+        )
 
 
 def table(rows: Sequence[Reached]) -> Iterator[str]:
@@ -128,6 +189,8 @@ def table(rows: Sequence[Reached]) -> Iterator[str]:
         cells = [_cell(found.get(scenario)) for scenario in scenarios]
         yield "  ".join([*cells, name])
     yield from (_summary(scenario, [row for row in rows if row.scenario == scenario]) for scenario in scenarios)
+    if len(scenarios) > 1:
+        yield _summary("together", rows)
 
 
 def _cell(row: Reached | None) -> str:
@@ -135,50 +198,30 @@ def _cell(row: Reached | None) -> str:
 
 
 def _summary(scenario: str, rows: Sequence[Reached]) -> str:
-    reached, objected = sum(row.differ > 0 for row in rows), sum(row.objected > 0 for row in rows)
-    share = f"{100 * reached // len(rows)} % are reached, and to {100 * objected // len(rows)} % a judge objects"
-    return f"{scenario}: of {len(rows)} faults {share}"
+    faults = len({row.name for row in rows})
+    reached, objected = len({row.name for row in rows if row.differ}), len({row.name for row in rows if row.objected})
+    share = f"{100 * reached // faults} % are reached, and to {100 * objected // faults} % a judge objects"
+    return f"{scenario}: of {faults} faults {share}"
 
 
-@cache
-def _sound(scenario: str, seed: int) -> _Run:
-    """Run the sound core, and note what it calls."""
-    called: set[CodeType] = set()
-
-    def note(frame: FrameType, event: str, _argument: object) -> None:
-        if event == "call":
-            called.add(frame.f_code)
-
-    before = sys.getprofile()
-    sys.setprofile(note)
-    try:
-        played = _played(scenario_named(scenario), seed)
-    finally:
-        sys.setprofile(before)
-    return msgspec.structs.replace(played, called=frozenset(map(_name_of, called)))
-
-
-def _name_of(code: CodeType) -> str:
-    """Return a function's name as a mutant has it: what is defined within a function belongs to that."""
-    module = code.co_filename.removesuffix(".py").rpartition("/refjs/")[2].replace("/", ".")
-    return f"refjs.{module}:{code.co_qualname.partition('.<locals>')[0]}"
-
-
-def _faulty(fault: Fault, name: str, seed: int, patience: float) -> _Run:
-    scenario = scenario_named(name)
-    if isinstance(fault, Mutant) and fault.rules is not None:
-        scenario = replace(scenario, deploy=partial(JetStreamCluster, rules=fault.rules))
-    with planted(fault) if isinstance(fault, Mutant) else swapped(fault), suppress(_EndlessError), _timer(patience):
-        return _played(scenario, seed)
+def _faulty(faults: Sequence[Fault], trial: _Trial) -> _Run:
+    scenario, patience = scenario_named(trial.scenario), _SHORTEST + _PATIENCE * trial.sound.seconds
+    with ExitStack() as stack:
+        for fault in faults:
+            stack.enter_context(planted(fault) if isinstance(fault, Mutant) else swapped(fault))
+            if isinstance(fault, Mutant) and fault.rules is not None:
+                scenario = replace(scenario, deploy=partial(JetStreamCluster, rules=fault.rules))
+        with suppress(_EndlessError), _timer(patience):
+            return _played(scenario, trial.seed)
     return _Run("", frozenset({_ENDLESS}), patience)
 
 
 def _played(scenario: Scenario, seed: int) -> _Run:
     clear_away()
-    began = perf_counter()
+    began = process_time()
     outcome = run(scenario, seed, draw_plan(scenario, seed))
     violated = frozenset(verdict.property_id for verdict in outcome.judgement.verdicts if not verdict.ok)
-    return _Run(outcome.history.fingerprint(), violated, perf_counter() - began)
+    return _Run(outcome.history.fingerprint(), violated, process_time() - began)
 
 
 class _EndlessError(BaseException):
@@ -187,52 +230,28 @@ class _EndlessError(BaseException):
 
 @contextmanager
 def _timer(seconds: float) -> Iterator[None]:
-    """Raise ``_EndlessError`` in this thread after so many seconds."""
+    """Raise ``_EndlessError`` in this thread after so many seconds of a processor, however busy the machine is."""
 
     def end(*_signal: object) -> None:
         raise _EndlessError
 
-    before = signal.signal(signal.SIGALRM, end)
-    signal.setitimer(signal.ITIMER_REAL, seconds)
+    before = signal.signal(signal.SIGPROF, end)
+    signal.setitimer(signal.ITIMER_PROF, seconds)
     try:
         yield
     finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, before)
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        signal.signal(signal.SIGPROF, before)
 
 
-@contextmanager
-def swapped(mutant: RuleMutant) -> Iterator[None]:
-    """Let the function of a module that is imported already have the fault: it gets the code of the faulty one.
-
-    Raises ``CompiledCoreError`` where there is no function of Python.
-    """
-    function = _function(mutant)
-    sound = function.__code__
-    function.__code__ = _code(compile(mutant.source, sound.co_filename, "exec", dont_inherit=True), mutant.function)
-    try:
-        yield
-    finally:
-        function.__code__ = sound
+def swapped(mutant: RuleMutant) -> AbstractContextManager[None]:
+    """Let a function that others may have imported have the fault; raise ``CompiledCoreError`` if it cannot."""
+    return running(mutant.module, mutant.function, _faulty_code(mutant))
 
 
-def _function(mutant: RuleMutant) -> FunctionType:
-    found: object = import_module(mutant.module)
-    for name in mutant.function.split("."):
-        found = vars(found)[name]
-    for wrapped in ("fget", "__func__", "__wrapped__"):
-        found = getattr(found, wrapped, None) or found
-    if not isinstance(found, FunctionType):
-        raise CompiledCoreError(f"{mutant.function} is compiled: seeded faults need the interpreted core")
-    return found
-
-
-def _code(module: CodeType, function: str) -> CodeType:
-    """Return the code of a function that a module or one of its classes defines."""
-    code = module
-    for name in function.split("."):
-        code = next(each for each in code.co_consts if isinstance(each, CodeType) and each.co_name == name)
-    return code
+@cache
+def _faulty_code(mutant: RuleMutant) -> CodeType:
+    return code_of(compile(mutant.source, path_of(mutant.module), "exec", dont_inherit=True), mutant.function)
 
 
 def known(path: Path) -> list[Reached]:

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from types import ModuleType
+from importlib import import_module
+from types import CodeType, FunctionType, ModuleType
 from typing import Any, Final, TypeAlias, final
 
 from refjs.raft.config import RaftRules
@@ -75,3 +76,28 @@ def _changed(sound: object, change: Callable[[Function], Function]) -> object:
         return classmethod(change(sound.__func__))
     assert callable(sound)
     return change(sound)
+
+
+@contextmanager
+def running(module: str, function: str, code: CodeType) -> Iterator[None]:
+    """Let a function of a module run other code; raise ``CompiledCoreError`` where it is no function of Python."""
+    found: object = import_module(module)
+    for name in function.split("."):
+        found = vars(found)[name]
+    for wrapped in ("fget", "__func__", "__wrapped__"):
+        found = getattr(found, wrapped, None) or found
+    if not isinstance(found, FunctionType):
+        raise CompiledCoreError(f"{function} is compiled: seeded faults need the interpreted core")
+    sound, found.__code__ = found.__code__, code
+    try:
+        yield
+    finally:
+        found.__code__ = sound
+
+
+def code_of(module: CodeType, function: str) -> CodeType:
+    """Return the code of a function that a module or one of its classes defines."""
+    code = module
+    for name in function.split("."):
+        code = next(each for each in code.co_consts if isinstance(each, CodeType) and each.co_name == name)
+    return code
