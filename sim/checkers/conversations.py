@@ -9,7 +9,7 @@ from sim.checkers.leadership import leader_due
 from sim.checkers.verdict import Verdict, conclude, seconds
 from sim.histories.records import Conversed, Reanswered
 
-M5: Final = "each conversation of the conformance corpus goes as it is written there"
+M5: Final = "each conversation of the conformance corpus, and each script, goes as it should"
 M7: Final = "each request has one answer"
 
 

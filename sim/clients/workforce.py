@@ -45,6 +45,7 @@ from sim.plans.actions import (
     Inspect,
     KeyValue,
     PauseConsumer,
+    Play,
     Publish,
     Pull,
     Purge,
@@ -62,6 +63,7 @@ from sim.world.world import EPOCH_NS
 
 if TYPE_CHECKING:
     from sim.clients.examiner import Examiner
+    from sim.clients.script_player import ScriptPlayer
 
 Client: TypeAlias = Publisher | Contender | KeyValueUser | Burster | Sender | Worker | Handler | Follower | Inspector
 
@@ -90,7 +92,7 @@ class Workforce:
         self._awaited = {_added(action) for action in actions} - {""}
         self._waiting: dict[str, list[Callable[[], None]]] = {}
         self._configs: dict[str, dict[str, object]] = {}
-        self._examiners: deque[Examiner | Archivist] = deque()
+        self._examiners: deque[Examiner | ScriptPlayer | Archivist] = deque()
 
     def start(self) -> None:
         """Let every action come at its time."""
@@ -140,7 +142,7 @@ class Workforce:
                 self._when_there(needed, partial(self._administer, action))
             case Crash():
                 self._crash(action)
-            case Converse():
+            case Converse() | Play():
                 self._examine(action)
             case Backup():
                 self._when_there(action.stream, partial(self._examine, action))
@@ -154,6 +156,10 @@ class Workforce:
         number = len(self._clients)
         if isinstance(action, Backup):
             self._examiners.append(Archivist(self._app, action, number))
+        elif isinstance(action, Play):
+            from sim.clients.script_player import ScriptPlayer  # noqa: PLC0415 - few runs need the oracle
+
+            self._examiners.append(ScriptPlayer(self._app, action, number))
         else:
             from sim.clients.examiner import Examiner  # noqa: PLC0415 - few runs need the corpus
 

@@ -15,6 +15,7 @@ from typing import Final, assert_never, final
 
 from refjs.account.config import NO_LIMIT
 from refjs.broker.broker import Broker
+from refjs.cluster import codec
 from refjs.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, PeersReceived, SendPeer
 from refjs.cluster.group import Group
 from refjs.cluster.logs import META
@@ -109,6 +110,7 @@ class _Machine(Machine[NodeEvent]):
         profile = self._cluster.profiles[me]
         bounds = JetStreamBounds(max_storage=self.max_storage or NO_LIMIT)
         options = BrokerOptions(server_name=me, server_id=me, cluster_name="sim", bounds=bounds)
+        options.in_parts = self._cluster.as_served
         quicker = self._cluster.quicker
         cluster = ClusterOptions(
             me,
@@ -300,6 +302,12 @@ class _Machine(Machine[NodeEvent]):
                 footage.hold(self._server.name, name, len(host.replica.stream.store))
 
 
+def _written_and_read(messages: list[PeerMessage]) -> list[PeerMessage]:
+    """Return what the other end of a route makes of the bytes of ``messages``."""
+    writing, reading = codec.Way(), codec.Way()
+    return [codec.decode(b"".join(codec.pieces_of(message, writing)), reading) for message in messages]
+
+
 def _state_of(jetstream: JetStream, group: str) -> JetStream | Replica | None:
     """Return what applies the log of a group; None where there is none."""
     if group == META:
@@ -333,6 +341,7 @@ class JetStreamCluster(Served):
         profile: Profile = SAFE,
         compact_every: int = 500,
         quicker: int = 1,
+        as_served: bool = False,
     ) -> None:
         """Build the cluster, whose logs become snapshots after ``compact_every`` entries.
 
@@ -341,6 +350,8 @@ class JetStreamCluster(Served):
         """
         super().__init__(world, network, history, setup, actions)
         self.quicker = setup.quicker or quicker
+        self.as_served = as_served
+        """Whether large work is done in parts, and messages between servers travel as bytes; both cost time."""
         self.footage = history.footage
         self.witness = Witness(history)
         self.auditor = Auditor(history)
@@ -423,6 +434,8 @@ class JetStreamCluster(Served):
 
     def tell(self, way: _Way, messages: list[PeerMessage]) -> None:
         """Send what one turn of a server tells another."""
+        if self.as_served:
+            messages = _written_and_read(messages)
         event = PeerReceived(messages[0]) if len(messages) == 1 else PeersReceived(messages)
         deliver: Deliver = Arrival(way.server, event)
         if self.footage is not None:

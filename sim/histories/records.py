@@ -413,7 +413,7 @@ class ConsumerTold(msgspec.Struct, frozen=True, tag="consumer told", omit_defaul
 
 @final
 class Conversed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=True):
-    """A client has held a conversation of the conformance corpus, or has taken a backup and restored it.
+    """A client has held a conversation of the conformance corpus, played a script, or restored a backup.
 
     It began ``since``, and ``said`` is a digest of it.  Where the servers answered otherwise than ``vector`` has it,
     ``place`` is the first such step, with what was ``expected`` there and what ``came``.

@@ -241,6 +241,21 @@ class Converse(_Action, tag="converse", frozen=True):
 
 
 @final
+class Play(_Action, tag="play", frozen=True):
+    """A client plays scripts of the oracle, and must be answered as by one server to which nothing happens.
+
+    ``scripts`` names generated cases, as in ``streams/limits/*``, or random traces, as ``random/streams/7`` and
+    ``random/consumers/7``.  Their streams get so many ``replicas``.  With ``restarts`` they are stored in files, and
+    all servers are killed up to so many times in each script, where the client waits for nothing.
+    """
+
+    client: Name
+    scripts: tuple[str, ...]
+    replicas: Count = 1
+    restarts: Millis = 0
+
+
+@final
 class Backup(_Action, tag="backup", frozen=True):
     """A client takes a backup of a stream, restores it as the stream ``copy``, and deletes that again."""
 
@@ -338,6 +353,7 @@ Action: TypeAlias = (
     | Follow
     | Inspect
     | Converse
+    | Play
     | Backup
     | Crash
     | Step
@@ -345,7 +361,7 @@ Action: TypeAlias = (
 
 Serving: TypeAlias = Publish | Contend | KeyValue | Burst | Send | Pull | Work | Follow | Inspect
 """What a client of its own does, under its name."""
-Examination: TypeAlias = Converse | Backup
+Examination: TypeAlias = Converse | Play | Backup
 """What a client asks step by step, when those before it are done."""
 
 
@@ -386,6 +402,10 @@ def describe_action(action: Action) -> str:
             return f"the servers are asked for {action.request}{_more(action.body)}"
         case Converse():
             return f"{action.client} holds {counted(len(action.vectors), 'conversation')} of the conformance corpus"
+        case Play():
+            killing = f", and servers are killed {counted(action.restarts, 'time')} in each" if action.restarts else ""
+            scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
+            return f"{action.client} plays {scripts} with {_replicas(action.replicas)}{killing}"
         case Backup():
             return f"{action.client} takes a backup of {action.stream}, and restores it as {action.copy}"
         case Crash():

@@ -25,6 +25,7 @@ from sim.plans.actions import (
     Delete,
     Ids,
     Inspect,
+    Play,
     Publish,
     Pull,
     Purge,
@@ -77,7 +78,7 @@ _FEATURES: Final = (
     "streams/ttl*",
 )
 """Conversations about what the clients here do not ask for."""
-_SPECIAL: Final = (AddStream, AddConsumer, Scale, Ask, Update, Delete, Crash, Send, Converse, Backup, Step)
+_SPECIAL: Final = (AddStream, AddConsumer, Scale, Ask, Update, Delete, Crash, Send, Converse, Play, Backup, Step)
 """The actions that are drawn here, or, as steps of Raft, not at all; all others are drawn by their fields."""
 _OTHERS: Final = tuple(kind for kind in get_args(Action) if kind not in _SPECIAL)
 _LASTING: Final = ("retention", "storage")
@@ -109,6 +110,11 @@ def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
             asked = Backup(heal_ms + CALM_MS, "x1", _STREAMS[0], consumers=not pushes), *asked
         plan = replace(plan, end_ms=plan.end_ms + _TALK_MS, clients=(*clients, *asked))
     return plan
+
+
+def random_script(rng: Rng) -> str:
+    """Draw the name of one of the oracle's random traces."""
+    return f"random/{one(rng, ('streams', 'consumers'))}/{rng.below(1 << 32)}"
 
 
 def scope_of(plan: Plan) -> Scope:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from sim.bad_input import BadInputError
-from sim.scenarios.anything import anything, conversations
+from sim.scenarios.anything import anything, conversations, scripts, small
 from sim.scenarios.cluster import (
     chaos,
     chaos_of_five,
@@ -62,6 +62,9 @@ _ALL: Final = (
     chaos_of_five(),
     anything(),
     conversations(),
+    scripts(),
+    small(anything()),
+    small(scripts()),
     raft_group(),
     silent_damage(),
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 from bdb import BdbQuit
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from time import process_time
 from traceback import extract_tb
@@ -82,6 +82,8 @@ class Scenario:
     """Properties of the scenario alone, behind those of the catalogue."""
     only_of_groups: frozenset[str] = frozenset()
     """Properties that one server does not promise that is alone."""
+    within: Callable[[], AbstractContextManager[None]] = nullcontext
+    """What holds for the whole process while a run is under way."""
 
 
 @final
@@ -140,7 +142,7 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, film: bool =
     world = World(seed)
     history = History(world, footage=Footage(world) if film else None)
     try:
-        with seldom_collected():
+        with seldom_collected(), scenario.within():
             _play(scenario, world, history, plan)
     except (BadPlanError, BdbQuit):  # the second is how a debugger ends what it stopped
         raise

@@ -1,0 +1,121 @@
+"""A client that plays the oracle's scripts, and holds simulated servers to what one server in memory answers.
+
+That one is the reference: no replicas, no disk that takes time, no restart.  What it answers to a generated case is
+itself held to what nats-server agreed with (``refjs.conform.families.recorded``).
+"""
+
+from __future__ import annotations
+
+import json
+from hashlib import sha256
+from typing import Final, NamedTuple, final
+
+from refjs.conform.families.recorded import anywhere, digest_of, key_of, recorded
+from refjs.conform.hunting.scripts import Need, need_of
+from refjs.conform.link import TargetError
+from refjs.conform.traces.compare import Observations, compare, observe
+from refjs.conform.traces.play import play
+from refjs.conform.traces.run import try_here
+from refjs.conform.traces.trace import Restart, Trace
+from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND
+from sim.clients.application import Application
+from sim.clients.link import RunOverError, SimulatedLink
+from sim.clients.scripts import (
+    Script,
+    configured,
+    has_restarts,
+    named,
+    quiet_places,
+    rests,
+    suits_a_cluster,
+    with_pauses,
+)
+from sim.histories.records import Conversed
+from sim.plans.actions import Play
+from sim.world.world import EPOCH_NS
+
+_TOLERANCE_MS: Final = 30
+_TOLERANCE_OF_CLUSTERS_MS: Final = 250
+"""Their clocks are up to 100 ms wrong."""
+_RECOVERY_MS: Final = 3_000
+"""How long a cluster has to find its leaders after a restart, or to copy."""
+_PREFIXES: Final = 1_000_000
+_TOLD_MAX: Final = 400
+
+
+class _Pair(NamedTuple):
+    """A script as the reference plays it, and as the simulated servers do."""
+
+    calm: Trace
+    troubled: Trace
+
+
+@final
+class ScriptPlayer:
+    """Plays one script after the other."""
+
+    def __init__(self, app: Application, action: Play, number: int) -> None:
+        self._app = app
+        self._action = action
+        self._number = number
+        self._is_alone = app.operator is not None and app.operator.stands_alone
+
+    def start(self) -> None:
+        """Play all scripts that suit the servers, and note how each went."""
+        for pattern in self._action.scripts:
+            for script in named(pattern):
+                try:
+                    if self._is_alone or suits_a_cluster(script.trace):
+                        self._play(script)
+                except RunOverError:
+                    return
+
+    def _play(self, script: Script) -> None:
+        world = self._app.world
+        since, (calm, troubled) = world.now, self._pair(script.trace)
+        restarts = has_restarts(troubled)
+        expected, came = (anywhere(each, restarts=restarts) for each in (try_here(calm), self._heard(troubled)))
+        mismatch = compare(expected, came, _TOLERANCE_MS if self._is_alone else _TOLERANCE_OF_CLUSTERS_MS)
+        known = recorded().get(key_of(calm)) if restarts == has_restarts(calm) else None
+        told: tuple[str, ...] = ()
+        if mismatch is not None:
+            told = mismatch.lane + mismatch.place, *(json.dumps(each)[:_TOLD_MAX] for each in mismatch[2:])
+        elif known is not None and known != digest_of(came):
+            told = "some step", "what nats-server answers", "what the reference says now, which has changed"
+        said = sha256(json.dumps(came).encode()).hexdigest()[:16]
+        self._app.history.add(Conversed(world.now, self._action.client, script.name, since, said, *told))
+
+    def _pair(self, trace: Trace) -> _Pair:
+        """Return what is played of a script; only one that depends on no time can wait for a cluster."""
+        action, need = self._action, need_of(trace)
+        if not self._is_alone and need is Need.NOTHING:
+            trace = with_pauses(trace, rests(trace), _RECOVERY_MS, restarts=False)
+        pair = _Pair(trace, trace)
+        if action.restarts and (need is Need.NOTHING or (need is Need.TIME and self._is_alone)):
+            pair = self._interrupted(configured(trace, {"storage": "file"}))
+        if action.replicas == 1:
+            return pair
+        return _Pair(pair.calm, configured(pair.troubled, {"num_replicas": action.replicas}))
+
+    def _interrupted(self, trace: Trace) -> _Pair:
+        quiet, rng = quiet_places(trace, try_here(trace)), Rng(self._app.world.now)
+        places = [quiet.pop(rng.below(len(quiet))) for _ in range(min(self._action.restarts, len(quiet)))]
+        takes = 0 if self._is_alone else _RECOVERY_MS
+        return _Pair(*(with_pauses(trace, places, takes, restarts=restarts) for restarts in (False, True)))
+
+    def _heard(self, trace: Trace) -> Observations:
+        """Return what the simulated servers answer."""
+        link = SimulatedLink(self._app, self._action.client, {}, self._number)
+        prefix = f"xsmq{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as the reference's: it counts in bytes
+
+        def restart(step: Restart) -> None:
+            link.restart_all(step.takes * MILLISECOND)
+
+        try:
+            (recording,) = play(link, [trace], [prefix], EPOCH_NS, restart)
+        except TargetError as error:
+            return {"servers": [str(error)]}
+        finally:
+            link.close_all()
+        return observe(recording)

@@ -1,0 +1,140 @@
+"""The oracle's scripts as simulated clients play them: with replicas, and restarts that must change nothing."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from fnmatch import translate
+from functools import cache
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from refjs.conform.families import cases
+from refjs.conform.families.script import Case
+from refjs.conform.matching import Json
+from refjs.conform.traces.compare import Observations
+from refjs.conform.traces.consumer_traces import consumer_trace
+from refjs.conform.traces.moments import moved
+from refjs.conform.traces.stream_traces import stream_trace
+from refjs.conform.traces.trace import REST, Request, Restart, Step, Trace
+from sim.plans.plan import BadPlanError
+
+_RANDOM: Final = re.compile(r"random/(streams|consumers)/(\d{1,18})")
+_CONFIGURING: Final = ("$JS.API.STREAM.CREATE.", "$JS.API.STREAM.UPDATE.")
+_PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
+_OVER: Final = re.compile(r"NATS/1\.0 [45]")
+_BATCH: Final = re.compile(r'\A\d{1,9}\Z|(?<="batch":)\d{1,9}')
+_IN_BATCHES: Final = re.compile(rb"Nats-Batch-|\$FI")
+_IN_MEMORY: Final = re.compile(
+    rb'\+NXT|"mem_storage":true|"persist_mode":"async"|pinned_client|"flow_control"|STREAM\.RESTORE|STREAM\.SNAPSHOT'
+)
+"""What may leave something behind that a server does not keep on disk."""
+_OF_ONE_SERVER: Final = re.compile(rb'"async"|num_replicas|"placement"|\{@|(LEADER|PEER|SERVER|META)\.')
+"""What a cluster answers otherwise: it has replicas and leaders, and its clocks are not the client's."""
+
+
+class Script(NamedTuple):
+    """A generated case, or a random trace."""
+
+    name: str
+    trace: Trace
+
+
+@cache
+def generated() -> Mapping[str, Case]:
+    """Return all generated cases by their names."""
+    return {case.name: case for case in cases()}
+
+
+@cache
+def kinds() -> Sequence[Sequence[str]]:
+    """Return the names of the generated cases; those with one title stand together."""
+    by_title: dict[str, list[str]] = {}
+    for case in generated().values():
+        by_title.setdefault(case.title, []).append(case.name)
+    return list(by_title.values())
+
+
+def named(pattern: str) -> list[Script]:
+    """Return the scripts that a pattern names; raise ``BadPlanError`` where it names none."""
+    drawn = _RANDOM.fullmatch(pattern)
+    if drawn is not None:
+        return [Script(pattern, (stream_trace if drawn[1] == "streams" else consumer_trace)(0, int(drawn[2])))]
+    if pattern in generated():
+        return [Script(pattern, generated()[pattern].trace)]
+    matches = re.compile(translate(pattern)).match
+    found = [Script(name, case.trace) for name, case in generated().items() if matches(name)]
+    if not found:
+        raise BadPlanError(f"no script is called {pattern!r}: try 'streams/limits/*' or 'random/consumers/1'")
+    return found
+
+
+def has_restarts(trace: Trace) -> bool:
+    """Tell whether a trace restarts its server."""
+    return any(isinstance(step, Restart) for step in trace.steps)
+
+
+def suits_a_cluster(trace: Trace) -> bool:
+    """Tell whether a cluster must answer a trace as one server does."""
+    return not has_restarts(trace) and _OF_ONE_SERVER.search(msgspec.json.encode(trace)) is None
+
+
+def configured(trace: Trace, config: Mapping[str, Json]) -> Trace:
+    """Return a trace whose streams are configured so, whatever it says itself."""
+    steps = [
+        replace(step, json={**step.json, **config})
+        if isinstance(step, Request) and step.subject.startswith(_CONFIGURING) and isinstance(step.json, dict)
+        else step
+        for step in trace.steps
+    ]
+    return Trace(steps=steps, end=trace.end)
+
+
+def rests(trace: Trace) -> list[int]:
+    """Return which steps are to find everything at rest."""
+    return [place for place, step in enumerate(trace.steps) if isinstance(step, Request) and step.lane.startswith(REST)]
+
+
+def quiet_places(trace: Trace, heard: Observations) -> list[int]:
+    """Return before which steps a restart must change nothing of what is ``heard``.
+
+    There no pull waits, no batch is open, and nothing has been asked for that lives in memory alone.
+    """
+    written = [msgspec.json.encode(step) for step in trace.steps]
+    batches = [place for place, step in enumerate(written) if _IN_BATCHES.search(step)]
+    last = next((place for place, step in enumerate(written) if _IN_MEMORY.search(step)), len(written) - 1)
+    waits = list(_waits(trace, heard))
+    return [
+        place
+        for place, step in enumerate(trace.steps[: last + 1])
+        if place
+        and not (batches and batches[0] < place <= batches[-1])
+        and not any(since < step.at <= until for since, until in waits)
+    ]
+
+
+def _waits(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
+    """Yield from when until when each pull waits, in ms."""
+    for step in trace.steps:
+        if isinstance(step, Request) and step.subject.startswith(_PULL):
+            came = [each for each in heard.get(step.lane, ()) if isinstance(each, dict)]
+            batch = _BATCH.search(step.text if step.json is None else msgspec.json.encode(step.json).decode())
+            is_full = sum("reply" in each for each in came) >= max(int(batch[0]) if batch else 1, 1)
+            is_over = is_full or (bool(came) and _OVER.match(str(came[-1].get("headers"))) is not None)
+            yield step.at, int(str(came[-1]["at"])[1:]) if is_over else trace.end
+
+
+def with_pauses(trace: Trace, places: Sequence[int], takes: int, *, restarts: bool) -> Trace:
+    """Return a trace with so many ms more before the steps at ``places``; in them the servers may be restarted."""
+    steps = list(trace.steps)
+    for place in sorted(places, reverse=True):
+        at = steps[place].at
+        restart = [Restart(at=at, takes=takes, kill=True)] if restarts else []
+        steps[place:] = *restart, *(_later(step, at, takes) for step in steps[place:])
+    return Trace(steps=steps, end=trace.end + takes * len(places))
+
+
+def _later(step: Step, since: int, delay: int) -> Step:
+    return moved(replace(step, at=step.at + delay), lambda at: at + delay if at >= since else at)

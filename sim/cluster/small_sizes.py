@@ -1,0 +1,70 @@
+"""The core's thresholds made so small that dozens of messages do what else takes thousands, or megabytes.
+
+Pages of the index go to disk and come back, segments are begun, emptied and removed, and large work is done in parts.
+No client may notice any of it.  The core has no switch for that: its constants are replaced in this process, and put
+back.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from importlib import import_module
+from typing import Final
+
+from refjs.core_build import COMPILED
+from sim.plans.plan import BadPlanError
+
+SMALL: Final[Mapping[str, Mapping[str, int]]] = {
+    "refjs.stream.message_index": {"ROWS": 8, "_LOADED_MAX": 2},
+    "refjs.stream.store": {
+        "_YOUNG_MAX": 5,
+        "_KEPT": 2,
+        "_SETTLED": 2,
+        "LONG": 8,
+        "_FEW": 2,
+        "_COUNTED_PAGES": 1,
+        "_FREED_AT_ONCE": 4,
+    },
+    "refjs.stream.duplicate_window": {"_BLOCK": 3},
+    "refjs.storage.segments": {"_WINDOWS_MAX": 2, "_NEAR": 128, "_AHEAD": 512},
+    "refjs.raft.durable_state": {"_BALLOTS_MAX": 128},
+    "refjs.replica.stream_log": {"_SEGMENT_MIN": 1_024, "_PREFACES": 1, "_PAGES": 1, "_MOVED": 2},
+    "refjs.cluster.group_bodies": {"_GATHERED_MAX": 256, "_PAGES": 1, "_MOVED": 2},
+    "refjs.engine.engine": {"_FREED_PER_TURN": 3},
+    "refjs.jetstream.streams.sweep": {"PART": 3, "FEW": 5},
+    "refjs.jetstream.streams.count_ahead": {"_MANY": 4},
+    "refjs.jetstream.api.info_details": {"_SUBJECTS": 2, "_AT_ONCE": 1},
+}
+"""By module and name, what a constant is instead."""
+
+
+@contextmanager
+def small_sizes() -> Iterator[None]:
+    """Let the core of this process have small thresholds; raise ``BadPlanError`` where it is compiled."""
+    if COMPILED:
+        raise BadPlanError("small sizes need the core in Python: install refjs with REFJS_CORE=python")
+    import_module("refjs.cluster.node")  # and with it all that have a constant from another module
+    places = [
+        (space, name, space[name], small)
+        for module, constants in SMALL.items()
+        for name, small in constants.items()
+        for space in _spaces(module, name)
+    ]
+    for space, name, _, small in places:
+        space[name] = small
+    try:
+        yield
+    finally:
+        for space, name, usual, _ in places:
+            space[name] = usual
+
+
+def _spaces(module: str, name: str) -> list[dict[str, object]]:
+    """Return the globals of the module that has a constant, and of those that have imported it."""
+    own = vars(import_module(module))
+    if name.startswith("_"):
+        return [own]
+    loaded = [vars(each) for called, each in list(sys.modules.items()) if called.startswith("refjs.")]
+    return [space for space in loaded if space.get(name) is own[name]]

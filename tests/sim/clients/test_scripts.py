@@ -1,0 +1,90 @@
+"""Clients that play the oracle's scripts: replicas and restarts change no answer, or a judge sees it."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.conform.traces.run import play_here
+from refjs.conform.traces.trace import Request
+from sim import SCENARIOS, Plan, run
+from sim.clients.scripts import named, quiet_places
+from sim.histories.records import Conversed, Mark, Marked
+from sim.mutants.reach import swapped
+from sim.mutants.rules import RuleMutant, mutants_of
+from sim.plans.actions import Play
+from sim.plans.plan import BadPlanError
+from sim.scenarios.scenario import Run
+from sim.world.setup import Setup
+
+ACKS = "consumers/acks/middle/ack/workqueue/explicit"
+WAITING = "consumers/pulls/batch=3,max_bytes=132/empty"
+
+
+def played(servers: int, *scripts: str, restarts: int = 0) -> Run:
+    setup = Setup(servers, 50_000, routes_end=True, quicker=8, snapshot_entries=3)
+    return run(SCENARIOS["scripts"], 1, Plan(1, 60_000, (), (Play(5_000, "x1", scripts, servers, restarts),), setup))
+
+
+def findings(done: Run) -> list[str]:
+    return [
+        finding for verdict in done.judgement.verdicts if verdict.property_id == "M5" for finding in verdict.findings
+    ]
+
+
+def left_out(module: str, statement: str) -> RuleMutant:
+    return next(each for each in mutants_of(module) if each.before.startswith(statement) and each.after == "pass")
+
+
+@pytest.mark.parametrize("servers", [1, 3])
+def test_servers_that_are_killed_between_requests_answer_as_one_that_is_not(servers: int) -> None:
+    """Each script is played, all servers are killed twice in it, and no judge objects."""
+    done = played(servers, ACKS, "streams/requests/delete-99/full/memory", restarts=2)
+
+    talks = [*done.history.of(Conversed)]
+    kills = [each for each in done.history.of(Marked) if each.mark is Mark.KILLED]
+    assert done.judgement.kind == "ok"
+    assert len(talks) == 2
+    assert len(kills) == 2 * servers * len(talks)
+
+
+def test_what_only_a_restart_shows_is_found() -> None:
+    """Deliveries that are read back wrongly change no answer, until the server is killed."""
+    fault = next(each for each in mutants_of("refjs.consumer.entries") if each.before.startswith("return Deliver"))
+    with swapped(fault):
+        assert not findings(played(1, ACKS))
+        assert played(1, ACKS, restarts=20).judgement.kind == "safety"
+
+
+def test_a_reference_that_goes_wrong_does_not_take_the_judge_along() -> None:
+    """Where the simulated server and the reference have the same fault, what was recorded tells it."""
+    with swapped(left_out("refjs.stream.store", "self.bytes += ")):
+        (finding,) = findings(played(1, "streams/requests/delete-99/full/memory"))
+
+    assert "what nats-server answers" in finding
+
+
+def test_no_server_is_killed_while_a_pull_waits() -> None:
+    """It would be forgotten, and rightly so."""
+    (script,) = named(WAITING)
+    steps = script.trace.steps
+    pull = next(n for n, step in enumerate(steps) if isinstance(step, Request) and ".MSG.NEXT." in step.subject)
+
+    places = quiet_places(script.trace, play_here(script.trace))
+
+    assert pull in places
+    assert pull + 1 not in places
+
+
+def test_a_name_that_no_script_has_is_refused() -> None:
+    """The sentence says what names look like."""
+    with pytest.raises(BadPlanError, match="no script is called 'stream/limit'"):
+        played(1, "stream/limit")
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_drawn_scripts_go_as_with_one_server(seed: int) -> None:
+    """The scenario plays what it has drawn, and judges it."""
+    done = run(SCENARIOS["scripts"], seed)
+
+    assert done.judgement.kind == "ok"
+    assert next(verdict for verdict in done.judgement.verdicts if verdict.property_id == "M5").examined >= 5

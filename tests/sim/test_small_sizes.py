@@ -1,0 +1,42 @@
+"""Runs in which the core's thresholds are small."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.stream import message_index, store
+from sim import SCENARIOS, run
+from sim.cluster.small_sizes import small_sizes
+from sim.mutants.probes import Probes
+from sim.mutants.rules import mutants_of
+from sim.plans.plan import BadPlanError
+
+
+def test_a_size_is_small_wherever_it_is_used_and_only_for_a_while() -> None:
+    """A module that has imported a constant has the small one, too."""
+    with small_sizes():
+        assert vars(store)["ROWS"] == vars(message_index)["ROWS"] == 8
+    assert vars(store)["ROWS"] == vars(message_index)["ROWS"] == 1024
+
+
+def test_small_sizes_lead_where_the_same_run_does_not_come() -> None:
+    """Messages leave memory for the index, and every script is answered as ever."""
+    reading = [each for each in mutants_of("refjs.stream.message_index") if each.function == "MessageIndex.add_all"]
+    probes = Probes(reading)
+
+    with probes.watching() as usually:
+        run(SCENARIOS["scripts"], 1)
+    with probes.watching() as now:
+        done = run(SCENARIOS["scripts_small"], 1)
+
+    assert done.judgement.kind == "ok"
+    assert now
+    assert not usually
+
+
+def test_a_compiled_core_is_refused_in_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its constants cannot be changed, and the run would only seem to be what it is called."""
+    monkeypatch.setattr("sim.cluster.small_sizes.COMPILED", True)
+
+    with pytest.raises(BadPlanError, match="need the core in Python"):
+        run(SCENARIOS["anything_small"], 0)
