@@ -101,7 +101,8 @@ class _Prober(ast.NodeTransformer):
         return [*(ast.copy_location(ast.Expr(note), node) for note in notes), probed] if notes else probed
 
     def _at(self, node: ast.AST) -> list[tuple[int, RuleMutant]]:
-        if isinstance(node, ast.stmt | ast.expr) and node.lineno in self._lines:
+        is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)  # it may read as the fault's place does
+        if isinstance(node, ast.stmt | ast.expr) and node.lineno in self._lines and not is_target:
             return self._places.get((node.lineno, ast.unparse(node)), [])
         return []
 
