@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull, told
@@ -127,7 +128,9 @@ _SCENES: Final[Mapping[str, Callable[[Script], str]]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield what two consumers do to a stream of each retention; the first one takes two messages, the other all."""
+    """Yield what consumers do to a stream of each retention; of two the first one takes two messages, the other all."""
+    for number, acked in enumerate(product(range(3), repeat=3)):
+        yield _one_of_three_goes(acked, ("memory", "file")[number % 2])
     for retention, settings in (("interest", _INTERESTS), ("workqueue", _QUEUES)):
         for first, second in settings:
             for scene, act in _SCENES.items():
@@ -139,6 +142,25 @@ def cases() -> Iterator[Case]:
                         kind = f"{retention}/{scene}/{told(first) or 'all'}/{told(second) or 'all'}/{storage}"
                         title = f"What consumers of {retention} retention still need stays: {scene.replace('-', ' ')}."
                         yield script.case(f"consumers/retention/{kind}", title, rule, _KEEPS[retention], "CON-POS-011")
+
+
+def _one_of_three_goes(acked: tuple[int, ...], storage: str) -> Case:
+    """Return the case in which each of three consumers has acknowledged so many messages, and the last is deleted."""
+    script = Script()
+    script.create(retention="interest", storage=storage)
+    for name in "CDE":
+        create_consumer(script, {}, name)
+    publish(script, "ab")
+    for name, count in zip("CDE", acked, strict=True):
+        pull(script, 2, name)
+        for nth in range(count):
+            script.ack(f"%S.{name}", nth)
+    script.ask("CONSUMER.DELETE.%S.E")
+    script.rest()
+    info(script, "C", "D")
+    title = "A deleted consumer takes with it what no other one of an interest stream needs, and no more."
+    name = f"consumers/retention/interest/one-of-three-deleted/{''.join(map(str, acked))}/{storage}"
+    return script.case(name, title, "STR-RET-006", "STR-RET-005")
 
 
 def _play(script: Script, act: Callable[[Script], str], first: Object, second: Object) -> str:

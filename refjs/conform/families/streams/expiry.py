@@ -63,6 +63,8 @@ def cases() -> Iterator[Case]:
         yield _window(name, storage)
     for window in (3600 * SECOND, 100 * MILLISECOND):
         yield _window_changed({"duplicate_window": window})
+    for ttl, place, storage in product(("1h", "never", "1s"), range(3), STORAGES):
+        yield _ttl_beside_age(ttl, place, storage)
     yield _marked_by_age()
 
 
@@ -132,6 +134,18 @@ def _with_ttl(ttl: str, storage: str, config: Object) -> Case:
     title = f"Messages have the TTL {ttl} in a stream with {label(config)}, {storage}."
     rules = ("STR-TTL-004", "STR-SDM-001", "STR-SDM-004") if "subject_delete_marker_ttl" in config else ("STR-TTL-004",)
     return script.case(f"expiry/ttl/{ttl}/{label(config)}/{storage}", title, *rules, "STR-TTL-001")
+
+
+def _ttl_beside_age(ttl: str, place: int, storage: str) -> Case:
+    """Return the case of one message with a TTL among others, where the TTL is over long before or behind the age."""
+    script = Script()
+    script.create(storage=storage, allow_msg_ttl=True, max_age=3600 * SECOND if ttl == "1s" else _AGE)
+    for number, subject in enumerate(("%.a", "%.b", "%.a")):
+        script.publish(subject, "x", headers={"Nats-TTL": ttl} if number == place else None)
+    script.wait(_TTL_OVER)
+    script.look()
+    title = f"One message of a stream with max_age has the TTL {ttl}, {storage}."
+    return script.case(f"expiry/ttl-and-age/{ttl}/{place}/{storage}", title, "STR-LIM-010", "STR-TTL-004")
 
 
 def _marked_by_age() -> Case:
