@@ -78,6 +78,8 @@ class _Machine(Machine[Event]):
         careful = profile.cautious
         me = ServerId(self._server.name)
         config = RaftConfig(me, group.peers, rules=profile.rules, prevote=careful, sticky=careful)
+        if group.tuning is not None:
+            config = replace(group.tuning, me=me, peers=group.peers, rules=profile.rules)
         if profile.contested:
             config = replace(config, election_min=2 * SECOND, election_max=2 * SECOND + _CLOSE_NS)
         prepare(disk, GROUP, group.peers, profile)
@@ -170,11 +172,14 @@ class RaftGroup:
         *,
         rules: RaftRules | None = None,
         profile: Profile = SAFE,
+        tuning: RaftConfig | None = None,
     ) -> None:
         """Build the replicas, which behave as ``profile`` says, or safely but for ``rules``, or as the plan says.
 
-        Raises ``BadPlanError`` where an action is more than to append values.
+        With ``tuning`` they have its timers, windows and sizes.  Raises ``BadPlanError`` where an action is more than
+        to append values.
         """
+        self.tuning = tuning
         self.history = history
         self.witness = Witness(history)
         self.wanted: tuple[ServerId, ...] = ()

@@ -45,7 +45,7 @@ ELSEWHERE: Final = frozenset(
 
 Routes have neither frames nor greetings, which servers found a cluster is given, and no disk is encrypted.
 """
-SCENARIOS: Final = ("scripts", "anything", "scripts_small", "anything_small", "conversations")
+SCENARIOS: Final = ("scripts", "anything", "raft_anything", "scripts_small", "anything_small", "conversations")
 """Those that draw what servers are asked for, and those that draw what befalls them."""
 _ALONE: Final = 1
 """In so many runs a fault by rule is tried alone: most are found in the first one that comes by."""
