@@ -16,6 +16,7 @@ from refjs.types.units import Nanos, Subject
 _KNOWN_MAX: Final = 1 << 12
 _REPLIES_MAX: Final = 1 << 12
 """How many reply subjects are remembered before those that are no longer good are thrown out."""
+_ONE_RESPONSE: Final = ResponseRule()
 
 
 @final
@@ -26,19 +27,28 @@ class _Patterns:
     """
 
     def __init__(self, entries: tuple[str, ...], *, names_queues: bool) -> None:
-        self._queues: Interest[bytes] = Interest()
-        for entry in entries:
-            parts = entry.encode("utf-8", "surrogateescape").split()
-            if len(parts) == 1 or (parts and names_queues):
-                self._queues.insert(parts[0], parts[1] if len(parts) > 1 else b"")
+        self._entries = entries
+        self._names_queues = names_queues
+        self._queues: Interest[bytes] | None = None
+
+    def _index(self) -> Interest[bytes]:
+        """Return the queues by subject, made when they are first asked for: a reload may bring thousands of lists."""
+        queues = self._queues
+        if queues is None:
+            queues = self._queues = Interest()
+            for entry in self._entries:
+                parts = entry.encode("utf-8", "surrogateescape").split()
+                if len(parts) == 1 or (parts and self._names_queues):
+                    queues.insert(parts[0], parts[1] if len(parts) > 1 else b"")
+        return queues
 
     def hold(self, subject: Subject) -> bool:
         """Tell whether ``subject``, its wildcards taken as they stand, matches an entry, whatever its queue."""
-        return self._queues.has_interest(subject)
+        return self._index().has_interest(subject)
 
     def allow(self, subject: Subject, queue: bytes) -> bool:
         """Tell whether an entry allows; where any names a queue for ``subject``, it must be one of those."""
-        found = self._queues.match(subject)
+        found = self._index().match(subject)
         named = [pattern for pattern in found if pattern]
         if queue and named:
             return any(matches(pattern, queue) for pattern in named)
@@ -46,7 +56,19 @@ class _Patterns:
 
     def deny(self, subject: Subject, queue: bytes) -> bool:
         """Tell whether an entry without a queue denies, or one whose queue matches."""
-        return any(not pattern or (queue and matches(pattern, queue)) for pattern in self._queues.match(subject))
+        return any(not pattern or (queue and matches(pattern, queue)) for pattern in self._index().match(subject))
+
+
+@final
+class SubjectLists:
+    """What permissions allow (None: everything) and deny; connections with the same ones may share it."""
+
+    def __init__(self, permissions: Permissions) -> None:
+        publish, subscribe = permissions.publish, permissions.subscribe
+        self.publish_allow = _allowed(publish, nothing=permissions.responses is not None, names_queues=False)
+        self.publish_deny = _Patterns(publish.deny, names_queues=False)
+        self.subscribe_allow = _allowed(subscribe, nothing=False, names_queues=True)
+        self.subscribe_deny = _Patterns(subscribe.deny, names_queues=True)
 
 
 @final
@@ -64,16 +86,14 @@ class _Reply:
 class CompiledPermissions:
     """The compiled permissions of one connection; ``clock`` tells the time of the turn."""
 
-    def __init__(self, permissions: Permissions, clock: Callable[[], Nanos]) -> None:
-        responses = permissions.responses
-        publish, subscribe = permissions.publish, permissions.subscribe
-        self._publish_allow = _allowed(publish, nothing=responses is not None, names_queues=False)
-        self._publish_deny = _Patterns(publish.deny, names_queues=False)
-        self._subscribe_allow = _allowed(subscribe, nothing=False, names_queues=True)
-        self._subscribe_deny = _Patterns(subscribe.deny, names_queues=True)
-        self.filters = bool(subscribe.deny)
+    def __init__(self, permissions: Permissions, clock: Callable[[], Nanos], lists: SubjectLists | None = None) -> None:
+        """Compile ``permissions``, unless their ``lists`` are there already."""
+        self._lists = lists if lists is not None else SubjectLists(permissions)
+        self.filters = bool(permissions.subscribe.deny)
         """Whether what is delivered to a wildcard must be looked at (PRO-PRM-004)."""
-        self._responses = responses if responses is not None else ResponseRule()
+        self.is_new = False
+        """Whether the connection may have subscriptions from before, which are not allowed (PRO-AUT-008)."""
+        self._responses = permissions.responses if permissions.responses is not None else _ONE_RESPONSE
         self._clock = clock
         self._known: dict[Subject, bool] = {}
         self._replies: dict[Subject, _Reply] = {}
@@ -85,8 +105,8 @@ class CompiledPermissions:
         """Tell whether a message may be published on ``subject``; one that is allowed as a response is counted."""
         known = self._known.get(subject)
         if known is None:
-            allow = self._publish_allow
-            known = (allow is None or allow.hold(subject)) and not self._publish_deny.hold(subject)
+            allow = self._lists.publish_allow
+            known = (allow is None or allow.hold(subject)) and not self._lists.publish_deny.hold(subject)
             if len(self._known) >= _KNOWN_MAX:
                 self._known.clear()
             self._known[subject] = known
@@ -116,18 +136,22 @@ class CompiledPermissions:
                 self._replies_most = max(_REPLIES_MAX, 2 * len(self._replies))
             self._replies[reply] = _Reply(self._clock())
 
+    def forget_replies(self) -> None:
+        """Let nothing be responded to that was received so far."""
+        self._replies.clear()
+
     # -- subscribing ----------------------------------------------------------------------------------------------
 
     def may_subscribe(self, subject: Subject, queue: bytes) -> bool:
         """Tell whether a subscription is allowed: its wildcards are taken as they stand (PRO-PRM-003, PRO-PRM-005)."""
-        allow = self._subscribe_allow
+        allow = self._lists.subscribe_allow
         if allow is not None and not allow.allow(subject, queue):
             return False
-        return not self._subscribe_deny.deny(subject, queue)
+        return not self._lists.subscribe_deny.deny(subject, queue)
 
     def may_receive(self, subject: Subject, queue: bytes) -> bool:
         """Tell whether a message on ``subject`` reaches a subscription with wildcards (PRO-PRM-004)."""
-        return not self._subscribe_deny.deny(subject, queue)
+        return not self._lists.subscribe_deny.deny(subject, queue)
 
 
 def _allowed(rule: SubjectRule, *, nothing: bool, names_queues: bool) -> _Patterns | None:

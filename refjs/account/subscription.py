@@ -73,7 +73,7 @@ class Subscription:
         self.local = local
         """Whether other servers are not told of it."""
         self.rights: CompiledPermissions | None = None
-        """Whose denials hold back what the wildcards would let in (PRO-PRM-004)."""
+        """Whose denials hold back what wildcards would let in (PRO-PRM-004); those of a reload until its review."""
         self.defers = defers
         """Whether this service may defer what follows from a message (``engine.router``)."""
         self.max_msgs = 0
@@ -84,5 +84,10 @@ class Subscription:
         """How a frame of a message on ``head_subject``, the last one delivered, begins (``encode.head``)."""
 
     def receives(self, subject: Subject) -> bool:
-        """Tell whether a message on ``subject`` is let through (PRO-PRM-004)."""
-        return self.rights is None or self.rights.may_receive(subject, self.queue)
+        """Tell whether a message on ``subject`` is let through (PRO-PRM-004, PRO-AUT-008)."""
+        rights = self.rights
+        if rights is None:
+            return True
+        if rights.is_new and not rights.may_subscribe(self.subject, self.queue):
+            return False
+        return rights.may_receive(subject, self.queue)

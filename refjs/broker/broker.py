@@ -233,11 +233,15 @@ class Broker:
         known, claimed = self.identities.known, self.identities.claimed
         if claimed is not None and security.trust == self.options.security.trust:
             self.options.security = security
+            self.sharing.wait()
             claimed.look_again()
+            self.sharing.go_on()
         elif known is not None and security.trust is None and security.callout == self.options.security.callout:
             from refjs.broker.clients.security_reload import SecurityReload  # noqa: PLC0415 - most are never reloaded
 
-            SecurityReload(self.engine, self.clients.logins, known).apply(security)
+            self.sharing.wait()
+            SecurityReload(self.engine, self.clients.logins, self.clients.reviews, known).apply(security)
+            self.sharing.go_on()
             self.leafnodes.reconsider()
         else:
             text = "a reload that changes operators or the auth callout is not supported by refjs"
@@ -245,6 +249,10 @@ class Broker:
 
     def _change_limits(self, limits: LimitsChanged) -> None:
         options = self.options
+        concerns_clients = (options.max_payload, options.max_connections) != (
+            limits.max_payload,
+            limits.max_connections,
+        )
         options.max_payload = limits.max_payload
         options.max_control_line = limits.max_control_line
         options.max_connections = limits.max_connections
@@ -253,7 +261,8 @@ class Broker:
         options.bounds = limits.bounds
         if self.jetstream is not None:
             self.jetstream.bound(limits.bounds)
-        self.clients.limits_changed()
+        if concerns_clients:
+            self.clients.limits_changed()
 
     def _new_jetstream(self) -> JetStream:
         from refjs.jetstream.api.jetstream import JetStream  # noqa: PLC0415 - half of the core, which not all serve

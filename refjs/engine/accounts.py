@@ -70,7 +70,7 @@ class Accounts:
             self.by_name[config.name] = account
             for watcher in self.watchers:
                 watcher.account_added(account)
-        elif account.config != config:
+        elif account.config is not config and account.config != config:
             account.config = config
             for watcher in self.watchers:
                 watcher.account_changed(account)

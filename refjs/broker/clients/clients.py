@@ -11,6 +11,7 @@ from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.clients.gradual_unsubscribe import GradualUnsubscribe
 from refjs.broker.clients.login import Logins
 from refjs.broker.clients.refusals import Refusals
+from refjs.broker.clients.subscription_review import SubscriptionReviews
 from refjs.engine import message_trace
 from refjs.engine.announcement import Announcement, Endpoint
 from refjs.engine.closed_connections import STALE
@@ -53,6 +54,7 @@ class Clients:
         self._alarms: dict[ConnId, Alarm] = {}
         self.closed = engine.closed
         self._gradual_unsubscribe = GradualUnsubscribe(engine)
+        self.reviews = SubscriptionReviews(engine)
         here = Endpoint(engine.options.host, engine.options.port)
         self.announcement = engine.options.announcement or Announcement(here, here)
         """How the server, and others of its cluster, are reached now."""
@@ -170,6 +172,8 @@ class Clients:
             return
         self._router.dirty.append(connection)
         self._router.speaker = connection
+        if self.reviews.waiting:  # a client learns what a reload has ended before it is answered
+            self.reviews.go_on_with(conn)
         if connection.barred and self.logins.holds(connection, operations):
             return
         received = connection.in_msgs

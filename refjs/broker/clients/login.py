@@ -10,11 +10,10 @@ from typing import Final, assert_never, final
 from refjs.account.account import Account
 from refjs.account.config import NO_LIMIT
 from refjs.account.connection_kind import ConnectionKind, Cookies
-from refjs.account.permissions import CompiledPermissions
+from refjs.account.permissions import CompiledPermissions, SubjectLists
 from refjs.account.verdict import Admitted, Hashed, LoginRefused, Undecided, Verdict
 from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.clients.connection_limit import TOO_MANY
-from refjs.broker.clients.refusals import lowest
 from refjs.broker.clients.static_users import resolved
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
@@ -130,11 +129,11 @@ class Logins:
         if alarm is not None:
             self._engine.timers.set(alarm, None)
 
-    def grant(self, connection: Connection, admitted: Admitted) -> None:
-        """Let a connection have the rights and limits of ``admitted``, in the account that it is in."""
+    def grant(self, connection: Connection, admitted: Admitted, lists: SubjectLists | None = None) -> None:
+        """Let a connection have the rights and limits of ``admitted``, whose ``lists`` others may have, too."""
         connection.admitted = admitted
         permissions = admitted.permissions
-        connection.rights = None if permissions is None else CompiledPermissions(permissions, self._engine.time)
+        connection.rights = None if permissions is None else CompiledPermissions(permissions, self._engine.time, lists)
         connection.responder = connection.rights if permissions and permissions.responses else None
         self._limit(connection, admitted)
 
@@ -229,13 +228,13 @@ class Logins:
     def _limit(self, connection: Connection, admitted: Admitted | None) -> None:
         """Set what the server, the account and the user allow, whichever is least (PRO-ACC-006, PRO-LIV-005)."""
         options = self._engine.options
-        limits = [(options.max_payload, options.max_subscriptions or NO_LIMIT)]
+        payload, subscriptions = max(options.max_payload, NO_LIMIT), options.max_subscriptions or NO_LIMIT
         if admitted is not None:
             account = connection.account.config.limits
-            limits.append((account.max_payload, account.max_subscriptions))
-            limits.append((admitted.max_payload, admitted.max_subscriptions))
-        connection.max_payload = lowest(*(payload for payload, _ in limits))
-        connection.max_subscriptions = lowest(*(subscriptions for _, subscriptions in limits))
+            payload = _lower(_lower(payload, account.max_payload), admitted.max_payload)
+            subscriptions = _lower(_lower(subscriptions, account.max_subscriptions), admitted.max_subscriptions)
+        connection.max_payload = payload
+        connection.max_subscriptions = max(subscriptions, NO_LIMIT)
 
     def _refuse(self, connection: Connection, options: ConnectOptions, refused: LoginRefused) -> None:
         if refused.warning:
@@ -248,6 +247,11 @@ class Logins:
         """Close with ``text``, which the operator reads as well."""
         self._engine.complain(connection, text)
         connection.fail(text)
+
+
+def _lower(limit: int, other: int) -> int:
+    """Return the lower of two limits, each of which may not be set."""
+    return other if other > NO_LIMIT and (other < limit or limit <= NO_LIMIT) else limit
 
 
 def _fill_in(options: ConnectOptions, cookies: Cookies) -> None:

@@ -91,10 +91,5 @@ class Refusals:
             self._engine.complain(connection, _MAX_SUBSCRIPTIONS)
 
 
-def lowest(*limits: int) -> int:
-    """Return the lowest of the limits that are set, ``NO_LIMIT`` where none is."""
-    return min((limit for limit in limits if limit > NO_LIMIT), default=NO_LIMIT)
-
-
 def _text(subject: bytes) -> str:
     return subject.decode("utf-8", "surrogateescape")

@@ -1,23 +1,25 @@
 """Another security configuration comes into force while clients are connected (PRO-AUT-008, CFG-RLD-002).
 
-Every connection is looked at again: one whose user exists no more, or belongs to another account now, is closed without
-a word; one whose password is another is refused; the others have the new permissions and limits at once.
+A connection whose user exists no more, or belongs to another account now, is closed without a word; one whose password
+is another is refused; the others have the new permissions and limits at once.  One whose user and limits are as before
+costs next to nothing.
 """
 
 from __future__ import annotations
 
 from typing import Final, final
 
+from refjs.account.account import Account
 from refjs.account.config import NO_LIMIT, SecurityConfig
+from refjs.account.permissions import SubjectLists
 from refjs.account.verdict import Admitted, LoginRefused, Undecided
 from refjs.broker.clients.connection_limit import close_too_many
 from refjs.broker.clients.login import Logins
 from refjs.broker.clients.static_users import StaticUsers, resolved
+from refjs.broker.clients.subscription_review import SubscriptionReviews
 from refjs.engine.accounts import configured_accounts
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
-from refjs.subject.grammar import has_wildcards
-from refjs.types.log_line import Level
 
 _MAX_SUBSCRIPTIONS: Final = "maximum subscriptions exceeded"
 _REVOKED: Final = "Credentials Revoked"
@@ -27,29 +29,59 @@ _REVOKED: Final = "Credentials Revoked"
 class SecurityReload:
     """Puts a configuration of users and accounts into the place of the one that is in force."""
 
-    def __init__(self, engine: Engine, logins: Logins, users: StaticUsers) -> None:
+    def __init__(self, engine: Engine, logins: Logins, reviews: SubscriptionReviews, users: StaticUsers) -> None:
         self._engine = engine
         self._logins = logins
+        self._reviews = reviews
         self._users = users
         self._kept: set[str] = set()
         """The accounts that are there after the reload."""
+        self._limited: dict[str, Account] = {}
+        """The accounts whose limits are others."""
+        self._regranted: dict[str, Account] = {}
+        """The accounts in which a client has other permissions."""
+        self._lists: dict[str, SubjectLists] = {}
+        """By user, for all of its connections."""
 
     def apply(self, security: SecurityConfig) -> None:
         """Let ``security`` decide from now on; accounts that it does not know are gone on return."""
         engine = self._engine
-        engine.options.security = security
-        configs = configured_accounts(security)
-        for config in configs:
-            engine.accounts.put(config)
-        engine.accounts.system = engine.accounts.by_name[security.system_account]
+        self._put_accounts(security)
         self._users.reload(security)
-        self._kept = {config.name for config in configs}
+        stands, limited = self._users.stands, self._limited
         for connection in list(engine.router.connections.values()):
-            self._look_again(connection)
-        for account in engine.accounts.by_name.values():
+            admitted = connection.admitted
+            if admitted is None or admitted.account in limited or not stands(admitted):
+                self._look_again(connection)
+            if connection.responder is not None:  # whether its permissions are others or not
+                connection.responder.forget_replies()
+        for account in self._regranted.values():
+            self._forget_routes_to(account)
+        self._reviews.go_on()
+        for account in [engine.accounts.default, *limited.values()]:  # who has not logged in counts in the first
             close_too_many(engine, account)
         for name in [name for name in engine.accounts.by_name if name not in self._kept]:
             engine.accounts.remove(name)
+
+    def _put_accounts(self, security: SecurityConfig) -> None:
+        accounts = self._engine.accounts
+        self._engine.options.security = security
+        for config in configured_accounts(security):
+            self._kept.add(config.name)
+            account = accounts.get(config.name)
+            if account is None or account.config is not config:
+                if account is not None and account.config.limits != config.limits:
+                    self._limited[config.name] = account
+                accounts.put(config)
+        accounts.system = accounts.by_name[security.system_account]
+
+    def _forget_routes_to(self, account: Account) -> None:
+        """Forget the routes that have subscriptions of ``account``: its own, and those of accounts it imports from."""
+        account.forget_routes()
+        for item in account.config.stream_imports:
+            exporter = self._engine.accounts.get(item.account)
+            if exporter is not None:
+                exporter.forget_routes()
 
     def _look_again(self, connection: Connection) -> None:
         self._engine.router.dirty.append(connection)
@@ -73,14 +105,19 @@ class SecurityReload:
                 self._logins.refuse_stranger(connection)
 
     def _follow(self, connection: Connection, before: Admitted, now: Admitted) -> None:
-        """Grant what a user may do now; most reloads leave most users as they are, who may have many subscriptions."""
-        permissions = now.permissions
-        if now == before and (permissions is None or permissions.responses is None):
+        """Grant what a user may do now."""
+        permissions, rights = now.permissions, connection.rights
+        if permissions is before.permissions:
+            connection.admitted = now
             self._logins.limit_again(connection)
         else:
-            self._logins.grant(connection, now)
-            self._hold(connection, now.user)
-        connection.account.forget_routes()
+            if permissions is not None and now.user not in self._lists:
+                self._lists[now.user] = SubjectLists(permissions)
+            self._logins.grant(connection, now, self._lists.get(now.user))
+            self._reviews.begin(connection, now.user, rights)
+            self._regranted[now.account] = connection.account
+        if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
+            self._reviews.finish(connection.id)  # those that are forbidden do not count
         if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
             self._engine.complain(connection, _MAX_SUBSCRIPTIONS)
             connection.fail(_MAX_SUBSCRIPTIONS)
@@ -88,29 +125,8 @@ class SecurityReload:
     def _keep_guest(self, connection: Connection, account: str) -> None:
         """Leave a client that a service has let in as it is, unless configured logins have changed (CFG-RLD-005)."""
         is_kept = account in self._kept and self._users.same_logins
-        if is_kept:
-            connection.account.forget_routes()
-        else:
+        if not is_kept:
             connection.closing = _REVOKED
 
     def _decide(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
         return resolved(self._users.decide(connection, connection.options), self._engine.crypto)
-
-    def _hold(self, connection: Connection, user: str) -> None:
-        """Hold the subscriptions of a client to the rights that it has now."""
-        rights = connection.rights
-        for subscription in list(connection.subs.values()):
-            subject, sid = _text(subscription.subject), _text(subscription.sid)
-            subscription.rights = None
-            if rights is not None and not rights.may_subscribe(subscription.subject, subscription.queue):
-                self._engine.router.end(connection, subscription)
-                using = f' using queue "{_text(subscription.queue)}"' if subscription.queue else ""
-                connection.error(f'Permissions Violation for Subscription to "{subject}"{using} (sid "{sid}")')
-                text = f'Removed sub "{subject}" (sid "{sid}") for User "{user}" - not authorized'
-                self._engine.tell(Level.INFO, text)
-            elif rights is not None and rights.filters and has_wildcards(subscription.subject):
-                subscription.rights = rights
-
-
-def _text(subject: bytes) -> str:
-    return subject.decode("utf-8", "surrogateescape")

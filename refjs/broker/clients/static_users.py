@@ -11,7 +11,6 @@ from refjs.account.claims.signature import decode_signature
 from refjs.account.config import (
     CALLOUT_REQUESTS,
     GLOBAL,
-    ConnectionType,
     Permissions,
     SecurityConfig,
     UserConfig,
@@ -64,13 +63,27 @@ def _knows_the_system_only(security: SecurityConfig) -> bool:
 class _User:
     """A user, and its account."""
 
-    __slots__ = ("account", "config", "permissions")
+    __slots__ = ("_admitted", "account", "config", "default", "permissions")
 
     def __init__(self, account: str, config: UserConfig, default: Permissions | None) -> None:
         self.account = account
         self.config = config
+        self.default = default
         self.permissions = config.permissions if config.permissions is not None else default
         """Its own, else the default ones of its account (PRO-PRM-008)."""
+        self._admitted: Admitted | None = None
+
+    def is_of(self, account: str, config: UserConfig, default: Permissions | None) -> bool:
+        """Tell whether the same user would be made of this."""
+        if self.account != account or (self.config is not config and self.config != config):
+            return False
+        return self.default is default or self.default == default
+
+    def logs_in_like(self, other: _User | None) -> bool:
+        """Tell whether ``other`` has the same account, password and listeners."""
+        if other is None or other.account != self.account or other.config.password != self.config.password:
+            return False
+        return other.config.connection_types == self.config.connection_types
 
     @property
     def name(self) -> str:
@@ -82,7 +95,10 @@ class _User:
         return not allowed or TYPES[kind] in allowed
 
     def admitted(self) -> Admitted:
-        return Admitted(self.account, self.name, permissions=self.permissions)
+        """Return what the user is granted: one object for all of its connections."""
+        if self._admitted is None:
+            self._admitted = Admitted(self.account, self.name, permissions=self.permissions)
+        return self._admitted
 
 
 @final
@@ -96,26 +112,24 @@ class StaticUsers(Authenticator):
         self._keys: dict[str, _User] = {}
         self._anonymous: _User | None = None
         self.required = self.announced = self.nonce = False
-        self._unchanged: set[str] = set()
-        """The users that have the same password as before the last ``reload``."""
+        self._new_passwords: set[str] = set()
+        """The users that have not had their password before the last ``reload``."""
+        self._same_token = True
         self.same_logins = True
         """Whether the last ``reload`` has left each user its password, account and listeners."""
         self.reload(security)
 
     def reload(self, security: SecurityConfig) -> None:
-        """Know the users of ``security`` and no others."""
-        logins = self._logins()
-        before = {name: user.config.password for name, user in self._users.items()}
-        same_token = security.token == self._security.token
-        self._security = security
-        self._users.clear()
-        self._keys.clear()
-        self._add(GLOBAL, security.users, security.default_permissions)
+        """Know the users of ``security`` and no others; those that are as before stay the same objects."""
+        users, keys = self._users, self._keys
+        self._same_token = security.token == self._security.token
+        self._security, self._users, self._keys = security, {}, {}
+        self._new_passwords, self.same_logins = set(), True
+        self._add(GLOBAL, security.users, security.default_permissions, users, keys)
         for account in security.accounts:
-            self._add(account.name, account.users, account.default_permissions)
-        self._unchanged = {name for name, user in self._users.items() if before.get(name) == user.config.password}
-        self._unchanged.update([*self._keys, REDACTED] if same_token else self._keys)
-        self.same_logins = self._logins() == logins
+            self._add(account.name, account.users, account.default_permissions, users, keys)
+        if len(users) != len(self._users) or len(keys) != len(self._keys):
+            self.same_logins = False
         anonymous = security.no_auth_user
         self._anonymous = self._users.get(anonymous) or self._keys.get(anonymous)
         self.required = bool(self._users or self._keys or security.token)
@@ -124,23 +138,39 @@ class StaticUsers(Authenticator):
             self._anonymous = _User(GLOBAL, UserConfig(_ANYBODY), None)
         self.nonce = bool(self._keys)
 
-    def _add(self, account: str, users: tuple[UserConfig, ...], default: Permissions | None) -> None:
-        callout = self._security.callout
-        is_asked = callout is not None and not callout.allowed_accounts and callout.account == account
-        for config in users:
-            user = _User(account, config, default)
-            if is_asked:
-                user.permissions = (user.permissions or Permissions()).without(publish=(CALLOUT_REQUESTS,))
+    def _add(
+        self,
+        account: str,
+        configs: tuple[UserConfig, ...],
+        default: Permissions | None,
+        users: dict[str, _User],
+        keys: dict[str, _User],
+    ) -> None:
+        """Know the users of an account; ``users`` and ``keys`` are all that were known before."""
+        for config in configs:
+            user = keys.get(config.nkey) if config.nkey else users.get(config.name)
+            if user is None or not user.is_of(account, config, default):
+                user = self._succeed(user, _User(account, config, default))
             if config.nkey:
                 self._keys[config.nkey] = user
             else:
                 self._users[config.name] = user
 
-    def _logins(self) -> dict[str, tuple[str, str, frozenset[ConnectionType]]]:
-        return {
-            name: (user.account, user.config.password, user.config.connection_types)
-            for name, user in [*self._users.items(), *self._keys.items()]
-        }
+    def _succeed(self, before: _User | None, user: _User) -> _User:
+        """Return ``user``, which takes the place of the one ``before``, and note what differs."""
+        callout, config = self._security.callout, user.config
+        if callout is not None and not callout.allowed_accounts and callout.account == user.account:
+            user.permissions = (user.permissions or Permissions()).without(publish=(CALLOUT_REQUESTS,))
+        if not user.logs_in_like(before):
+            self.same_logins = False
+            if not config.nkey and (before is None or before.config.password != config.password):
+                self._new_passwords.add(config.name)
+        return user
+
+    def stands(self, admitted: Admitted) -> bool:
+        """Tell whether ``admitted`` was granted to a user of which no reload has changed anything since."""
+        user = self._users.get(admitted.user) or self._keys.get(admitted.user)
+        return user is not None and user.admitted() is admitted
 
     def account_of(self, name: str) -> str:
         """Return the account of the user, or the key, ``name``; empty where it is none."""
@@ -153,10 +183,10 @@ class StaticUsers(Authenticator):
         """Return what a connected user is granted after a reload; None where the password is another one."""
         if name == _ANYBODY and self._anonymous is not None and self._anonymous.name == name:
             return self._anonymous.admitted()
-        if name not in self._unchanged:
-            return None
         if name == REDACTED:
-            return Admitted(GLOBAL, REDACTED)
+            return Admitted(GLOBAL, REDACTED) if self._same_token else None
+        if name in self._new_passwords:
+            return None
         user = self._users.get(name) or self._keys.get(name)
         return None if user is None else user.admitted()
 

@@ -1,15 +1,15 @@
 """What accounts make of their messages and share with each other, as their configurations say (PRO-ACC-002).
 
-Whenever a configuration changes, all ways between accounts are laid anew.  An import counts only where the export it
-needs is there and meant for the importer.
+An import counts only where the export it needs is there and meant for the importer.  When imports or exports change,
+those ways between accounts are laid anew that are not the same afterwards.
 """
 
 from __future__ import annotations
 
-from typing import final
+from typing import TypeAlias, final
 
 from refjs.account.account import Account, StreamLink
-from refjs.account.config import MappingConfig, ServiceImport, StreamImport
+from refjs.account.config import AccountConfig, MappingConfig, ServiceExport, ServiceImport, StreamImport
 from refjs.account.mapping import default_domain_mapping, domain_mappings, make_mappings
 from refjs.account.route import ServiceRoute
 from refjs.account.sharing_rules import (
@@ -28,6 +28,27 @@ from refjs.subject.grammar import is_valid_pattern
 from refjs.subject.interest import Interest
 from refjs.types.units import Subject
 
+_Stream: TypeAlias = tuple[Account, StreamImport]
+"""An import of messages that counts, with its exporter."""
+_Service: TypeAlias = tuple[Account, ServiceExport, ServiceImport]
+"""An import of a service that counts, with its exporter and what that offers."""
+
+
+@final
+class _Ways:
+    """What is laid for one account, by ``config``."""
+
+    def __init__(self, account: Account) -> None:
+        self.account = account
+        self.config = account.config
+        self.streams: list[_Stream] = []
+        self.watch: _ImporterWatch | None = None
+        self.services: list[_Service] = []
+        self.callers = 0
+        """How many imports lead to its services."""
+        self.shadows: list[Subscription] = []
+        """One for each of its ``service_routes``."""
+
 
 @final
 class Sharing(AccountWatcher):
@@ -36,21 +57,33 @@ class Sharing(AccountWatcher):
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.answers = ServiceReplies(engine)
-        self._watches: list[_ImporterWatch] = []
-        self._shadows: list[tuple[Account, Subscription]] = []
+        self._ways: dict[str, _Ways] = {}
         self._attractions: dict[str, Subscription] = {}
-        self._parties: set[str] = set()
-        """The importing account, and the exporting one."""
+        self._exporters: set[str] = set()
+        """The accounts that are imported from, whether they are there or not, and some that were."""
         self._made: dict[str, list[ServiceImport]] = {}
         """The imports of services that have their routes; those of claims are checked nowhere else."""
-        self._ready = False
+        self._changed: dict[str, _Ways] = {}
+        """Of the accounts that came, went, or share otherwise since ways were laid."""
+        self._is_waiting = True
         engine.farewells.append(self.answers.requester_gone)
         engine.accounts.watch(self)
-        self._ready = True
+        self.go_on()
+
+    def wait(self) -> None:
+        """Lay no ways until ``go_on``: many accounts may change, and nothing is published meanwhile."""
+        self._is_waiting = True
+
+    def go_on(self) -> None:
+        """Follow what has changed since ``wait``, and from now on each change at once."""
+        self._is_waiting = False
         self._lay_ways()
 
     def account_added(self, account: Account) -> None:
-        self.account_changed(account)
+        if account.name not in self._ways:  # else it was here before
+            self._ways[account.name] = _Ways(account)
+        self._map(account)
+        self._follow(account)
 
     def cluster_named(self) -> None:
         """Follow the cluster's name, to which mappings may be bound."""
@@ -62,12 +95,17 @@ class Sharing(AccountWatcher):
 
     def account_changed(self, account: Account) -> None:
         self._map(account)
-        config = account.config
-        if config.stream_imports or config.service_imports or account.name in self._parties:
-            self._lay_ways()
+        if not _share_alike(self._ways[account.name].config, account.config):
+            self._follow(account)
+        self._ways[account.name].config = account.config
 
     def account_removed(self, account: Account) -> None:
-        if account.name in self._parties:
+        self._follow(account)
+
+    def _follow(self, account: Account) -> None:
+        ways = self._changed[account.name] = self._ways[account.name]
+        ways.config = account.config
+        if not self._is_waiting:
             self._lay_ways()
 
     def _mappings_of(self, account: Account) -> list[MappingConfig]:
@@ -84,77 +122,104 @@ class Sharing(AccountWatcher):
     # -- ways ---------------------------------------------------------------------------------------------------
 
     def _lay_ways(self) -> None:
-        if not self._ready:
-            return
-        old_watches, self._watches = self._watches, []
-        old_shadows, self._shadows = self._shadows, []
-        accounts = list(self._engine.accounts.by_name.values())
-        changed = {
-            account.name for account in accounts if account.links is not None or account.service_routes is not None
-        }
-        self._parties = {name for account in accounts for name in _parties(account)}
-        for account in accounts:
-            account.links = None
-        for account in accounts:
-            self._link_streams(account)
-        self._made = {}
-        served = {name for account in accounts for name in self._open_services(account)}
-        for account in accounts:
-            if account.name in served:
-                self._open_answers(account)
-            if account.links is not None or account.service_routes is not None or account.name in changed:
-                account.forget_routes()
+        """Let the ways be what the configurations say."""
+        old_watches: list[_ImporterWatch] = []
+        opened: dict[_Ways, None] = {}
+        for ways in self._take_concerned():
+            is_there = ways.account.name in self._engine.accounts.by_name
+            streams = self._streams_of(ways.account) if is_there else []
+            if streams != ways.streams:
+                old_watches += [] if ways.watch is None else [ways.watch]
+                ways.streams, ways.watch = streams, self._link_streams(ways.account, streams)
+            services = self._services_of(ways.account) if is_there else []
+            if services != ways.services:
+                opened[ways] = None
+                self._count_callers(services, 1, opened)
+                self._count_callers(ways.services, -1, opened)
+                ways.services = services
+        for ways in opened:
+            self._open_services(ways)
         for watch in old_watches:  # after the new ones began, so that what both want never ends
             watch.end()
-        for account, shadow in old_shadows:
-            account.lift_shadow(shadow)
 
-    def _link_streams(self, importer: Account) -> None:
-        links: list[tuple[Account, StreamLink]] = []
+    def _take_concerned(self) -> list[_Ways]:
+        """Return, once, the accounts that have changed; all of them where others may depend on one of those."""
+        changed, self._changed = self._changed, {}
+        for name, ways in changed.items():
+            self._made.pop(name, None)
+            self._exporters.update(_exporters_of(ways.config))
+        if not any(self._concerns_others(ways.config) for ways in changed.values()):
+            return list(changed.values())
+        there = self._engine.accounts.by_name
+        self._made = {}
+        self._exporters = {name for account in there.values() for name in _exporters_of(account.config)}
+        return [self._ways[name] for name in there] + [ways for name, ways in changed.items() if name not in there]
+
+    def _concerns_others(self, config: AccountConfig) -> bool:
+        """Tell whether an account is imported from, or may be in a cycle, where the order of accounts decides."""
+        if config.name in self._exporters:
+            return True
+        return any(closes_cycle(config.name, item, self._made) for item in config.service_imports)
+
+    def _streams_of(self, importer: Account) -> list[_Stream]:
+        found: list[_Stream] = []
         for item in importer.config.stream_imports:
-            exporter = self._exporter_of_stream(importer, item)
-            if exporter is not None:
-                transform = stream_transform(item)
-                assert not isinstance(transform, str), transform
-                link = StreamLink(importer, item.subject.encode(), transform)
-                if exporter.links is None:
-                    exporter.links = Interest()
-                exporter.links.insert(link.source, link)
-                links.append((exporter, link))
-        if links:
-            self._watches.append(_ImporterWatch(self._engine, importer, links))
+            exporter = self._engine.accounts.get(item.account)
+            export = None if exporter is None else find_stream_export(exporter.config, importer.name, item)
+            if exporter is not None and export is not None and not isinstance(stream_transform(item), str):
+                found.append((exporter, item))
+        return found
 
-    def _exporter_of_stream(self, importer: Account, item: StreamImport) -> Account | None:
-        exporter = self._engine.accounts.get(item.account)
-        if exporter is None or find_stream_export(exporter.config, importer.name, item) is None:
-            return None
-        return None if isinstance(stream_transform(item), str) else exporter
+    def _link_streams(self, importer: Account, streams: list[_Stream]) -> _ImporterWatch | None:
+        links: list[tuple[Account, StreamLink]] = []
+        for exporter, item in streams:
+            transform = stream_transform(item)
+            assert not isinstance(transform, str), transform
+            link = StreamLink(importer, item.subject.encode(), transform)
+            if exporter.links is None:
+                exporter.links = Interest()
+            exporter.links.insert(link.source, link)
+            exporter.forget_routes()
+            links.append((exporter, link))
+        return _ImporterWatch(self._engine, importer, links) if links else None
 
-    def _open_services(self, importer: Account) -> list[str]:
-        """Open the ways to the services that ``importer`` imports; return the accounts that answers pass through."""
-        importer.service_routes = None
-        served: list[str] = []
+    def _services_of(self, importer: Account) -> list[_Service]:
+        """Return the imports of services that count, and note them as made."""
+        found: list[_Service] = []
         for item in importer.config.service_imports:
-            exporter = self._open_service(importer, item)
-            if exporter is not None:
-                served += [importer.name, exporter.name]
-        return served
+            exporter = self._engine.accounts.get(item.account)
+            export = None if exporter is None else find_service_export(exporter.config, importer.name, item)
+            if exporter is None or export is None or isinstance(service_transform(item), str):
+                continue
+            if not closes_cycle(importer.name, item, self._made):
+                self._made.setdefault(importer.name, []).append(item)
+                found.append((exporter, export, item))
+        return found
 
-    def _open_service(self, importer: Account, item: ServiceImport) -> Account | None:
-        exporter = self._engine.accounts.get(item.account)
-        export = None if exporter is None else find_service_export(exporter.config, importer.name, item)
-        transform = service_transform(item)
-        if exporter is None or export is None or isinstance(transform, str):
-            return None
-        if closes_cycle(importer.name, item, self._made):
-            return None
-        self._made.setdefault(importer.name, []).append(item)
-        pattern = item.subject.encode() if transform is None else transform.source
-        service_route = ServiceImportRoute(
-            self._engine, self.answers, importer, exporter, export, transform, share=item.share
-        )
-        self._insert(importer, pattern, service_route)
-        return exporter
+    def _count_callers(self, services: list[_Service], delta: int, opened: dict[_Ways, None]) -> None:
+        """Count imports at their exporters; ``opened`` gets those that have their first caller, or none any more."""
+        for exporter, _, _ in services:
+            ways = self._ways[exporter.name]
+            if 0 in (ways.callers, ways.callers + delta):
+                opened[ways] = None
+            ways.callers += delta
+
+    def _open_services(self, ways: _Ways) -> None:
+        """Open the ways to the services that an account imports, and for the answers that pass through it."""
+        account, old_shadows = ways.account, ways.shadows
+        account.service_routes, ways.shadows = None, []
+        for exporter, export, item in ways.services:
+            transform = service_transform(item)
+            assert not isinstance(transform, str), transform
+            service_route = ServiceImportRoute(
+                self._engine, self.answers, account, exporter, export, transform, share=item.share
+            )
+            self._insert(account, item.subject.encode() if transform is None else transform.source, service_route)
+        if ways.services or ways.callers:
+            self._open_answers(account)
+        account.forget_routes()
+        for shadow in old_shadows:
+            account.lift_shadow(shadow)
 
     def _open_answers(self, account: Account) -> None:
         service_route = self.answers.of(account)
@@ -174,14 +239,18 @@ class Sharing(AccountWatcher):
         account.service_routes.insert(pattern, service_route)
         shadow = Subscription(pattern)
         account.cast_shadow(shadow)
-        self._shadows.append((account, shadow))
+        self._ways[account.name].shadows.append(shadow)
 
 
-def _parties(account: Account) -> set[str]:
-    """Return ``account``, where it imports, with those it imports from."""
-    others = [item.account for item in account.config.stream_imports]
-    others += [item.account for item in account.config.service_imports]
-    return {account.name, *others} if others else set()
+def _exporters_of(config: AccountConfig) -> list[str]:
+    """Return the accounts that one imports from."""
+    return [item.account for item in config.stream_imports] + [item.account for item in config.service_imports]
+
+
+def _share_alike(one: AccountConfig, other: AccountConfig) -> bool:
+    """Tell whether two configurations export and import the same."""
+    same_exports = one.stream_exports == other.stream_exports and one.service_exports == other.service_exports
+    return same_exports and one.stream_imports == other.stream_imports and one.service_imports == other.service_imports
 
 
 @final
@@ -204,9 +273,14 @@ class _ImporterWatch:
         importer.observers.append(self._changed)
 
     def end(self) -> None:
-        """Want nothing any more."""
+        """Take the links away, and want nothing any more."""
         self._importer.observers.remove(self._changed)
-        for place, (exporter, _) in enumerate(self._links):
+        for place, (exporter, link) in enumerate(self._links):
+            assert exporter.links is not None, "it has this link"
+            exporter.links.remove(link.source, link)
+            if not len(exporter.links):
+                exporter.links = None
+            exporter.forget_routes()
             for shadow in self._shadows[place].values():
                 exporter.lift_shadow(shadow)
 

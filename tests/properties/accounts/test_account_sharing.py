@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 from hypothesis import given, settings
@@ -17,10 +18,12 @@ from refjs.account.config import (
     SecurityConfig,
     ServiceImport,
 )
+from refjs.engine.events import SecurityChanged
 from refjs.engine.options import BrokerOptions
 from refjs.subject.grammar import matches
 from refjs.testing.virtual import VirtualServer
 from tests.support.random_accounts import NAMES, PUBLISHED, SUBSCRIBED, renamed, securities
+from tests.support.virtual_api import enter
 
 _FRAME = re.compile(rb"H?MSG (\S+) (\S+)")
 
@@ -83,3 +86,42 @@ def test_messages_cross_by_exports_and_imports_alone(
         )
 
         assert found == _expected(security, subscribed, name, subject), (name, subject)
+
+
+def _heard(server: VirtualServer) -> list[object]:
+    """Return what each account hears of all that is published in each, and what others want of it."""
+    accounts = server.broker.accounts.by_name
+    clients = [enter(server, name, "SUB > 1") for name in NAMES if name in accounts]
+    heard: list[object] = []
+    for client in clients:
+        client.send(b"".join([b"PUB %b 0\r\n\r\n" % subject.encode() for subject in PUBLISHED]))
+        heard += [Counter(_FRAME.findall(each.receive())) for each in clients]
+    for account in [accounts[name] for name in NAMES if name in accounts]:
+        wanted = Counter(b"_R_" if each.subject.startswith(b"_R_.") else each.subject for each in account.shadows)
+        heard.append((wanted, account.links is None, account.service_routes is None))
+    for client in clients:
+        client.close()
+    return heard
+
+
+@pytest.mark.req("PRO-ACC-002", "CFG-RLD-002")
+@settings(max_examples=100, deadline=None)
+@given(
+    securities(),
+    st.lists(st.tuples(securities(), st.sets(st.sampled_from(NAMES)), st.sampled_from(("", "", *NAMES))), max_size=3),
+)
+def test_reloads_leave_the_ways_that_a_start_lays(
+    first: SecurityConfig, reloads: list[tuple[SecurityConfig, set[str], str]]
+) -> None:
+    """Whichever accounts change, go or come back, they share what they would on a server that starts so."""
+    server = VirtualServer(BrokerOptions(security=first, jetstream=False))
+    configs = first.accounts
+    for other, changed, gone in reloads:
+        _heard(server)  # so that routes are known
+        configs = tuple(new if new.name in changed else old for old, new in zip(configs, other.accounts, strict=True))
+        there = {config.name: config for config in configs if config.name != gone}
+        server.turn(SecurityChanged(replace(first, accounts=tuple(there.values()))))
+        ordered = tuple(there[name] for name in server.broker.accounts.by_name if name in there)
+        fresh = VirtualServer(BrokerOptions(security=replace(first, accounts=ordered), jetstream=False))
+
+        assert _heard(server) == _heard(fresh)
