@@ -98,9 +98,9 @@ class ClaimedAccounts:
         """Take what the store holds now of every account that is known; one that is gone loses its connections."""
         for name in list(self._claims):
             token = self.store.load(name)
-            if token:
+            if token and token != self._claims[name].claims.token:
                 self.update(name, token)
-            elif name != self._engine.accounts.system.name:
+            elif not token and name != self._engine.accounts.system.name:
                 self.forget(name, VIOLATION)
 
     def forget(self, name: str, text: str = EXPIRED) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.account.external_services import MemoryClaims
+from refjs.engine.events import SecurityChanged
 from refjs.testing.identities import Key, account_key, account_token, token, user_key, user_token
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from refjs.types.units import SECOND
@@ -79,3 +80,21 @@ def test_an_exporter_may_come_late() -> None:
         claimed.saved(pair.exporter.public, text)
         pair.publish(server)
         assert client.receive() == expected
+
+
+@pytest.mark.req("CFG-RLD-002")
+def test_a_reload_takes_only_those_claims_anew_that_are_others() -> None:
+    """The importer's token is the same and is not read again; its import follows the exporter's new one."""
+    pair = Pair(exports=[])
+    server, store = pair.start()
+    client = pair.importer(server)
+    pair.world.kept[pair.exporter.public] = pair.token([pair.export])
+    store.replace(tuple(pair.world.kept.items()))
+    server.log.clear()
+
+    server.turn(SecurityChanged(server.broker.options.security))
+
+    taken = [line.text for line in server.log if line.text.startswith("Updating account claims")]
+    assert [pair.exporter.public in text for text in taken] == [True]
+    pair.publish(server)
+    assert client.receive() == b"MSG x.a 1 1\r\n!\r\n"
