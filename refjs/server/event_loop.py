@@ -151,11 +151,12 @@ class EventLoop:
 
     def reconfigure(self, limits: Limits, *, stalls: bool, tracer: protocol_trace.Tracer | None) -> None:
         """Hold every connection to ``limits``, and trace with ``tracer``, if at all."""
-        self.limits = limits
+        before, self.limits = self.limits, limits
         self.stalls = stalls
         self.tracer = tracer
-        for conversation in self._conversations.values():
-            conversation.limit(limits)
+        if limits != before:
+            for conversation in self._conversations.values():
+                conversation.limit(limits)
 
     def pending(self, conn: ConnId) -> int:
         """Return how many bytes wait for a connection to take them."""

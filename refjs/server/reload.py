@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from hashlib import sha256
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeVar
 
-from refjs.account.config import SYSTEM, CalloutConfig
+from refjs.account.config import SYSTEM, AccountConfig, CalloutConfig, UserConfig
 from refjs.server.conf.values import ConfigError
 from refjs.server.links import leafnode_reload
 from refjs.server.log.go_text import go_flag, go_seconds
@@ -16,6 +16,8 @@ from refjs.server.settings.unsupported import warning
 from refjs.types.sizes import friendly_size
 from refjs.types.time_text import format_duration
 from refjs.types.units import Nanos
+
+T = TypeVar("T")
 
 _UNSUPPORTED: Final = "config reload not supported for"
 
@@ -138,6 +140,34 @@ def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
     if old.metadata != new.metadata:
         lines.append("Reloaded: metadata")
     return lines + _not_served(old, new)
+
+
+def with_known_records(old: ServerOptions, new: ServerOptions) -> ServerOptions:
+    """Return ``new`` with the very records of ``old`` for the accounts and users that are the same.
+
+    That is for the thread that reads the file: the one that serves then sees at a glance what has not changed.
+    """
+    known = {account.name: account for account in old.security.accounts}
+    accounts = tuple(_known_account(known.get(account.name), account) for account in new.security.accounts)
+    users = _known_users(old.security.users, new.security.users)
+    default = _known(old.security.default_permissions, new.security.default_permissions)
+    return replace(new, security=replace(new.security, accounts=accounts, users=users, default_permissions=default))
+
+
+def _known_account(old: AccountConfig | None, new: AccountConfig) -> AccountConfig:
+    if old is None:
+        return new
+    default = _known(old.default_permissions, new.default_permissions)
+    return _known(old, replace(new, users=_known_users(old.users, new.users), default_permissions=default))
+
+
+def _known_users(old: tuple[UserConfig, ...], new: tuple[UserConfig, ...]) -> tuple[UserConfig, ...]:
+    known = {user: user for user in old}
+    return tuple(known.get(user, user) for user in new)
+
+
+def _known(old: T, new: T) -> T:
+    return old if old == new else new
 
 
 def _not_served(old: ServerOptions, new: ServerOptions) -> list[str]:

@@ -196,17 +196,20 @@ async def _reload(server: Server, flags: Values, lock: asyncio.Lock) -> str:
         return NO_FILE
     async with lock:
         try:
-            _go_on_with(server, await asyncio.get_running_loop().run_in_executor(None, _read_again, flags))
+            loop = asyncio.get_running_loop()
+            _go_on_with(server, await loop.run_in_executor(None, _read_again, flags, server.options))
         except (ConfigError, StartError) as error:
             server.log.write(Level.ERROR, f"{failed}: {error}")
             return str(error)
     return ""
 
 
-def _read_again(flags: Values) -> ServerOptions:
+def _read_again(flags: Values, before: ServerOptions) -> ServerOptions:
+    from refjs.server.reload import with_known_records  # noqa: PLC0415 - most are never reloaded
+
     options = read_options(flags)
     check(options)
-    return options
+    return with_known_records(before, options)
 
 
 def _go_on_with(server: Server, options: ServerOptions) -> None:

@@ -45,6 +45,7 @@ from refjs.server.options import (
     ServerOptions,
     WebSocketConfig,
 )
+from refjs.server.reload import with_known_records
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
 from refjs.testing.identities import operator_key, operator_token
@@ -464,3 +465,16 @@ def test_one_store(tmp_path: Path) -> None:
     path.write_text("jetstream {\n  store_dir: a\n}\n")
     refused = parse(["-c", str(path), "-sd", "b"])
     assert refused == Refuse(f"nats-server: {path}:2:3: Duplicate 'store_dir' configuration")
+
+
+@pytest.mark.req("CFG-RLD-002")
+def test_what_is_read_again_is_made_of_the_records_in_force(tmp_path: Path) -> None:
+    """Accounts and users that are as before are the same objects, and all is equal to what the file says."""
+    text = "accounts { A { users: [{user: a, password: a}] }, B { users: [{user: b, password: b}, {user: c%s}] } }"
+    old, new = (read(tmp_path / "server.conf", text % f", password: {password}") for password in "cd")
+
+    found = with_known_records(old, new)
+
+    assert found == new
+    assert found.security.accounts[0] is old.security.accounts[0]
+    assert found.security.accounts[1].users[0] is old.security.accounts[1].users[0]
