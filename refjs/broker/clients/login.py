@@ -175,6 +175,10 @@ class Logins:
         else:
             self._judge(connection, options, resolved(hashed, engine.crypto))
 
+    def being_checked(self) -> list[tuple[ConnId, Admitted]]:
+        """Return the connections whose password is being checked, each with what it is granted if that is right."""
+        return list(self._hoped.items())
+
     def hoped_for(self, conn: ConnId) -> Admitted | None:
         """Return, once, what a connection is granted if its password is right."""
         return self._hoped.pop(conn, None)

@@ -55,6 +55,7 @@ class SecurityReload:
                 self._look_again(connection)
             if connection.responder is not None:  # whether its permissions are others or not
                 connection.responder.forget_replies()
+        self._refuse_outdated_logins()
         for account in self._regranted.values():
             self._forget_routes_to(account)
         self._reviews.go_on()
@@ -74,6 +75,15 @@ class SecurityReload:
                     self._limited[config.name] = account
                 accounts.put(config)
         accounts.system = accounts.by_name[security.system_account]
+
+    def _refuse_outdated_logins(self) -> None:
+        """Refuse a client that logs in a second time, where its password is being checked for what a user was."""
+        router = self._engine.router
+        for conn, granted in self._logins.being_checked():
+            connection = router.connections[conn]
+            if connection.admitted is not None and not connection.closing and not self._users.stands(granted):
+                router.dirty.append(connection)
+                self._logins.refuse_stranger(connection)
 
     def _forget_routes_to(self, account: Account) -> None:
         """Forget the routes that have subscriptions of ``account``: its own, and those of accounts it imports from."""

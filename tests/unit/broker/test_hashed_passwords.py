@@ -5,7 +5,7 @@ from __future__ import annotations
 import bcrypt
 import pytest
 
-from refjs.account.config import SecurityConfig, UserConfig
+from refjs.account.config import Permissions, SecurityConfig, SubjectRule, UserConfig
 from refjs.broker.broker import Broker
 from refjs.engine.events import (
     CheckPassword,
@@ -17,6 +17,7 @@ from refjs.engine.events import (
     LeafReceived,
     PasswordChecked,
     Received,
+    SecurityChanged,
     Send,
 )
 from refjs.engine.options import BrokerOptions
@@ -158,3 +159,18 @@ def test_a_leaf_has_one_password_checked() -> None:
     effects = talk.broker.step(LeafReceived(leaf, LeafParser().feed(b'CONNECT {"user":"a","pass":"x"}\r\n' * 3)), 0)
     assert sum(isinstance(each, CheckPassword) for each in effects) == 1
     assert CloseConnection(leaf, "Protocol Violation") in effects
+
+
+@pytest.mark.req("PRO-AUT-002", "PRO-AUT-008")
+def test_a_second_login_gets_nothing_that_a_reload_has_taken_away_meanwhile() -> None:
+    """A client that is in, and whose other password is being checked while that user changes, is refused."""
+    talk = Talk()
+    talk.say(ONE, login("b", "plain"))
+    talk.say(ONE, login("a", "secret") + b"SUB x 1\r\nPUB x 0\r\n\r\n")
+    bound = UserConfig("a", HASH, permissions=Permissions(subscribe=SubjectRule(deny=("x",))))
+
+    effects = talk.broker.step(SecurityChanged(SecurityConfig(users=(bound, SECURITY.users[1]))), 0)
+    effects += talk.broker.step(PasswordChecked(ONE, matches=True), 0)
+
+    sent = [each.data for each in effects if isinstance(each, Send) and each.conn == ONE]
+    assert sent == [b"-ERR 'Authorization Violation'\r\n"]
