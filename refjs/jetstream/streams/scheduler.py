@@ -25,13 +25,18 @@ _PACE: Final = 250 * MILLISECOND
 
 @final
 class Scheduler:
-    """The schedules of one stream; ``propose`` lets one fire, ``stored_as`` is the stream's transform."""
+    """The schedules of one stream; ``propose`` lets one fire at a ``stamp``, ``stored_as`` is its transform."""
 
     def __init__(
-        self, engine: Engine, propose: Callable[[Fire], None], stored_as: Callable[[Subject], Subject]
+        self,
+        engine: Engine,
+        propose: Callable[[Fire], None],
+        stamp: Callable[[], Nanos],
+        stored_as: Callable[[Subject], Subject],
     ) -> None:
         self._engine = engine
         self._propose = propose
+        self._stamp = stamp
         self._stored_as = stored_as
         self._due: list[tuple[Nanos, Seq]] = []
         self._waits_for: Nanos = 0
@@ -102,15 +107,14 @@ class Scheduler:
         while stream is not None and self._due and self._due[0][0] <= now:
             _, seq = heappop(self._due)
             if seq in stream.schedules.fired:
-                self._fire(stream.store.must_get(seq), now)
+                self._fire(stream.store.must_get(seq))
         self._wait()
 
-    def _fire(self, schedule: StoredMessage, now: Nanos) -> None:
-        assert self._stream is not None
+    def _fire(self, schedule: StoredMessage) -> None:
         block = schedule.headers()
         pattern, offset = pattern_of(block), self._offset_of(block)
         assert pattern is not None, "only what has a pattern is due"
-        stamp = max(now, self._stream.stamp)
+        stamp = self._stamp()
         following = pattern.next_after(stamp, offset)
         ahead = 0 if following is None else offset(following)
         target = target_of(schedule)

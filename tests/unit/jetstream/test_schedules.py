@@ -216,3 +216,17 @@ def test_only_a_schedule_can_be_ended(scheduler: bytes) -> None:
     block = headers.build(b"", [(b"Nats-Scheduler", scheduler), (b"Nats-Schedule-Next", b"purge")])
     client.send(wire.hpub(b"s.1", block, b"x", b"answer"))
     assert b'"err_code":10212' in client.receive()
+
+
+@pytest.mark.req("STR-SCH-005", "STR-SEQ-006")
+def test_what_fires_while_the_clock_is_behind_has_a_time_of_its_own() -> None:
+    """Each message is a nanosecond younger than the one before it, as those are that clients publish then."""
+    disk = MemoryDisk()
+    client = _client(VirtualServer(now=START + 100 * SECOND, disk=disk))
+    for subject in (b"s.1", b"s.2"):
+        _schedule(client, f"@at {_at(1)}", subject=subject)
+    behind = VirtualServer(now=START, disk=disk)
+    client = _client(behind)
+    behind.advance(2 * SECOND)
+
+    assert [parse_time(time) - START - 100 * SECOND for time, _ in _fired(client)] == [1, 2]

@@ -1,0 +1,38 @@
+"""A stream whose leader has a clock that is behind the times of its messages."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.types.time_text import parse_time
+from refjs.types.units import MILLISECOND, MINUTE, SECOND
+from refjs.wire import headers
+from tests.support.cluster_net import cluster
+
+
+@pytest.mark.req("STR-SCH-005", "STR-SEQ-006")
+def test_what_a_schedule_fires_is_not_older_than_a_publish_on_its_way() -> None:
+    """Times never fall along the stream (P13), though the publish before was not committed when the schedule fired."""
+    net = cluster()
+    config = {"name": "S", "subjects": ["s.*"], "num_replicas": 3, "allow_msg_schedules": True}
+    net.connect("n1").api("STREAM.CREATE.S", config)
+    net.run(SECOND)
+    for name in net.names:
+        net.kill(name)
+    net.now -= 10 * MINUTE
+    for name in net.names:
+        net.start(name)
+    net.elect()
+    client = net.connect(net.elect("/S-"))
+    pairs = [(b"Nats-Schedule", b"@at 2020-01-01T00:00:00Z"), (b"Nats-Schedule-Target", b"s.fired")]
+    client.request("s.schedule", block=headers.build(b"", pairs))
+    net.run(245 * MILLISECOND)
+    for _ in range(10):
+        client.pub("s.plain")
+        net.run(MILLISECOND)
+    net.run(SECOND)
+
+    messages = [client.api("STREAM.MSG.GET.S", {"seq": seq})["message"] for seq in range(2, 13)]
+    assert "s.fired" in [message["subject"] for message in messages[1:-1]]
+    times = [parse_time(message["time"]) for message in messages]
+    assert times == sorted(times)
