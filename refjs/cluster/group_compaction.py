@@ -73,9 +73,9 @@ class GroupCompaction:
     def _postpones(self, group: Group, jetstream: JetStream) -> bool:
         """Write a part of the state ahead, where others wait meanwhile; tell whether the rest has time."""
         host = jetstream.host_of(group.name)
-        if host is None or group.body_store is None or not host.engine.options.in_parts:
+        if host is None or not host.engine.options.in_parts:
             return False
-        return group.body_store.prepare(host.replica)
+        return host.is_counting() or (group.body_store is not None and group.body_store.prepare(host.replica))
 
     def _offer(self, group: Group, jetstream: JetStream) -> None:
         """Let followers have the whole state, unless a part of it is lost here: then another server is to lead."""

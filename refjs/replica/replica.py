@@ -11,7 +11,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import Final, assert_never, final
 
-from refjs.consumer.consumer import Applied, Consumer, Delivery, patterns_of
+from refjs.consumer.consumer import Applied, Consumer, Delivery, Start, patterns_of
 from refjs.consumer.entries import ConsumerEntry, Deliver, Reconfigure, Reset
 from refjs.consumer.snapshot import read_consumer, write_consumer
 from refjs.replica import retention
@@ -27,8 +27,9 @@ from refjs.replica.entries import (
     RareEntry,
     Refill,
 )
+from refjs.replica.late_counts import LateCounts
 from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, Judged
-from refjs.replica.start_position import find_start
+from refjs.replica.start_position import find_start, start_to_count_from
 from refjs.storage.body_store import BodyStore
 from refjs.storage.codec import CorruptData, Reader, Writer, digest
 from refjs.stream.atomic_batch import check_batch
@@ -49,7 +50,7 @@ from refjs.stream.entries import (
     Stored,
 )
 from refjs.stream.schedules import target_of
-from refjs.stream.search import count_from, next_matching
+from refjs.stream.search import count_from, is_much_to_count, next_matching
 from refjs.stream.snapshot import (
     copy_stream,
     read_stream,
@@ -90,6 +91,7 @@ class Replica:
         self.consumers: dict[str, Consumer] = {}
         self._interest: Interest[Consumer] = Interest()
         self._strayed: dict[str, Consumer] = {}  # those that delivered what their filter would not let through now
+        self.late_counts = LateCounts()
         self.terminated: list[tuple[str, Delivery]] = []
         """Deliveries that ended because their message left the stream; taken by the leader for its advisories."""
         self.erased: list[StoredMessage] = []
@@ -213,6 +215,8 @@ class Replica:
 
     def _tell_removed(self, *, purged: bool = False) -> None:
         for message in self.stream.take_removed():
+            if self.late_counts.tallies:
+                self.late_counts.removed(message)
             for consumer in self._concerned(message.subject):
                 delivery = consumer.removed(message, self.stream.stamp, purged=purged)
                 if delivery is not None and consumer.wants(message.subject):
@@ -236,6 +240,7 @@ class Replica:
             self._tell_removed(purged=True)
             for consumer in consumers:
                 consumer.emptied()
+                self.late_counts.forget(consumer)
             self.is_emptied |= outcome.count > 0
             self._tell_purged(entry.subject)
         return outcome
@@ -297,8 +302,11 @@ class Replica:
         consumer = self.consumers.get(entry.name)
         if consumer is None:
             config = decode_consumer_config(entry.config)
-            start = find_start(self.stream, config, entry.stamp)
+            seq = start_to_count_from(self.stream, config, entry.stamp) if self.late_counts.are_allowed else 0
+            start = Start(seq, 0, []) if seq else find_start(self.stream, config, entry.stamp)
             consumer = Consumer(entry.name, config, entry.stamp, start)
+            if seq:
+                self.late_counts.begin(self.stream.store, consumer)
             self.consumers[entry.name] = consumer
             self._index(consumer)
         else:
@@ -321,7 +329,7 @@ class Replica:
     def _reset(self, consumer: Consumer, entry: Reset) -> Applied:
         kept = retention.kept_for(self.stream, consumer)
         applied = consumer.apply(entry)
-        consumer.num_pending = count_from(self.stream.store, consumer.filters, consumer.next_seq)
+        self._count_anew(consumer)
         self._strayed.pop(consumer.name, None)
         retention.let_go(self.stream, kept, self.interested)
         self._tell_removed()
@@ -332,8 +340,18 @@ class Replica:
         store = self.stream.store
         first = [message for seq in consumer.first if (message := store.get(seq)) is not None]
         consumer.first = OrderedDict.fromkeys([each.seq for each in first if consumer.wants(each.subject)])
-        consumer.num_pending = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq)
+        self._count_anew(consumer)
         self._note_strayed(consumer)
+
+    def _count_anew(self, consumer: Consumer) -> None:
+        """Count what waits for ``consumer``; later, where that is much and may wait."""
+        store, late = self.stream.store, self.late_counts
+        late.forget(consumer)
+        consumer.num_pending = len(consumer.first)
+        if late.are_allowed and is_much_to_count(store, consumer.filters, consumer.next_seq):
+            late.begin(store, consumer)
+        else:
+            consumer.num_pending += count_from(store, consumer.filters, consumer.next_seq)
 
     def _note_strayed(self, consumer: Consumer) -> None:
         """Remember ``consumer`` where its filter does not tell any more whom a removed message concerns."""
@@ -364,6 +382,7 @@ class Replica:
             return ConsumerGone(found=False)
         self._unindex(consumer)
         self._strayed.pop(name, None)
+        self.late_counts.forget(consumer)
         retention.consumer_deleted(self.stream, self.without(name), was_last=not self.consumers)
         self._tell_removed()
         return ConsumerGone(found=True)
@@ -479,6 +498,7 @@ class Replica:
         return self._of(self.revision, stream, Reader(writer.done()), refilling=self.refilling), lost
 
     def _write_rest(self, writer: Writer) -> None:
+        self.late_counts.finish(self.stream.store)
         writer.u64(len(self.consumers))
         for name in sorted(self.consumers):
             write_consumer(writer, self.consumers[name])
@@ -511,6 +531,7 @@ class Replica:
     def check_invariants(self) -> None:
         """Assert every invariant, those between the stream and its consumers among them."""
         self.stream.check_invariants()
+        self.late_counts.finish(self.stream.store)
         for consumer in self.consumers.values():
             consumer.check_invariants()
             self._check_consumer(consumer)

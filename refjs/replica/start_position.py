@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import assert_never
 
 from refjs.consumer.consumer import Start, patterns_of
-from refjs.stream.search import count_from, last_matching, last_per_subject, next_matching, seq_at
+from refjs.stream.search import count_from, is_much_to_count, last_matching, last_per_subject, next_matching, seq_at
 from refjs.stream.store import MessageStore
 from refjs.stream.stream import Stream
 from refjs.subject.grammar import ANY_REST
@@ -23,6 +23,15 @@ def find_start(stream: Stream, config: ConsumerConfig, now: Nanos) -> Start:
         if first:
             return Start(store.last_seq + 1, len(first), first)
     return _start_at(store, filters, start_seq(stream, config, now))
+
+
+def start_to_count_from(stream: Stream, config: ConsumerConfig, now: Nanos) -> Seq:
+    """Return where ``find_start`` lets a consumer start, if it has much to count there; else 0."""
+    filters = patterns_of(config)
+    if not filters or config.deliver_policy is DeliverPolicy.LAST_PER_SUBJECT:
+        return 0
+    seq = start_seq(stream, config, now)
+    return seq if is_much_to_count(stream.store, filters, seq) else 0
 
 
 def _start_at(store: MessageStore, filters: list[Subject], seq: Seq) -> Start:

@@ -13,6 +13,8 @@ from refjs.types.units import Nanos, Seq, Subject
 
 _NEAR: Final = 32
 """How many messages are looked at one by one: behind them a look at many at a time costs less."""
+_MANY: Final = 1 << 15
+"""As many messages are counted at once."""
 
 
 def next_matching(store: MessageStore, patterns: list[Subject], seq: Seq) -> StoredMessage | None:
@@ -124,8 +126,20 @@ def count_from(store: MessageStore, patterns: list[Subject], seq: Seq) -> int:
     return store.count_from(seq) - store.count_from(seq, others)
 
 
+def is_much_to_count(store: MessageStore, patterns: list[Subject], seq: Seq) -> bool:
+    """Tell whether ``count_from`` may have to look at very many messages."""
+    if not patterns or ANY_REST in patterns or not store.first_seq < seq < store.last_seq - _MANY:
+        return False
+    return not any(store.subjects.is_covered_by(pattern) for pattern in patterns)
+
+
+def new_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
+    """Return a count for ``store.count_on``, of which the store knows nothing."""
+    return Tally(patterns, seq, store.last_seq + 1, {each.subject: each.number for each in _chains(store, patterns)})
+
+
 def begin_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
     """Return what ``store.count_on`` goes on with until ``count_from`` has little left to count."""
-    tally = Tally(patterns, seq, store.last_seq + 1, {each.subject: each.number for each in _chains(store, patterns)})
+    tally = new_tally(store, patterns, seq)
     store.tallies = [*store.tallies[1 - TALLIES_MAX :], tally]
     return tally

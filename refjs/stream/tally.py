@@ -1,4 +1,4 @@
-"""How many messages wait for a consumer that is about to be made: counted in parts, while others are served."""
+"""How many messages wait for a consumer that is new, or about to be made: counted in parts, while others are served."""
 
 from __future__ import annotations
 

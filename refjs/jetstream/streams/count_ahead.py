@@ -2,7 +2,7 @@
 
 A consumer that begins in the middle of a stream, with a filter, has the messages behind counted that match.  Of a
 million that takes as long as many requests; so the leader counts ahead (``stream.tally``), and the entry that makes the
-consumer finds the figure.  Other replicas count at once when they apply it.
+consumer finds the figure.  Other replicas count behind that entry (``replica.late_counts``).
 """
 
 from __future__ import annotations
@@ -14,14 +14,11 @@ from refjs.consumer.consumer import patterns_of
 from refjs.engine.timers import Alarm
 from refjs.jetstream.streams.sweep import SweptStream
 from refjs.replica.start_position import start_seq
-from refjs.stream.search import begin_tally
+from refjs.stream.search import begin_tally, is_much_to_count
 from refjs.stream.tally import Tally
-from refjs.subject.grammar import ANY_REST
 from refjs.types.config import ConsumerConfig, DeliverPolicy
 from refjs.types.units import Nanos
 
-_MANY: Final = 1 << 15
-"""As many messages are counted at once."""
 _INSIDE: Final = (DeliverPolicy.BY_START_SEQUENCE, DeliverPolicy.BY_START_TIME)
 
 
@@ -48,9 +45,9 @@ class _CountAhead:
 def count_ahead(stream: SweptStream, config: ConsumerConfig, go_on: Callable[[], None]) -> None:
     """Count what a new consumer of ``config`` will wait for, if that is much work, and then ``go_on`` and make it."""
     store, patterns = stream.replica.stream.store, patterns_of(config)
-    if stream.engine.options.in_parts and config.deliver_policy in _INSIDE and patterns and ANY_REST not in patterns:
+    if stream.engine.options.in_parts and config.deliver_policy in _INSIDE and patterns:
         seq = start_seq(stream.replica.stream, config, stream.stamp())
-        if store.first_seq < seq < store.last_seq - _MANY:
+        if is_much_to_count(store, patterns, seq):
             _CountAhead(stream, begin_tally(store, patterns, seq), go_on).count(stream.engine.now)
             return
     go_on()

@@ -46,6 +46,7 @@ from refjs.replica.entries import (
 )
 from refjs.replica.metadata_entries import AssignStream
 from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, Judged, replaces_others
+from refjs.storage.body_store import LostBodyError
 from refjs.storage.disk import DiskError
 from refjs.storage.log import Log
 from refjs.stream import copying, counter
@@ -104,6 +105,9 @@ class StreamHost(SweptStream):
         self._expiring = False  # that time has passed is proposed, and not yet committed
         self._alarm = Alarm(self._ring)
         self._crowded = Alarm(self._make_room)
+        self._counting = Alarm(self._count_on)
+        self._is_count_stuck = False
+        """Whether a count has met a lost part of the index; a group sees to such damage only while it is followed."""
         self._subscriptions: list[Subscription] = []
         self._listening_to = config
         self._mapping = map_subjects(engine, account, config)
@@ -136,8 +140,13 @@ class StreamHost(SweptStream):
             self.replica = self.engine.logs.restore(self.assignment, snapshot, self.engine.profile)
             if self.replica.revision >= self.assignment.revision:  # the server that made it has answered
                 self._pending_answers.settle(leading=False)
+        if self._is_count_stuck:
+            self._is_count_stuck = False
+            self.replica.late_counts.finish(self.replica.stream.store)
         self.drain()
         if self.log.leads() and not self.leading:
+            self.replica.late_counts.are_allowed = False
+            self.replica.late_counts.finish(self.replica.stream.store)
             self.leading = True
             self.restoring = begin_restore(self.engine, self.account, self._quota, self)
             if self.restoring is None:
@@ -151,6 +160,7 @@ class StreamHost(SweptStream):
     def discard(self) -> None:
         """Keep nothing of a stream that is no more, or never was one, for it could not be restored."""
         self.engine.timers.drop(self._crowded)
+        self.engine.timers.drop(self._counting)
         self.engine.logs.drop_group(self.assignment)
         self.replica.stream.let_go()
         self.engine.free(self.replica.stream.store.discarded)
@@ -199,6 +209,7 @@ class StreamHost(SweptStream):
         self._fast_batches.close()
         self._sources.stop()
         self._scheduler.stop_serving()
+        self.engine.timers.set(self._counting, None)  # until it follows its log again
         self.engine.timers.set(self._alarm, None)
 
     def delete(self) -> None:
@@ -407,8 +418,10 @@ class StreamHost(SweptStream):
         committed = self.log.take_committed()
         if self.leading and not self.log.leads():
             self.stop_serving()
-        if not self.leading and not self.log.hands_over():
-            self._acks.forget()
+        if not self.leading:
+            self.replica.late_counts.are_allowed = self.engine.options.in_parts
+            if not self.log.hands_over():
+                self._acks.forget()
         while committed:
             for index, entry in committed:
                 outcome = self.replica.apply(entry)
@@ -426,6 +439,27 @@ class StreamHost(SweptStream):
             self.log.erase(self.replica.erased.pop())
         if self.replica.stream.store.is_crowded and self._crowded.deadline is None:
             self.engine.timers.set(self._crowded, self.engine.now + 1)
+        if self.replica.late_counts.tallies and self._counting.deadline is None:
+            self.engine.timers.set(self._counting, self.engine.now + 1)
+
+    def is_counting(self) -> bool:
+        """Tell whether what waits for a consumer is being counted in parts, which a state would have done at once."""
+        return self._counting.deadline is not None
+
+    def _count_on(self, now: Nanos) -> None:
+        """Count a part of what waits for the consumers of a replica that does not lead."""
+        late = self.replica.late_counts
+        try:
+            if late.tallies:
+                late.go_on(self.replica.stream.store)
+        except LostBodyError:
+            self._is_count_stuck = True
+            return
+        except DiskError as error:
+            self.engine.hooks.lose_disk(error)
+            return
+        if late.tallies:
+            self.engine.timers.set(self._counting, now + 1)
 
     def _make_room(self, _now: Nanos) -> None:
         """Let the store write older messages elsewhere, once the answers are out and the sync of new ones has begun."""

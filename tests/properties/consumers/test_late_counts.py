@@ -1,0 +1,80 @@
+"""A replica that counts late comes to the state of one that counts at once, whatever is applied in between."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Final
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from refjs.consumer.entries import Deliver, Reset
+from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupEntry
+from refjs.replica.replica import Replica
+from refjs.stream.entries import DeleteMessage, Publish, Purge
+from refjs.stream.search import next_matching
+from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, StorageKind, StreamConfig
+from refjs.types.plain import encode_config
+from refjs.types.profile import DEFAULT
+
+_STEP: Final = 500
+_MESSAGES: Final = 100
+"""They lie ``_STEP`` sequences apart: it is the sequences that make a count long."""
+_SUBJECTS: Final = (b"a.x", b"a.y", b"b.x")
+
+
+@cache
+def _snapshot() -> bytes:
+    replica = Replica(StreamConfig(name="S", subjects=["*.*"], storage=StorageKind.MEMORY), 0, DEFAULT)
+    for number in range(1, _MESSAGES + 1):
+        replica.stream.store.pass_over(number * _STEP)
+        replica.apply(Publish(_SUBJECTS[number % 3], 0, b"", 1))
+    return replica.snapshot()
+
+
+def _create(pattern: str) -> CreateConsumer:
+    config = ConsumerConfig(
+        durable_name="C",
+        ack_policy=AckPolicy.EXPLICIT,
+        filter_subject=pattern,
+        deliver_policy=DeliverPolicy.BY_START_SEQUENCE,
+        opt_start_seq=3 * _STEP,
+    )
+    return CreateConsumer("C", encode_config(config), 2)
+
+
+_seqs = st.integers(1, _MESSAGES).map(lambda number: number * _STEP)
+_steps = st.one_of(
+    st.sampled_from(["count", "deliver"]),
+    st.sampled_from([_create("a.*"), _create("*.x"), DeleteConsumer("C"), Purge(b"", 0, 0, 2)]),
+    st.builds(lambda seq: DeleteMessage(seq, 2), _seqs),
+    st.builds(lambda subject: Publish(subject, 0, b"", 2), st.sampled_from(_SUBJECTS)),
+    st.builds(lambda subject, seq: Purge(subject, seq, 0, 2), st.sampled_from([b"", b"a.*", *_SUBJECTS]), _seqs),
+    st.builds(lambda seq: ForConsumer("C", Reset(seq, 2)), _seqs),
+)
+
+
+def _delivery(replica: Replica) -> GroupEntry:
+    consumer = replica.consumers.get("C")
+    message = None if consumer is None else next_matching(replica.stream.store, consumer.filters, consumer.next_seq)
+    return ForConsumer("C", Deliver([] if message is None else [message.seq], 2, consumer.revision if consumer else 0))
+
+
+@settings(max_examples=100, deadline=None)
+@given(st.lists(_steps, max_size=10))
+def test_late_counts_come_to_the_same_state(steps: list[GroupEntry | str]) -> None:
+    """Deliveries, removals, purges, resets and other filters between two parts leave no trace in the digest."""
+    at_once, late = Replica.restore(_snapshot(), DEFAULT), Replica.restore(_snapshot(), DEFAULT)
+    late.late_counts.are_allowed = True
+    for replica in (at_once, late):
+        replica.apply(_create("a.*"))
+    assert late.late_counts.tallies
+    for step in steps:
+        if step != "count":
+            entry = _delivery(at_once) if isinstance(step, str) else step
+            at_once.apply(entry)
+            late.apply(entry)
+        elif late.late_counts.tallies:
+            late.late_counts.go_on(late.stream.store)
+
+    assert late.digest() == at_once.digest()

@@ -1,0 +1,76 @@
+"""A replica that does not lead counts in parts what waits for a consumer, and comes to the leader's state."""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+import pytest
+
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.types.units import MILLISECOND, SECOND
+from refjs.wire import client as wire
+from tests.support.cluster_net import Client, ClusterNet, cluster
+
+_MANY: Final = 36_000
+_WAITING: Final = (_MANY - 1000) // 10
+_CONSUMER: Final = {
+    "durable_name": "C",
+    "ack_policy": "explicit",
+    "filter_subject": "s.3.*",
+    "deliver_policy": "by_start_sequence",
+    "opt_start_seq": 1001,
+}
+
+
+def _filled(storage: str) -> tuple[ClusterNet, Client]:
+    net = cluster(in_parts=True)
+    config = {"name": "S", "subjects": ["s.>"], "num_replicas": 3, "storage": storage}
+    net.connect("n1").api("STREAM.CREATE.S", config)
+    client = net.connect(net.elect("/S-"))
+    for _ in range(_MANY // 1000):
+        client.send(b"".join([wire.pub(b"s.%d.x" % (each % 10), b"") for each in range(1000)]))
+        net.run(10 * MILLISECOND)
+    return net, client
+
+
+def _create(client: Client) -> None:
+    client.ask("$JS.API.CONSUMER.CREATE.S.C", json.dumps({"stream_name": "S", "config": _CONSUMER}).encode())
+
+
+def _host(net: ClusterNet, name: str) -> StreamHost:
+    jetstream = net.nodes[name].broker.jetstream
+    assert jetstream is not None
+    return jetstream.streams["$G"].hosts["S"]
+
+
+@pytest.mark.req("CON-POS-004", "CON-POS-009")
+def test_a_follower_counts_for_a_new_consumer_in_turns_of_its_own() -> None:
+    """The figure is there some turns after the consumer, unasked, and the digests are the same."""
+    net, client = _filled("file")
+    name = net.followers("/S-")[0]
+    replica = _host(net, name).replica
+    _create(client)
+
+    assert net.run_until(lambda: "C" in replica.consumers)
+    steps = net.steps
+    assert net.run_until(lambda: replica.consumers["C"].num_pending == _WAITING, SECOND)
+    assert net.steps - steps > 3
+    net.run(2 * SECOND)
+    assert len(set(net.digests("S"))) == 1
+
+
+@pytest.mark.req("CON-POS-004")
+def test_a_follower_that_comes_to_lead_has_counted() -> None:
+    """One that commits the entry of a leader that died has the whole figure in the turn in which it begins to serve."""
+    net, client = _filled("memory")
+    net.run(2 * SECOND)
+    hosts = [_host(net, name) for name in net.followers("/S-")]
+    group = net.groups("/S-")[net.followers("/S-")[0]]
+    size = group.raft.state.store.entries_size
+    _create(client)
+    assert net.run_until(lambda: group.raft.state.store.entries_size > size, SECOND)
+    net.kill(client.server)
+
+    assert net.run_until(lambda: any(host.leading for host in hosts))
+    assert [host.replica.consumers["C"].num_pending for host in hosts if host.leading] == [_WAITING]
