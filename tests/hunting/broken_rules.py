@@ -106,7 +106,7 @@ BROKEN: Final = (
     Broken(STREAM_RULES, "if len(config.name.encode()) > NAME_SIZE_MAX:", "if len(config.name.encode()) >= NAME_SIZE_MAX:"),
     # requests about streams
     Broken(STREAM_API, "elif known is not None and known.config != encode_config(config):", "elif known is not None:"),
-    Broken(STREAM_API, "subjects[asked.offset : asked.offset + SUBJECTS_PAGE]", "subjects[:SUBJECTS_PAGE]"),
+    Broken(STREAM_API, "range(asked.offset, asked.offset + SUBJECTS_PAGE)", "range(SUBJECTS_PAGE)"),
     Broken(STREAM_API, "page, shown = page_of(names, asked.offset, NAMES_PAGE)", "page, shown = page_of(names, 0, NAMES_PAGE)"),
     Broken(DIRECT, "while message is not None and message.seq > limit:", "while message is not None and message.seq >= limit:"),
     Broken(DIRECT, "left -= 1\n", "left -= 2\n"),

@@ -6,30 +6,31 @@ They show the stream as it was when it was asked for, and are written in parts: 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from itertools import islice
 from typing import Final, final
 
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Alarm
+from refjs.jetstream.api.subject_counts import SubjectCounts
+from refjs.stream.message_index import ROWS
 from refjs.stream.missing import MissingSeqs
 from refjs.types.json_text import counts_map
 from refjs.types.units import Nanos, Subject
 
 _SUBJECTS: Final = 1024
 """How many subjects a part has."""
-_AT_ONCE: Final = 4
-"""So many parts are written before others have their turn."""
-_ALL: Final = 1 << 60
+_AT_ONCE: Final = 4096
+"""So many subjects are sorted, or sequences listed, before others have their turn; to write a subject counts twice."""
 
 
 @final
 class InfoDetails:
-    """The messages of each of ``subjects``, and what is ``missing``, as JSON; ``tell`` is called with both lists."""
+    """The messages of the ``subjects`` that are ``shown``, and what is ``missing``; ``tell`` gets both as JSON."""
 
     def __init__(
         self,
         engine: Engine,
-        subjects: dict[Subject, int],
+        subjects: SubjectCounts | None,
+        shown: range,
         missing: MissingSeqs | None,
         tell: Callable[[str, str], None],
     ) -> None:
@@ -37,31 +38,39 @@ class InfoDetails:
         self._tell = tell
         self._subjects: list[str] = []
         self._deleted: list[str] = []
-        self._parts = self._write(subjects, missing)
+        self._spent = 0 if subjects is None else len(subjects)  # to note them was the first part
+        self._parts = self._write(subjects, shown, missing)
         self._alarm = Alarm(self._ring)
 
     def go_on(self) -> None:
         """Write some parts, and leave others for later."""
-        most = _AT_ONCE if self._engine.options.in_parts else _ALL
-        if sum(islice(self._parts, most)) == most:
-            self._engine.timers.set(self._alarm, self._engine.now + 1)
-        else:
-            self._tell(",".join(self._subjects), ",".join(self._deleted))
+        while (cost := next(self._parts, None)) is not None:
+            self._spent += cost
+            if self._spent >= _AT_ONCE and self._engine.options.in_parts:
+                self._spent = 0
+                self._engine.timers.set(self._alarm, self._engine.now + 1)
+                return
+        self._tell(",".join(self._subjects), ",".join(self._deleted))
 
     def _ring(self, _now: Nanos) -> None:
         self.go_on()
 
-    def _write(self, subjects: dict[Subject, int], missing: MissingSeqs | None) -> Iterator[int]:
-        """Write everything, and yield 1 after each part."""
-        if subjects:
-            names = b"\n".join(subjects).decode(errors="replace").split("\n")
-            counts = dict(zip(names, subjects.values(), strict=True))
-            ordered = sorted(counts)
-            for start in range(0, len(ordered), _SUBJECTS):
-                part = counts_map({name: counts[name] for name in ordered[start : start + _SUBJECTS]})
-                self._subjects.append(part[1:-1])
-                yield 1
+    def _write(self, subjects: SubjectCounts | None, shown: range, missing: MissingSeqs | None) -> Iterator[int]:
+        """Write everything, and yield after each part what it has cost."""
+        if subjects is not None:
+            yield 0
+            yield from subjects.sort(shown.stop)
+            yield from self._write_subjects(subjects.ordered[shown.start : shown.stop], subjects.counts)
         for seqs in () if missing is None else missing.parts():
             if seqs:
                 self._deleted.append(",".join([str(seq) for seq in seqs]))
-            yield 1
+            yield ROWS
+
+    def _write_subjects(self, ordered: list[Subject], counts: dict[Subject, int]) -> Iterator[int]:
+        if "\ufffd" in b"\n".join(ordered).decode(errors="replace"):  # what is no UTF-8 is in the order of its text
+            renamed = {each.decode(errors="replace").encode(): counts[each] for each in ordered}
+            ordered, counts = sorted(renamed), renamed
+        for start in range(0, len(ordered), _SUBJECTS):
+            part = ordered[start : start + _SUBJECTS]
+            self._subjects.append(counts_map({each.decode(): counts[each] for each in part})[1:-1])
+            yield 2 * len(part)

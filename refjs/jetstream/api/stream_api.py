@@ -26,6 +26,7 @@ from refjs.jetstream.api.leader_info import ITEM, beyond, gather
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
+from refjs.jetstream.api.subject_counts import SubjectCounts
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.jetstream.streams.sweep import purge
 from refjs.replica.metadata_entries import AssignStream, MetaEntry, ReassignStream, RemoveStream
@@ -37,7 +38,6 @@ from refjs.stream.origin_rules import check_filters
 from refjs.stream.search import select
 from refjs.types.config import ConsumerLimits, StreamConfig
 from refjs.types.plain import encode_config
-from refjs.types.units import Subject
 
 SUBJECTS_PAGE: Final = 100_000
 
@@ -233,7 +233,7 @@ class StreamApi:
         if host is None:
             return
         info = host.info()
-        page, subjects = _subjects(host, asked) if asked.subjects_filter else (answers.NO_PAGE, {})
+        page, subjects = _subjects(host, asked) if asked.subjects_filter else (answers.NO_PAGE, None)
         if not self._engine.cluster_view.is_alone:  # nats-server shows them in clusters only
             info.alternates = self._streams.alternates(info.config.name)
         order, client, options = self._streams.request_order, request.client, self._engine.options
@@ -245,12 +245,13 @@ class StreamApi:
             )
             order.release(client)
 
-        if not subjects and not asked.deleted_details:
+        if subjects is None and not asked.deleted_details:
             tell("", "")
             return
         order.hold(client)
         missing = MissingSeqs(host.replica.stream.store) if asked.deleted_details else None
-        InfoDetails(self._engine, subjects, missing, tell).go_on()
+        shown = range(asked.offset, asked.offset + SUBJECTS_PAGE)
+        InfoDetails(self._engine, subjects, shown, missing, tell).go_on()
 
     # -- messages -------------------------------------------------------------------------------------------------
 
@@ -320,12 +321,10 @@ class StreamApi:
         return host
 
 
-def _subjects(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, dict[Subject, int]]:
-    """Return one page of the subjects that match the filter, with their messages, and which it is (STR-INF-004)."""
-    stored = host.replica.stream.store.subjects
-    subjects = sorted(stored.subjects_matching(asked.subjects_filter.encode()))  # there may be a million
-    if not subjects:
-        return answers.NO_PAGE, {}
-    shown = subjects[asked.offset : asked.offset + SUBJECTS_PAGE]
+def _subjects(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:
+    """Return which page is shown, and the subjects that match the filter, unless it has none of them (STR-INF-004)."""
+    subjects = SubjectCounts(host.replica.stream.store, asked.subjects_filter.encode())
+    if not len(subjects):
+        return answers.NO_PAGE, None
     page = answers.Page(len(subjects), asked.offset, SUBJECTS_PAGE)
-    return page, {subject: stored.values[subject].count for subject in shown}
+    return page, subjects if asked.offset < len(subjects) else None
