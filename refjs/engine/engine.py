@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from refjs.stream.store import Discarded
 
 _SELDOM: Final[Nanos] = 10 * SECOND
-_FREED_PER_TURN: Final = 4096
+_FREED_PER_TURN: Final = 2048
 """How many messages of a purged stream are freed before others have their turns."""
 
 

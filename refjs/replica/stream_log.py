@@ -37,8 +37,9 @@ _SEGMENT_MIN: Final = 3 << 20
 _PAGES: Final = 8
 """How many pages of the index are written in a turn."""
 _POSTPONED_MAX: Final = 16
-_MOVED: Final = 256
-"""How many messages are moved in a turn: as many as may have to be for those that it stores."""
+_MOVED_MIN: Final = 48
+_MOVED_MAX: Final = 256
+"""How many messages are moved in a turn: as many as may have to be for those that it stores, within these bounds."""
 _PREFACES: Final = 4
 """A segment grows to as many times the size of its preface, so that writing states costs little."""
 
@@ -70,6 +71,8 @@ class StreamLog(Log[GroupEntry]):
         self._sparse = 0
         """The segment that is being emptied, 0 for none."""
         self._emptied_to: Seq = 0
+        self._flushed_to = 0
+        """The index of the first entry that came after the last flush."""
         self._postponed = 0
         self._has_moved = False
         """Whether messages are elsewhere than the newest preface says, which has the older segments still."""
@@ -243,8 +246,9 @@ class StreamLog(Log[GroupEntry]):
         self._is_touched = self.has_promised = False
         if self._ended:
             return False
+        entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
         if self._sparse:
-            self._empty(_MOVED)
+            self._empty(min(max(entries, _MOVED_MIN), _MOVED_MAX))
         self.write()
         newest = self._segments.number
         if self._erased:

@@ -237,12 +237,14 @@ class MessageIndex:
             number for number, page in self._pages.items() if page.lowest <= segment <= page.highest and number >= first
         ]
 
-    def inside(self, segment: int, number: int) -> list[tuple[Seq, IndexRow]]:
-        """Return the rows of a page whose bodies are in ``segment``."""
-        page = self._pages[number]
-        if segment not in _segments_in(self._rows(number, page)):  # most have none
+    def inside(self, segment: int, number: int) -> list[Seq]:
+        """Return the sequences of a page whose bodies are in ``segment``."""
+        rows = self._rows(number, self._pages[number])
+        places, shift = _place_ends_in(rows), SEGMENT_SHIFT - 32
+        if not any(each >> shift == segment for each in dict.fromkeys(places)):  # most have none
             return []
-        return [(seq, row) for seq, row in self._rows_of(number, page) if row.place >> SEGMENT_SHIFT == segment]
+        chains = _chains_in(rows, 0)
+        return [number * ROWS + at for at, each in enumerate(places) if each >> shift == segment and chains[at]]
 
     def all(self) -> Iterator[tuple[Seq, IndexRow]]:
         """Yield all rows; ``link`` may be called meanwhile."""
@@ -375,12 +377,12 @@ def _chains_in(rows: bytearray, first: int) -> list[int]:
     return numbers.tolist()
 
 
-def _segments_in(rows: bytearray) -> set[int]:
-    """Return the segments in which the bodies of all rows are, or were."""
+def _place_ends_in(rows: bytearray) -> list[int]:
+    """Return the upper halves of the places where the bodies of all rows are, or were."""
     places = array("I", rows)[_PLACE_END::_ROW_NUMBERS]
     if byteorder == "big":
         places.byteswap()
-    return {each >> (SEGMENT_SHIFT - 32) for each in dict.fromkeys(places)}
+    return places.tolist()
 
 
 def _chain_at(rows: bytearray, at: int) -> int:

@@ -117,7 +117,9 @@ class SubjectChain:
         return self._store.must_get(self.newest_seq)
 
 
-_FREED_AT_ONCE: Final = 8192
+_FREED_AT_ONCE: Final = 4096
+_SUBJECT_COST: Final = 4
+"""To free a subject costs as much as to free so many messages."""
 
 
 @final
@@ -140,20 +142,19 @@ class Discarded:
         """Take over what nothing else refers to; what is little goes at once."""
         if len(messages) > _FREED_AT_ONCE:
             self._messages.append(messages)
-        if len(subjects) > _FREED_AT_ONCE:
+        if len(subjects) * _SUBJECT_COST > _FREED_AT_ONCE:
             self._subjects.append(subjects)
 
     def free(self, count: int) -> None:
-        """Free about ``count`` messages and subjects."""
-        while self._messages and count > 0:
+        """Free about ``count`` messages, or subjects that cost as much; the table of all is a part of its own."""
+        if self._messages and self._messages[-1]:
             messages = self._messages[-1]
             for _ in range(min(count, len(messages))):
                 messages.popitem()
-                count -= 1
-            if not messages:
-                self._messages.pop()
-        while self._subjects and count > 0:
-            count = self._subjects[-1].take_apart(count)
+        elif self._messages:
+            self._messages.pop()
+        elif self._subjects:
+            self._subjects[-1].take_apart(max(count // _SUBJECT_COST, 1))
             if not self._subjects[-1]:
                 self._subjects.pop()
 
@@ -289,8 +290,8 @@ class MessageStore(Home):
         if not len(self):
             self.first_seq = seq
 
-    def remove(self, message: StoredMessage) -> None:
-        """Remove a stored message; the first sequence moves on to the next stored one."""
+    def remove(self, message: StoredMessage, *, more: bool = False) -> None:
+        """Remove a stored message; the first sequence moves on, but where ``more`` go and ``find_first`` follows."""
         seq = message.seq
         young = self._young.pop(seq, None)
         if young is not None:
@@ -307,8 +308,8 @@ class MessageStore(Home):
             tally.removed(seq, message.subject)
         for removals in self.removals:
             removals.add(seq)
-        if seq == self.first_seq:
-            self._advance_first()
+        if seq == self.first_seq and not more:
+            self.find_first()
 
     def _unlink(self, subject: Subject, older: Seq, newer: Seq) -> None:
         chain = self.subjects.get(subject)
@@ -335,7 +336,8 @@ class MessageStore(Home):
         if size and self._body_store is not None:
             self._body_store.release(place, size)
 
-    def _advance_first(self) -> None:
+    def find_first(self) -> None:
+        """Let the first sequence be that of the oldest message."""
         first = self.next_from(self.first_seq)
         self.first_seq = self.last_seq + 1 if first is None else first.seq
         self.first_ts = None if first is None else first.ts
@@ -423,7 +425,7 @@ class MessageStore(Home):
         pages = self._pages
         if pages is None:
             return []
-        return [seq for number in pages.around(segment) for seq, _ in pages.inside(segment, number)]
+        return [seq for number in pages.around(segment) for seq in pages.inside(segment, number)]
 
     def empty_segment(self, segment: int, start: Seq = 0, most: int = 1 << 60) -> Seq:
         """Put what is in use of a ``segment`` of the body store somewhere else; what cannot be read stays there.
@@ -437,12 +439,13 @@ class MessageStore(Home):
             if most <= 0:
                 return max(number * ROWS, 1)
             most -= _LOOK
-            for seq, row in pages.inside(segment, number):
+            for seq in pages.inside(segment, number):
                 if seq < start:
                     continue
                 if most <= 0:
                     return seq
-                most -= 1
+                most, row = most - 1, pages.get(seq)
+                assert row is not None, "a message that is moved stays"
                 try:
                     data = body_store.read(row.place)
                 except LostBodyError:
@@ -526,7 +529,7 @@ class MessageStore(Home):
         for chain in chains:
             if chain is not None and chain.count == 0:
                 self._end_chain(chain)
-        self._advance_first()
+        self.find_first()
 
     # -- looking ------------------------------------------------------------------------------------------------
 

@@ -407,8 +407,12 @@ class Stream:
         return Removed(count)
 
     def _remove_all(self, messages: list[StoredMessage]) -> Removed:
+        """Remove ``messages``, oldest first; which message is the first one is asked once, behind the last."""
+        is_first_among = bool(messages) and messages[0].seq == self.store.first_seq
         for message in messages:
-            self._remove(message)
+            self._remove(message, more=True)
+        if is_first_among:
+            self.store.find_first()
         return Removed(len(messages))
 
     def _between(self, start: Seq, end: Seq, pattern: Subject) -> list[StoredMessage]:
@@ -486,8 +490,8 @@ class Stream:
         self.expiry.clear()
         self.schedules = Schedules()
 
-    def _remove(self, message: StoredMessage) -> None:
-        self.store.remove(message)
+    def _remove(self, message: StoredMessage, *, more: bool = False) -> None:
+        self.store.remove(message, more=more)
         self.expiry.forget(message.seq)
         if self.schedules.fired:
             self.schedules.forget(message)

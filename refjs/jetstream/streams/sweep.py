@@ -27,6 +27,8 @@ from refjs.types.units import Nanos, Seq
 
 PART: Final = 512
 """How many messages a part looks at."""
+_DENSE_PART: Final = 192
+"""As many where most of them go, which costs more than the look; not in a cluster, where each part waits for others."""
 FEW: Final = 2048
 """As many go at once."""
 _EVERY_SUBJECT: Final = frozenset({b"", b">"})
@@ -63,6 +65,10 @@ class Sweep:
         last_seq = stream.replica.stream.store.last_seq
         self._end = min(end, last_seq + 1) if end else last_seq + 1
         self._count = 0
+        self._dense_part = _DENSE_PART if stream.engine.cluster_view.is_alone else PART
+        self._part = self._dense_part
+        self._span = 0
+        """How many sequences the last part had."""
         self._alarm = Alarm(self.go_on)
 
     def go_on(self, _now: Nanos) -> None:
@@ -75,12 +81,15 @@ class Sweep:
         if start >= self._end or left <= 0:
             self._finish(self._count)
             return
-        self._next = min(store.behind(start, min(left, PART)), self._end)
+        self._next = min(store.behind(start, min(left, self._part)), self._end)
+        self._span = self._next - start
         stream.propose(self._make(start, self._next), self._swept)
 
     def _swept(self, outcome: GroupOutcome) -> None:
         if isinstance(outcome, Removed):
             self._count += outcome.count
+            if self._span >= _DENSE_PART:  # what is left of a page tells little
+                self._part = self._dense_part if 2 * outcome.count >= _DENSE_PART else PART
             self._stream.engine.timers.set(self._alarm, self._stream.engine.now + 1)
         else:  # refused, as what was asked for will be
             self._finish(self._count)

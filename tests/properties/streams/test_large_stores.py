@@ -229,7 +229,7 @@ def test_what_is_counted_ahead_is_what_is_there_in_the_end(seed: int, kind: Stor
 
 def test_what_a_large_purge_leaves_is_freed_in_parts() -> None:
     """As much at a time as is asked for, and what is little goes at once."""
-    for count, is_large in ((8_000, False), (9_000, True)):
+    for count, is_large in ((1_000, False), (9_000, True)):
         store = MessageStore(StorageKind.MEMORY)
         for number in range(count):
             store.append(b"a.%d" % number, 0, b"", 1)
@@ -239,7 +239,9 @@ def test_what_a_large_purge_leaves_is_freed_in_parts() -> None:
         while not store.discarded.is_empty():
             store.discarded.free(1_000)
             parts += 1
-        assert parts == (18 if is_large else 0)  # nine thousand messages, and as many subjects
+        assert parts == (
+            9 + 1 + 36 if is_large else 0
+        )  # the messages, their table, and subjects at four times the cost
 
 
 @pytest.mark.parametrize(("size", "left"), [(1, 4_096), (3_000, 1_400)])

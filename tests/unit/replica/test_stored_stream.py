@@ -233,7 +233,7 @@ def test_a_crash_while_a_segment_is_emptied_loses_nothing() -> None:
     log.flush()
     log.checkpoint()
     log.replica.stream.store.settle_down()
-    log.propose(Purge(b"", 0, 1000))
+    log.propose(Purge(b"", 0, 250))
     apply(log)
     sparse = disk.list(HOME)[0]
     for number in range(3000, 3014):
@@ -244,7 +244,7 @@ def test_a_crash_while_a_segment_is_emptied_loses_nothing() -> None:
         if number % 3 == 0:
             log.checkpoint()
             assert held(opened(disk.fork())) == held(log)
-    assert len(held(log)) == 1014
+    assert len(held(log)) == 264
     assert sparse not in disk.list(HOME)
 
 

@@ -187,3 +187,13 @@ def test_messages_grow_too_old_in_parts() -> None:
     assert 0 < left < _MANY
     server.advance(100)
     assert _state(client)["messages"] == 0
+
+
+@pytest.mark.req("STR-PRG-001")
+@pytest.mark.parametrize("storage", ["memory", "file"])
+def test_a_part_is_short_where_all_of_it_goes(storage: str) -> None:
+    """No turn removes more than 200 messages of a purge up to a sequence."""
+    server, client = _filled(storage)
+    seen, _ = _watch(server, client, "PURGE", {"seq": 3001})
+    assert max(before - after for before, after in pairwise([_MANY, *seen])) <= 200
+    assert _state(client)["first_seq"] == 3001

@@ -1,0 +1,142 @@
+"""What one turn does of a large job is little: told by what it has dealt with, not by a clock."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+from typing import Final
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from refjs.engine.options import BrokerOptions
+from refjs.jetstream.api.subject_counts import SubjectCounts
+from refjs.replica.stream_log import StreamLog
+from refjs.storage.body_store import SEGMENT_SHIFT
+from refjs.storage.memory import MemoryDisk
+from refjs.stream.entries import Lose, Publish
+from refjs.stream.store import Discarded, MessageStore, SubjectChain
+from refjs.subject.index import SubjectTree
+from refjs.testing.virtual import VirtualClient, VirtualServer
+from refjs.types.config import StorageKind, StreamConfig
+from refjs.types.profile import DEFAULT
+from refjs.types.units import MILLISECOND
+from refjs.wire import client as wire
+from tests.conftest import CORE_IS_COMPILED
+from tests.support.call_counts import count_calls
+from tests.support.virtual_api import ask, connect, received
+
+_MANY: Final = 6000
+_STRIDE: Final = 2459
+"""Has no factor in common with ``_MANY``: subjects come in no order."""
+
+
+def _filled(subjects: list[bytes]) -> tuple[VirtualServer, VirtualClient]:
+    server = VirtualServer(BrokerOptions(in_parts=True))
+    client = connect(server)
+    ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "storage": "memory"})
+    client.send(b"".join([wire.pub(subject, b"") for subject in subjects]))
+    return server, client
+
+
+@pytest.mark.req("STR-INF-004")
+@pytest.mark.parametrize(("pattern", "offset"), [(">", 0), ("s.*", 2500)])
+def test_subjects_are_sorted_and_written_in_parts(pattern: str, offset: int) -> None:
+    """The answer takes many turns, is in order, and shows the stream as it was when it was asked for."""
+    subjects = [f"s.{number * _STRIDE % _MANY}" for number in range(_MANY)]
+    server, client = _filled([subject.encode() for subject in subjects])
+    body = json.dumps({"subjects_filter": pattern, "offset": offset}).encode()
+    client.send(wire.pub(b"$JS.API.STREAM.INFO.S", body, b"answer"))
+    ask(connect(server), "STREAM.PURGE.S")
+    received(client)  # the other one's answer
+    turns = 0
+    while not (answers := received(client)):
+        turns += 1
+        server.advance(1)
+
+    assert turns > 3
+    shown = json.loads(answers[0].payload)["state"]["subjects"]
+    assert list(shown.items()) == [(subject, 1) for subject in sorted(subjects)[offset:]]
+
+
+@pytest.mark.req("STR-INF-004")
+def test_subjects_that_are_no_text_are_in_the_order_of_what_is_shown() -> None:
+    """Those that are shown alike are one, with the count of the last."""
+    _, client = _filled([b"s.\x80", b"s.\x81", b"s.\x81", "s.\u00e9".encode(), b"s.a"])
+    state = ask(client, "STREAM.INFO.S", {"subjects_filter": ">"})["state"]
+
+    assert isinstance(state, dict)
+    assert list(state["subjects"].items()) == [("s.a", 1), ("s.\u00e9", 1), ("s.\ufffd", 2)]
+
+
+@settings(max_examples=10, deadline=None)
+@given(st.integers(1, 7000), st.sampled_from([1, 7919, 104_729]), st.integers(1, 8000))
+def test_parts_make_the_whole_order(count: int, stride: int, wanted: int) -> None:
+    """However many subjects there are, and in whichever order they came, those that are wanted are the first."""
+    store = MessageStore(StorageKind.MEMORY)
+    for number in range(count):
+        store.append(b"s.%05d" % (number * stride % count), 0, b"", 0)
+    subjects = SubjectCounts(store, b">")
+
+    assert max(subjects.sort(wanted)) <= 2500
+    assert subjects.ordered[:wanted] == sorted(store.subjects.values)[:wanted]
+
+
+def test_a_subject_is_more_to_free_than_a_message() -> None:
+    """A part frees a quarter as many subjects as messages, and none in the turn in which the last message goes."""
+    store = MessageStore(StorageKind.MEMORY)
+    messages = {number: store.append(b"s.%d" % number, 0, b"", 0) for number in range(9000)}
+    subjects: SubjectTree[SubjectChain] = store.subjects
+    discarded = Discarded()
+    discarded.add(messages, subjects)
+    while messages:
+        discarded.free(2000)
+    assert len(subjects) == 9000
+    while len(subjects) == 9000:
+        discarded.free(2000)
+
+    assert len(subjects) == 8500
+
+
+def _on_disk(count: int) -> StreamLog:
+    """Return the log of a stream with ``count`` messages, none of which is in memory."""
+    log = StreamLog(MemoryDisk(), "s", "S", None)
+    log.open(StreamConfig(name="S", subjects=["s"]), 0, DEFAULT)
+    for _ in range(count):
+        _commit(log, Publish(b"s", 0, bytes(100), 0))
+    log.checkpoint()
+    return log
+
+
+def _commit(log: StreamLog, entry: Publish | Lose) -> None:
+    log.propose(entry)
+    for _, committed in log.take_committed():
+        log.replica.apply(committed)
+
+
+@pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
+def test_the_oldest_messages_cost_no_more_to_remove_than_others() -> None:
+    """Which message is the first one is not asked anew after each of a part."""
+    replica = _on_disk(1000).replica
+    inner, oldest = (count_calls(partial(replica.apply, Lose(start + 199, 0, start))) for start in (501, 1))
+
+    assert oldest < 1.1 * inner
+
+
+def test_a_turn_that_stores_little_moves_little() -> None:
+    """Out of a segment with few messages left, one entry moves some dozens, and many entries as many as they are."""
+    log = _on_disk(_MANY)
+    _commit(log, Lose(_MANY - 600, 0, 1))
+    log.flush()
+    for _ in range(3):
+        log.checkpoint()
+    store, moved = log.replica.stream.store, [0]
+    for entries in (1, 150):
+        for _ in range(entries):
+            _commit(log, Publish(b"s", 0, b"", MILLISECOND))
+        log.flush()
+        moved.append(sum(each.place >> SEGMENT_SHIFT > 1 for each in store.messages() if each.seq <= _MANY))
+
+    assert 0 < moved[1] <= 48
+    assert 100 < moved[2] - moved[1] <= 150
