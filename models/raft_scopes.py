@@ -32,6 +32,26 @@ SCOPES: Final = (
     Scope("damage: a, then b campaigns; a log is lost", log_max=1, crash=False, damage=True, candidates="ab"),
     Scope("joining: two terms; c comes to a and b", members="ab", changes=("abc",), crash=False),
     Scope("leaving: a, then b campaigns; c leaves", changes=("ab",), crash=False, candidates="ab"),
+    Scope("two at once: a, then b campaigns; a wants to be alone", changes=("a",), crash=False, candidates="ab"),
+    Scope(
+        "four terms: a and b by turns; entries reach only c",
+        terms_max=4,
+        log_max=1,
+        batch=1,
+        crash=False,
+        candidates="abab",
+        fed="c",
+    ),
+    Scope(
+        "window: a leads by pre-vote; three entries, no waiting",
+        terms_max=1,
+        log_max=3,
+        batch=1,
+        window=8,
+        crash=False,
+        prevote=True,
+        candidates="a",
+    ),
     Scope("loss: two terms, one entry, a log is lost", log_max=1, crash=False, damage=True),
     Scope("snapshots: a, then b campaigns; power fails", log_max=1, candidates="ab", compacts=True, part=24),
     Scope("late snapshots: a leads; three entries", terms_max=1, log_max=3, crash=False, candidates="a", compacts=True),
@@ -66,37 +86,35 @@ LARGE_SCOPES: Final = (
 @final
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """A rule that is broken on purpose, where to look for it, and which property then fails."""
+    """A rule that is broken on purpose, the scope that holds without that, and which property then fails."""
 
-    scope: Scope
+    name: str
+    within: str
+    """What the name of one of ``SCOPES`` begins with."""
+    rules: RaftRules
     property_id: str
+
+    @property
+    def scope(self) -> Scope:
+        """That scope, with the broken rule."""
+        [sound] = [scope for scope in SCOPES if scope.name.startswith(f"{self.within}:")]
+        return replace(sound, name=self.name, rules=self.rules)
 
 
 MUTANTS: Final = (
-    Mutant(Scope("double vote in a term", rules=RaftRules(double_vote=True)), "R6"),
-    Mutant(Scope("vote told before it is durable", rules=RaftRules(vote_before_sync=True)), "R6"),
-    Mutant(Scope("entry acknowledged before it is durable (NRG D1)", rules=RaftRules(ack_before_sync=True)), "R4"),
-    Mutant(Scope("vote without comparing logs", rules=RaftRules(blind_vote=True)), "R4"),
-    Mutant(Scope("vote with a hole in the log (NRG D7)", damage=True, rules=RaftRules(vote_with_hole=True)), "R4"),
-    Mutant(Scope("two voters leave at once", changes=("a",), crash=False, rules=RaftRules(hasty_changes=True)), "R4"),
-    Mutant(
-        Scope(
-            "old terms committed by counting (Figure 8)",
-            terms_max=4,
-            log_max=1,
-            batch=1,
-            crash=False,
-            candidates="abab",
-            rules=RaftRules(count_old_terms=True),
-        ),
-        "R4",
-    ),
+    Mutant("double vote in a term", "log", RaftRules(double_vote=True), "R6"),
+    Mutant("vote told before it is durable", "crash", RaftRules(vote_before_sync=True), "R6"),
+    Mutant("entry acknowledged before it is durable", "crash", RaftRules(ack_before_sync=True), "R4"),
+    Mutant("vote without comparing logs", "log", RaftRules(blind_vote=True), "R4"),
+    Mutant("vote with a hole in the log", "loss", RaftRules(vote_with_hole=True), "R4"),
+    Mutant("two voters leave at once", "two at once", RaftRules(hasty_changes=True), "R4"),
+    Mutant("old terms committed by counting (Figure 8)", "four terms", RaftRules(count_old_terms=True), "R4"),
 )
 
 
 def plan_of(scope: Scope, violation: Violation) -> str:
     """Return the plan (YAML) of a counterexample; none where simulated servers cannot take its steps, or be judged."""
-    if violation.property_id not in JUDGED or scope.compacts or scope.stored:
+    if violation.property_id not in JUDGED or scope.compacts or scope.stored or scope.window > 1:
         return ""
     lines = [f"# {violation.property_id} does not hold. Played by: refjs sim run --plan FILE", "scenario: raft_steps"]
     lines += ["seed: 1", "clients:"]

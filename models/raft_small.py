@@ -72,7 +72,9 @@ class Scope:
     terms_max: int = 2
     log_max: int = 2
     batch: int = 8
+    window: int = 1  # so many messages with entries may be under way to a follower
     candidates: str = ""  # the only server that may campaign in the first term, the second, ...; empty for any
+    fed: str = ""  # the only servers that AppendEntries reach; empty for all
     members: str = ""  # the voters at first; empty for all servers
     changes: tuple[str, ...] = ()  # the servers that leaders may make the voters instead
     crash: bool = True
@@ -128,7 +130,7 @@ class RaftModel(Model[int]):
         self.table = GroupTable(
             scope.servers,
             Behaviour(self._receive, self._possible_moves, self._extended, self._judge),
-            symmetric=not (scope.candidates or scope.members),
+            symmetric=not (scope.candidates or scope.members or scope.fed),
             eager=scope.eager,
         )
 
@@ -240,7 +242,10 @@ class RaftModel(Model[int]):
     def _taken(self, subject: Server) -> int:
         """Do what the server has ready; return the set of messages that it sends."""
         sent = [0] * len(self.names)
+        fed = self.scope.fed
         for message in subject.take(slow_sync=self.scope.slow_sync):
+            if fed and isinstance(message, AppendEntries) and message.target not in fed:
+                continue
             place, number = self._intern_message(message)
             sent[place] |= 1 << number
         return self.table.add_set(tuple(sent))
@@ -260,7 +265,7 @@ class RaftModel(Model[int]):
             prevote=scope.prevote,
             sticky=False,
             quorum_check=0,
-            window=1,
+            window=scope.window,
             batch_entries=scope.batch,
             retain_entries=0,
             snapshot_part=scope.part,

@@ -16,8 +16,6 @@ from sim.plans.plan import BadPlanError, parse_plan
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import run
 
-QUICK = [mutant for mutant in MUTANTS if mutant.scope.terms_max == 2]
-
 
 def found(scope: Scope) -> Violation:
     """Return the shortest counterexample in a scope."""
@@ -32,7 +30,7 @@ def broken(plan: str) -> set[str]:
     return {verdict.property_id for verdict in outcome.judgement.verdicts if not verdict.ok}
 
 
-@pytest.mark.parametrize("mutant", QUICK, ids=lambda mutant: mutant.scope.name)
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.scope.name)
 def test_simulated_servers_break_the_same_property(mutant: Mutant) -> None:
     """Servers that break a rule take the steps of its counterexample, and the judges find what the explorer found."""
     assert mutant.property_id in broken(plan_of(mutant.scope, found(mutant.scope)))
@@ -40,7 +38,7 @@ def test_simulated_servers_break_the_same_property(mutant: Mutant) -> None:
 
 def test_servers_that_keep_the_rule_do_not_come_to_it() -> None:
     """With the fault mended the same steps break nothing, or are not possible any more, which is said in a sentence."""
-    double_vote, early_ack = QUICK[0].scope, QUICK[2].scope
+    double_vote, early_ack = MUTANTS[0].scope, MUTANTS[2].scope
     kept = [plan_of(replace(scope, rules=Scope("").rules), found(scope)) for scope in (double_vote, early_ack)]
 
     assert broken(kept[0]) == set()

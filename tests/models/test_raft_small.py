@@ -25,6 +25,9 @@ EXPECTED: Final = {
     "damage": (43_836, 309_632, 25),
     "joining": (30_545, 204_468, 28),
     "leaving": (14_741, 94_348, 26),
+    "two at once": (13_273, 85_087, 26),
+    "four terms": (22_265, 137_057, 33),
+    "window": (91_818, 541_075, 30),
     "loss": (527_855, 3_446_558, 27),
     "snapshots": (53_016, 405_233, 29),
     "late snapshots": (26_651, 67_092, 25),
@@ -157,6 +160,12 @@ def test_answering_at_once_comes_to_the_same_verdict(scope: Scope) -> None:
 def test_answering_at_once_finds_every_mutant(mutant: Mutant) -> None:
     """A broken rule breaks a property with answers sent at once, too."""
     assert seen(replace(mutant.scope, eager=True)).violation is not None
+
+
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
+def test_a_mutant_is_found_where_the_sound_rules_hold(mutant: Mutant) -> None:
+    """But for its rule the scope of a mutant is one that is explored to its end, so that rule is what is tested."""
+    assert replace(mutant.scope, name="", rules=RaftRules()) in [replace(scope, name="") for scope in SCOPES]
 
 
 def test_every_property_that_a_mutant_breaks_is_catalogued() -> None:
