@@ -7,6 +7,7 @@ from typing import Final, TypeAlias
 
 from refjs.models import (
     consumer_small,
+    membership_small,
     pull_small,
     raft_recovery,
     raft_scopes,
@@ -17,11 +18,14 @@ from refjs.models import (
 from refjs.models.explorer import Exploration, Progress, explore, ignore
 from refjs.models.raft_small import RaftModel, Scope
 
-EveryScope: TypeAlias = Scope | stream_small.Scope | consumer_small.Scope | replicas_small.Scope | pull_small.Scope
+EveryScope: TypeAlias = (
+    Scope | membership_small.Scope | stream_small.Scope | consumer_small.Scope | replicas_small.Scope | pull_small.Scope
+)
 
 SCOPES: Final[tuple[EveryScope, ...]] = (
     *raft_scopes.SCOPES,
     *raft_scopes.RECOVERIES,
+    *membership_small.SCOPES,
     *stream_small.SCOPES,
     *consumer_small.SCOPES,
     *replicas_small.SCOPES,
@@ -35,6 +39,7 @@ LARGE_SCOPES: Final[tuple[EveryScope, ...]] = (
 )
 MUTANTS: Final[tuple[tuple[EveryScope, str], ...]] = (
     *((mutant.scope, mutant.property_id) for mutant in raft_scopes.MUTANTS),
+    *((mutant, "R9") for mutant in membership_small.MUTANTS),
     *stream_small.MUTANTS,
     *((mutant, "C4") for mutant in consumer_small.MUTANTS),
     *replicas_small.MUTANTS,
@@ -43,7 +48,7 @@ MUTANTS: Final[tuple[tuple[EveryScope, str], ...]] = (
 """Where a rule is broken on purpose, and the property that then fails."""
 PROPERTIES: Final = {
     name: meaning
-    for model in (pull_small, replicas_small, consumer_small, stream_small, raft_recovery, raft_small)
+    for model in (pull_small, replicas_small, consumer_small, stream_small, membership_small, raft_recovery, raft_small)
     for name, meaning in model.PROPERTY_IDS.items()
 }
 """What holds in every state, by its name in the catalogue."""
@@ -54,6 +59,8 @@ def explored(scope: EveryScope, *, states_max: int, tell: Callable[[Progress], N
     match scope:
         case Scope():
             return explore(RaftModel(scope), states_max=states_max, tell=tell)
+        case membership_small.Scope():
+            return explore(membership_small.MembershipModel(scope), states_max=states_max, tell=tell)
         case stream_small.Scope():
             return explore(stream_small.SmallStream(scope), states_max=states_max, tell=tell)
         case consumer_small.Scope():
@@ -69,6 +76,8 @@ def title(scope: EveryScope) -> str:
     match scope:
         case Scope():
             return scope.name
+        case membership_small.Scope():
+            return f"members, {scope.name}"
         case stream_small.Scope():
             return f"stream, {scope.name}"
         case consumer_small.Scope():

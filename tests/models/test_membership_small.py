@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.models.membership_small import quorums_meet, shipped
+from refjs.models.explorer import explore
+from refjs.models.membership_small import MUTANTS, SCOPES, MembershipModel
 
 
 @pytest.mark.req("CLU-CHG-001", "CLU-CHG-002")
 def test_quorums_of_successive_memberships_meet() -> None:
-    """Whatever step a group may take, no majority before it misses one after it."""
-    assert shipped() is None
+    """Whatever step a group may take, no majority before it misses one after it; all that has a voter is reached."""
+    seen = explore(MembershipModel(SCOPES[0]), states_max=1_000)
+    assert (seen.complete, seen.violation, seen.states) == (True, None, 3**5 - 2**5)
 
 
 def test_two_voters_at_once_are_found_out() -> None:
     """A rule that lets two voters come or go at once is caught, with the step that splits the group."""
-    found = quorums_meet(lambda before, after: len(set(before.voters) ^ set(after.voters)) <= 2)
-    assert found is not None
+    violation = explore(MembershipModel(MUTANTS[0]), states_max=1_000).violation
+    assert violation is not None
+    assert (violation.property_id, violation.steps) == ("R9", ("the voters a, b, c, d, e become a, b, c",))
