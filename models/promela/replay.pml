@@ -1,8 +1,8 @@
 /* Is what a group did possible in raft.pml?
 
    A history is a process that says one transition after the other, and after each step of a server what the server is
-   then.  `refjs.models.spin` writes it behind this file and lets SPIN play it; a transition that the rules do not allow
-   here, or that ends in another state than they say, fails the assertion that tells why. */
+   then.  `refjs.models.specification.spin` writes it behind this file and lets SPIN play it; a transition that the rules
+   do not allow here, or that ends in another state than they say, fails the assertion that tells why. */
 
 #include "raft.pml"
 
@@ -14,6 +14,12 @@ chan again = [0] of { byte, byte, byte, INDEX, byte, INDEX };       /* server, t
 
 byte s, c, new_term, new_vote, new_role, new_last;
 INDEX i, new_length, new_commit;
+
+/* What a disk may have: of each term, whom a server has voted for, and its longest log that ended in that term. */
+byte chose[(TERMS + 1) * SERVERS];
+INDEX held[(TERMS + 1) * SERVERS];
+hidden int era;
+hidden byte was_held;
 
 /* Somebody must have asked for votes in a term before others can hear of it. */
 inline check_known(t)
@@ -33,6 +39,35 @@ inline check_kept(s)
     assert(new_term > kept_term[s] || kept_vote[s] == NOBODY || new_vote == kept_vote[s]);
     compare(kept_length[s], kept_last[s], new_length, new_last);
     assert(common == kept_length[s])
+}
+
+/* And it finds nothing that the server never had: no later term, no other vote, no other log, no further snapshot. */
+inline check_had(s)
+{
+    assert(new_term <= term[s]);
+    assert(new_vote == NOBODY || (new_vote < SERVERS && has(chose[of(new_term, s)], new_vote)));
+    was_held = (new_length == 0 && new_last == 0);
+    era = new_last;
+    do
+    :: era <= TERMS && !was_held ->
+        compare(held[of(era, s)], era, new_length, new_last);
+        was_held = (common == new_length && new_length > begin[new_last]); era++
+    :: else -> break
+    od;
+    assert(was_held);
+    assert(i <= commit[s] && i <= new_length)
+}
+
+inline note_had(s)
+{
+    if
+    :: vote[s] != NOBODY -> chose[of(term[s], s)] = chose[of(term[s], s)] | (1 << vote[s])
+    :: else
+    fi;
+    if
+    :: length[s] > held[of(last[s], s)] -> held[of(last[s], s)] = length[s]
+    :: else
+    fi
 }
 
 active proctype group()
@@ -55,9 +90,9 @@ end:do
     :: does?Install(s, c, i) -> d_step { install(s, c, i); assert(commit[s] == i) }
     :: does?Compact(s, _, i) -> d_step { compact(s, i); assert(base[s] == i) }
     :: again?s, new_term, new_vote, new_length, new_last, i -> d_step {
-        check_kept(s); base[s] = i; restart(s, new_term, new_vote, new_length, new_last) }
+        check_had(s); check_kept(s); base[s] = i; restart(s, new_term, new_vote, new_length, new_last) }
     :: is?s, new_term, new_vote, new_role, new_length, new_last, new_commit -> d_step {
         assert(term[s] == new_term); assert(vote[s] == new_vote); assert(role[s] == new_role);
-        assert(length[s] == new_length && last[s] == new_last); assert(commit[s] == new_commit) }
+        assert(length[s] == new_length && last[s] == new_last); assert(commit[s] == new_commit); note_had(s) }
     od
 }
