@@ -20,12 +20,12 @@ from multiprocessing import active_children, get_context
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
-from refjs.models import spin
 from refjs.models.every_scope import LARGE_SCOPES, MUTANTS, PROPERTIES, SCOPES, EveryScope, explored, title
 from refjs.models.explorer import Exploration, Progress, Violation, explore
 from refjs.models.kept_levels import KeptLevels
 from refjs.models.raft_scopes import plan_of
 from refjs.models.raft_small import RaftModel, Scope
+from refjs.models.specification import spin_report
 
 SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (it has no public name)
 
@@ -135,9 +135,6 @@ def add_parser(subparsers: SubParsers) -> None:
         description="Explore the shipped Raft, streams, consumers and pull requests in small scopes; find the mutants.",
         epilog="example: refjs models --json",
     )
-    parser.add_argument(
-        "checker", nargs="?", choices=["spin"], help="check the independent specification instead, and compare"
-    )
     parser.add_argument("--json", action="store_true", help="print JSON, a list of all rows")
     parser.add_argument(
         "--full", action="store_true", help="add the large scopes (minutes; an interrupted run goes on)"
@@ -161,6 +158,20 @@ def add_parser(subparsers: SubParsers) -> None:
         metavar="N",
         help="visit about N states of a scope at most, 100 bytes each (default: %(default)s)",
     )
+    _add_spin(parser.add_subparsers(dest="models_command", metavar="[spin]"))
+
+
+def _add_spin(subparsers: SubParsers) -> None:
+    parser = subparsers.add_parser(
+        "spin",
+        prog="refjs models spin",
+        help="check the independent specification instead, and compare",
+        description="Let SPIN explore the specification in small scopes, compare it with the code; find its mutants.",
+        epilog="example: refjs models spin --json",
+        argument_default=argparse.SUPPRESS,  # what was said before the word "spin" counts, too
+    )
+    parser.add_argument("--json", action="store_true", help="print JSON, a list of all rows")
+    parser.add_argument("--full", action="store_true", help="add the large scope (a minute)")
 
 
 def _positive(word: str) -> int:
@@ -171,8 +182,11 @@ def _positive(word: str) -> int:
 
 def run(arguments: argparse.Namespace) -> int:
     """Explore every scope and every mutant; return the exit code."""
-    if arguments.checker == "spin":
-        return spin.report()
+    if arguments.models_command == "spin":
+        if arguments.keep or arguments.plans or arguments.states != STATES_MAX:
+            print("refjs models spin: --keep, --plans and --states are not for SPIN", file=sys.stderr)
+            return _WRONG_USAGE
+        return spin_report.report(full=arguments.full, as_json=arguments.json)
     if arguments.plans:
         try:
             arguments.plans.mkdir(parents=True, exist_ok=True)
@@ -208,11 +222,13 @@ def _explore_all(arguments: argparse.Namespace) -> int:
                 print("\n".join(f"    {line}" for line in str(row.violation).splitlines()[1:]))
         if row.violation and arguments.plans and isinstance(task.scope, Scope):
             _write_plan(arguments.plans, task.scope, row.violation)
+    wrong = [row.scope for row in rows if not row.as_expected]
     if shown:
         print(_legend())
+        print(spin_report.verdict_line(len(rows) - len(MUTANTS), len(MUTANTS), wrong))
     else:
         print(json.dumps([asdict(row) for row in rows], indent=2))
-    return 0 if all(row.as_expected for row in rows) else 1
+    return 1 if wrong else 0
 
 
 def _legend() -> str:

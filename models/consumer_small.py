@@ -29,8 +29,8 @@ from refjs.types.units import Nanos, Seq
 PROPERTY_IDS: Final = {
     "C2": "a delivery takes the next consumer sequence and says how often its message was sent (every delivery)",
     "C3": "the ack floor never falls, and covers only what was settled, given up or removed (every state and step)",
-    "C4": "what its client has not settled is pending, still to come, or was sent max_deliver times (every state)",
-    "C5": "no new delivery exceeds max_ack_pending (every state)",
+    "C4": "in part: what is not settled is pending, still to come, or was sent max_deliver times (every state)",
+    "C5": "in part: no new delivery exceeds max_ack_pending (every state)",
     "C6": "what its client acknowledged is not sent again (every delivery; ack policy explicit)",
     "W1": "a work-queue message is there until it is settled, and not after (every state)",
     "W2": "interest retention keeps a message exactly until every consumer settled it (every state)",

@@ -3,14 +3,16 @@
 ``raft_small`` leaves out orders and messages that change nothing, and tells states apart by everything that the code
 keeps.  Here all is explored, and a *view* is what every description of Raft knows of a server: its term, its vote, its
 role, the length of its log, the term of the last entry, and its commit index.  Two descriptions of the same thing reach
-the same views: ``refjs.models.spin`` compares them with those of ``models/promela``.
+the same views: ``refjs.models.specification.spin`` compares them with those of ``models/promela``.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from functools import partial
+from functools import partial, reduce
+from operator import or_
 from typing import Final, TypeAlias, final
 
 from refjs.raft.config import RaftConfig
@@ -46,11 +48,8 @@ class PlainScope:
     """Leaders propose nothing where their log is so long."""
     crash: bool = False
     """Whether the power of servers may fail; their disks write at once."""
-
-    @property
-    def entries(self) -> int:
-        """The longest log that there can be: each leader begins with an entry."""
-        return self.proposals + self.terms
+    turns: bool = False
+    """Whether only the first two servers campaign, by turns: one in odd terms, the other in even ones."""
 
 
 @final
@@ -66,6 +65,7 @@ class PlainRaft:
         self._bits: dict[bytes, int] = {}
         self._steps: dict[tuple[int, int], _Step] = {}
         self._moves: dict[int, list[_Step]] = {}
+        self._known_options: dict[tuple[int, int], tuple[int, list[_Step]]] = {}
         self._heeded: list[int] = []  # all messages but those that neither change the server nor make it answer
         self.states = 0
         """How many states there are by all that the code keeps, whatever is under way."""
@@ -74,13 +74,13 @@ class PlainRaft:
         """Explore everything; return the views of the group that can be reached.
 
         Messages only become more.  So of two states that differ in these alone, the one with more of them can do all
-        that the other can, and it alone is followed.
+        that the other can, and it alone is followed; and what only sends something is done at once.
         """
         first = tuple([self._number(self._started(name, Recovered())) for name in self._names])
         known = {first: [0]}
-        waiting = [(first, 0)]
+        waiting = deque([(first, 0)])
         while waiting:
-            servers, network = waiting.pop()
+            servers, network = waiting.popleft()
             if network not in known[servers]:
                 continue  # more was under way another time
             for after, under_way in self._successors(servers, network):
@@ -95,9 +95,29 @@ class PlainRaft:
 
     def _successors(self, servers: _Servers, network: int) -> Iterator[tuple[_Servers, int]]:
         for place, server in enumerate(servers):
-            for after, sent in self._moves_of(server) + self._arriving(server, network & self._heeded[server]):
-                if after != server or sent & ~network:
-                    yield (*servers[:place], after, *servers[place + 1 :]), network | sent
+            for after, sent in self._options(server, network)[1]:
+                others = (*servers[:place], after, *servers[place + 1 :])
+                yield others, self._filled(others, network | sent)
+
+    def _filled(self, servers: _Servers, network: int) -> int:
+        """Return ``network`` with all that ``servers`` can send while they stay as they are."""
+        before = -1
+        while before != network:
+            before = network
+            for server in servers:
+                network |= self._options(server, network)[0]
+        return network
+
+    def _options(self, server: int, network: int) -> tuple[int, list[_Step]]:
+        """Return what a server can send while it stays as it is, and the steps that change it."""
+        heard = network & self._heeded[server]
+        options = self._known_options.get((server, heard))
+        if options is None:
+            steps = self._moves_of(server) + self._arriving(server, heard)
+            sends = reduce(or_, [sent for after, sent in steps if after == server], 0)
+            changes = [step for step in dict.fromkeys(steps) if step[0] != server]
+            options = self._known_options[server, heard] = sends, changes
+        return options
 
     def _arriving(self, server: int, network: int) -> list[_Step]:
         """Return what each message of ``network`` does to a server, and remember those that it does not heed."""
@@ -123,7 +143,7 @@ class PlainRaft:
             moves = self._moves[server] = []
             if raft.role is Role.LEADER:
                 moves.append(self._step(server, _beat))
-            elif raft.term < scope.terms:
+            elif raft.term < scope.terms and (not scope.turns or raft.me == self._names[raft.term % 2]):
                 moves.append(self._step(server, _campaign))
             if raft.leads() and raft.last_index < scope.proposals:
                 moves.append(self._step(server, _propose))

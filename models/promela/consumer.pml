@@ -2,14 +2,20 @@
 
    raft.pml shows that a group agrees on one log.  Deliveries, acknowledgements and expiries are entries of it, so what a
    server knows of the consumer is what the consumer was at some time; and only a leader that has applied all that is
-   committed serves clients.  HASTY leaves that rule out: then SPIN finds an acknowledged message that is sent again.
+   committed serves clients.
+
+       spin -DMESSAGES=2 -DSENDS=3 -DSERVERS=3 -a consumer.pml && gcc -O1 -DSAFETY -o pan pan.c && ./pan
 
    With VIEWS each state is printed as `refjs.models.consumer_plain` names it: for each message what it is and how often
    it was sent, and the ack floor. */
 
 #ifndef MESSAGES
 #define MESSAGES 2      /* they are in the stream from the start */
+#endif
+#ifndef SENDS
 #define SENDS    3      /* so many deliveries in all */
+#endif
+#ifndef SERVERS
 #define SERVERS  3
 #endif
 
@@ -24,8 +30,8 @@ byte is[SERVERS * MESSAGES], times[SERVERS * MESSAGES];     /* what each server 
 byte sends, leader, newest;     /* deliveries; the server that serves; the one that has applied all that is committed */
 bool acked[MESSAGES], confirmed[MESSAGES];                  /* what the client said, and what it was told */
 
-byte s, m, k;                                               /* what is chosen for a step; 0 between two steps */
-hidden byte due, first, n;
+byte s, m;                                                  /* what is chosen for a step; 0 between two steps */
+hidden byte due, first, n, lap, behind, before[MESSAGES];
 
 inline any(x, most)
 {
@@ -45,48 +51,71 @@ inline look()
     od
 }
 
-inline deliver(m)
+inline send(m)
 {
-    assert(!confirmed[m]);                                  /* C6: what was acknowledged is not sent again */
-    is[at(leader, m)] = PENDING; times[at(leader, m)]++; sends++; newest = leader
+    look();
+    if
+    :: (due -> is[at(leader, m)] == DUE : m == first) ->
+        assert(!confirmed[m]);                              /* C6: what was confirmed is not sent again */
+        is[at(leader, m)] = PENDING; times[at(leader, m)]++; sends++; newest = leader
+    :: else
+    fi
+}
+
+inline expire(m)
+{
+    if
+    :: is[at(leader, m)] == PENDING -> is[at(leader, m)] = DUE; newest = leader
+    :: else
+    fi
+}
+
+/* The faults are over and the client is silent: every ack wait ends, and the leader sends what it has, beyond SENDS. */
+inline come_back()
+{
+    for (m : 0 .. MESSAGES - 1) { before[m] = times[at(leader, m)]; expire(m) }
+    for (lap : 1 .. MESSAGES) {
+        for (m : 0 .. MESSAGES - 1) { send(m) }
+    }
+    for (m : 0 .. MESSAGES - 1) {
+        assert(acked[m] || times[at(leader, m)] > before[m])    /* C4: what is not acknowledged is sent (again) */
+    }
+    m = 0
+}
+
+inline print_view()
+{
+    first = MESSAGES;
+    for (n : 0 .. MESSAGES - 1) {
+        printf("%d.%d ", is[at(leader, n)], times[at(leader, n)]);
+        first = (is[at(leader, n)] != SETTLED && first == MESSAGES -> n : first)
+    }
+    printf("%d.0 \n", first)
 }
 
 inline done()
 {
-    n = 0;
-    do
-    :: n < MESSAGES -> assert(is[at(newest, n)] != SETTLED || acked[n]); n++    /* C4: only the client settles */
-    :: else -> break
-    od;
-    s = 0; m = 0; k = 0;
-#ifdef VIEWS
-    n = 0; first = MESSAGES;
-    do
-    :: n < MESSAGES ->
-        printf("%d.%d ", is[at(leader, n)], times[at(leader, n)]);
-        first = (is[at(leader, n)] != SETTLED && first == MESSAGES -> n : first); n++
-    :: else -> break
-    od;
-    printf("%d.0 \n", first)
-#endif
+    s = 0; m = 0
 }
 
 active proctype consumer()
 {
     do
-    :: atomic { any(m, MESSAGES - 1); d_step { look();                          /* the next message is sent */
+    :: atomic { sends < SENDS -> any(m, MESSAGES - 1); d_step { send(m); done() } }
+    :: atomic { any(m, MESSAGES - 1); d_step { expire(m); done() } }            /* or the client refuses it */
+    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* the client acknowledges */
         if
-        :: sends < SENDS && (due -> is[at(leader, m)] == DUE : m == first) -> deliver(m)
+        :: times[at(newest, m)] -> acked[m] = true
         :: else
         fi; done() } }
-    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* the client acknowledges, or again */
+    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* that arrives: late, again, or never */
         if
-        :: times[at(leader, m)] -> acked[m] = true; confirmed[m] = true; is[at(leader, m)] = SETTLED; newest = leader
+        :: acked[m] -> is[at(leader, m)] = SETTLED; newest = leader
         :: else
         fi; done() } }
-    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* it refuses, or its time is over */
+    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* and so does the confirmation */
         if
-        :: is[at(leader, m)] == PENDING -> is[at(leader, m)] = DUE; newest = leader
+        :: is[at(leader, m)] == SETTLED -> confirmed[m] = true
         :: else
         fi; done() } }
     :: atomic { any(s, SERVERS - 1); d_step {                                   /* a server applies what is committed */
@@ -96,18 +125,19 @@ active proctype consumer()
         :: else -> break
         od; done() } }
     :: atomic { any(s, SERVERS - 1); d_step {                                   /* another server leads */
-        n = 0; k = 0;
+        n = 0; behind = 0;
         do
         :: n < MESSAGES ->
-            k = k + (is[at(s, n)] != is[at(newest, n)] || times[at(s, n)] != times[at(newest, n)] -> 1 : 0); n++
+            behind = behind || is[at(s, n)] != is[at(newest, n)] || times[at(s, n)] != times[at(newest, n)]; n++
         :: else -> break
         od;
-#ifdef HASTY
-        k = 0;
-#endif
         if
-        :: k == 0 -> leader = s; newest = s
+        :: !behind -> leader = s; newest = s
         :: else
         fi; done() } }
+#ifdef VIEWS
+    :: d_step { print_view() }
+#endif
+    :: atomic { d_step { come_back() }; break }                                 /* from every state; nothing follows */
     od
 }

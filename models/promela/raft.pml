@@ -6,6 +6,7 @@
    A log is a path in a tree.  Only the leader of a term makes entries of that term, one after the other, behind the log
    with which it was elected.  So each term is a branch, which leaves the branch `parent[t]` behind entry `begin[t]` and
    has grown up to `tip[t]`; and the end of a log, its length and the term of its last entry, tells all that is in it.
+   This builds log matching (R3) in, so nothing here checks it; and it rests on one leader a term (R1), which is asserted.
 
    The network is a notice board.  What was said once may be heard at any time, any number of times, or never.  So a
    message is a fact that stays: who asked for votes with which log, who voted, how far a leader's log and commit index
@@ -13,8 +14,14 @@
 
 #ifndef SERVERS
 #define SERVERS 3                       /* they are numbered from 0 */
+#endif
+#ifndef TERMS
 #define TERMS   2                       /* the last term; 0 is before the first election */
+#endif
+#ifndef ENTRIES
 #define ENTRIES 4                       /* the longest log */
+#endif
+#ifndef INDEX
 #define INDEX   byte                    /* holds the length of a log */
 #endif
 #ifndef FOUNDERS
@@ -56,7 +63,7 @@ byte safe_last;
 
 /* Answers of the questions below.  They are no part of a state. */
 hidden INDEX common, one, two;
-hidden byte found, other, members, count, all, k;
+hidden byte found, other, members, count, size, k, its_term;
 
 /* --- questions ------------------------------------------------------------------------------------------------- */
 
@@ -81,18 +88,16 @@ inline find(i, t)
     od
 }
 
-/* Are more than half of `group` in `some`?  Then `2 * count > all`. */
+/* Are more than half of `group` in `some`?  Then `2 * count > size`. */
 inline weigh(some, group)
 {
-    count = 0; all = 0; k = 0;
+    count = 0; size = 0; k = 0;
     do
-    :: k < SERVERS -> all = all + has(group, k); count = count + has(some & group, k); k++
+    :: k < SERVERS -> size = size + has(group, k); count = count + has(some & group, k); k++
     :: else -> break
     od
 }
-#ifndef MAJORITY
-#define MAJORITY (2 * count > all)
-#endif
+#define MAJORITY (2 * count > size)
 
 #define voters_of(s) voters[entry(last[s], length[s])]  /* a change counts from the moment that it is in the log */
 
@@ -185,11 +190,11 @@ inline change(s, group)
 inline note_commit(s, i)
 {
     find(i, last[s]);
-    k = found;
-    compare(i, k, safe_length, safe_last);
+    its_term = found;
+    compare(i, its_term, safe_length, safe_last);
     assert(common == min(i, safe_length));                              /* R5: the same entries on every server */
     if
-    :: i > safe_length -> safe_length = i; safe_last = k
+    :: i > safe_length -> safe_length = i; safe_last = its_term
     :: else
     fi;
     commit[s] = i
@@ -198,9 +203,9 @@ inline note_commit(s, i)
 /* It commits what a majority has stored, if that is of its own term; led out of the group by that, it follows. */
 inline conclude(s, i)
 {
-    count = 0; members = 0;
+    k = 0; members = 0;
     do
-    :: count < SERVERS -> members = members | ((stored[of(term[s], count)] >= i -> 1 : 0) << count); count++
+    :: k < SERVERS -> members = members | ((stored[of(term[s], k)] >= i -> 1 : 0) << k); k++
     :: else -> break
     od;
     weigh(members, voters_of(s));
@@ -253,7 +258,8 @@ inline install(s, t, i)
     fi
 }
 
-/* It tells what it has stored when the disk has it.  Only entries of the leader's own term will matter. */
+/* It tells what it has stored when the disk has it.  Only entries of the leader's own term will matter, so others are
+   not noted: that saves states, and says a second time what `conclude` asks.  Either guard alone keeps Figure 8 out. */
 inline tell_stored(s, t, i)
 {
     if

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from refjs.models import command, membership_small
+from refjs.models.__main__ import main
 from refjs.models.command import explore_scope
 from refjs.models.every_scope import LARGE_SCOPES, MUTANTS, SCOPES, EveryScope, title
 
@@ -17,6 +19,24 @@ def test_the_command_finds_what_a_broken_rule_breaks(scope: EveryScope, property
     assert row.as_expected
     assert row.violation is not None
     assert row.scope == title(scope)
+
+
+@pytest.mark.parametrize(
+    ("expected", "code", "verdict"),
+    [
+        ("R9", 0, "ok: all 1 scopes hold, and all 1 mutants are found"),
+        ("R1", 1, "FAILED: 1 of 2 are not as expected: members, two voters change at once"),
+    ],
+)
+def test_the_command_ends_with_its_verdict(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], expected: str, code: int, verdict: str
+) -> None:
+    """The last line says what the exit code says, and names what is not as expected."""
+    monkeypatch.setattr(command, "SCOPES", membership_small.SCOPES)
+    monkeypatch.setattr(command, "MUTANTS", [(membership_small.MUTANTS[0], expected)])
+
+    assert main([]) == code
+    assert capsys.readouterr().out.splitlines()[-1] == verdict
 
 
 def test_rows_are_told_apart() -> None:

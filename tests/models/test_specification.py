@@ -1,4 +1,4 @@
-"""The specification of Raft agrees with the shipped code, admits what simulated groups do, and refuses faults."""
+"""The specification of Raft admits what simulated groups do, and refuses faults."""
 
 from __future__ import annotations
 
@@ -9,9 +9,7 @@ import pytest
 from msgspec.structs import replace as replace_struct
 
 from refjs.cluster.logs import META
-from refjs.models import spin
-from refjs.models.consumer_plain import ConsumerScope
-from refjs.models.raft_plain import PlainScope
+from refjs.models.specification import spin
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.profiles import SAFE, Profile
 from sim.cluster.raft_group import RaftGroup
@@ -32,7 +30,6 @@ from sim.world.world import World
 
 pytestmark = pytest.mark.skipif(not spin.is_here(), reason=spin.HOW_TO_INSTALL)
 
-VIEWS: Final = dict(zip((scope.name for scope in spin.SHARED), (668, 426, 425, 794, 175), strict=True))
 BATCH: Final = 30
 CHAOS: Final = replace(raft_group(), clients=appending(publishers=1, every_ms=2_000))
 FAULTS: Final = {
@@ -44,6 +41,21 @@ FAULTS: Final = {
     "logs compared by length only": "asked_last",
 }
 """Faults seeded in the core, and what the specification then misses: the third is a stale leader that commits."""
+ELECTED: Final = (
+    *("Campaign 0 0 0", "TellVote 0 0 0", "is 0 1 0 1 0 0 0"),
+    *("Enter 1 1 0", "Vote 1 0 0", "TellVote 1 0 0", "is 1 1 0 0 0 0 0"),
+    *("Win 0 0 0", "is 0 1 0 2 1 1 0"),
+)
+"""Server 0 leads the first term by the vote of server 1, and has made its first entry."""
+INVENTED: Final = {
+    "a term": ("2 9 1 0 0 0", "new_term<=term"),
+    "a vote": ("2 0 1 0 0 0", "chose"),
+    "entries of no term": ("2 0 255 7 0 7", "was_held"),
+    "another server's entry": ("1 1 0 1 1 0", "was_held"),
+    "a longer log": ("0 1 0 2 1 0", "was_held"),
+    "a snapshot of what is not committed": ("0 1 0 1 1 1", "i<=commit"),
+}
+"""What a restart finds (server, term, vote, length, last term, snapshot), and the assertion that refuses it."""
 
 
 def listening(scenario: Scenario, profile: Profile = SAFE) -> tuple[Scenario, list[Transitions]]:
@@ -73,31 +85,18 @@ def recorded(scenario: Scenario, seed: int, profile: Profile = SAFE) -> list[str
     return listeners[0].lines
 
 
-@pytest.mark.parametrize("scope", spin.SHARED, ids=lambda scope: scope.name)
-def test_specification_and_code_reach_the_same_states(scope: PlainScope | ConsumerScope) -> None:
-    """What SPIN finds in the specification is what the shipped functions reach, view by view."""
-    compared = spin.compare(scope)
+@pytest.mark.parametrize("invented", INVENTED)
+def test_a_restart_invents_nothing(invented: str) -> None:
+    """A server that begins again with a term, a vote, entries or a snapshot that it never had is refused."""
+    found, missed = INVENTED[invented]
 
-    assert (compared.only_code, compared.only_specification) == (frozenset(), frozenset())
-    assert (compared.equal, compared.both) == (True, VIEWS[scope.name])
-
-
-@pytest.mark.parametrize("scope", [*spin.ALONE[1:3], spin.ALONE[-1]], ids=lambda scope: scope.name)
-def test_the_specification_keeps_its_promises(scope: spin.SpinScope) -> None:
-    """With snapshots, slow disks, or another leader for a consumer, no state of the specification breaks a property."""
-    assert spin.explore(scope.defines, scope.source).failed == ""
+    assert missed in spin.why_refused(3, [*ELECTED, f"again {found}"])
 
 
-def test_a_wrong_majority_is_found() -> None:
-    """Where half of the voters are a majority, SPIN finds two leaders in a term."""
-    wrong = {**spin.ALONE[1].defines, "MAJORITY": "(2 * count >= all)"}
-
-    assert "leader" in spin.explore(wrong).failed
-
-
-def test_a_leader_that_serves_too_early_is_found() -> None:
-    """Where a leader need not have applied all that is committed, SPIN finds an acknowledged message sent again."""
-    assert "confirmed" in spin.explore({"HASTY": 1}, "consumer.pml").failed
+@pytest.mark.parametrize("found", ["0 1 0 1 1 0", "0 1 0 0 0 0"])
+def test_a_restart_may_find_what_was_not_promised(found: str) -> None:
+    """An entry that a server had, and told nobody of, may be there after a restart or not."""
+    assert spin.why_refused(3, [*ELECTED, f"again {found}"]) == ""
 
 
 @pytest.mark.parametrize("first", range(0, 300, BATCH))

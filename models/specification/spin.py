@@ -11,19 +11,32 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, TypeAlias, final
 
 from refjs.models.consumer_plain import ConsumerScope, consumer_views
-from refjs.models.raft_plain import PlainRaft, PlainScope
+from refjs.models.raft_plain import PlainRaft
+from refjs.models.specification.spin_scopes import Edit, SharedScope, SpinScope
 
-SOURCES: Final = Path(__file__).resolve().parent / "promela"
+SOURCES: Final = Path(__file__).resolve().parents[1] / "promela"
 HOW_TO_INSTALL: Final = "SPIN is not here: `apt-get install spin gcc` brings it, as do other systems' packages."
 _SECONDS: Final = 600
-_OPTIONS: Final = ("-O1", "-w", "-DSAFETY", "-DNOREDUCE", "-DPRINTF")
+_OPTIONS: Final = ("-w", "-DSAFETY", "-DNOREDUCE", "-DPRINTF")
 """No reduction: every state is to be counted.  And what the specification prints is wanted."""
+_MANY_STATES: Final = 50_000
+"""A search through fewer states is over before the C compiler would have made it faster."""
+_ASSERTED: Final = {
+    "leader[term[s]]==255": "R1",
+    "safe_last>term[s]": "R4",
+    "i<safe_length": "R5",
+    "common>=commit[s]": "R7",
+    "keepers": "R8",
+    "before[m]": "C4",
+    "confirmed[m]": "C6",
+}
+"""The properties, by words of their assertions as SPIN prints them."""
 _HISTORY_PART: Final = 4_000
 """So many statements at a time: SPIN's parser takes four times as long for twice as many."""
 
@@ -39,11 +52,11 @@ class SpinError(Exception):
 @final
 @dataclass(frozen=True, slots=True)
 class Explored:
-    """What SPIN found: how many states, the views of the group among them, and the assertion that fails, if any."""
+    """What SPIN found: how many states, the views among them, and the property (or other assertion) that fails."""
 
     states: int
     views: Views
-    failed: str
+    broken: str
 
 
 @final
@@ -51,51 +64,10 @@ class Explored:
 class Compared:
     """A scope explored twice: how many views both reach, and those that only one of them does."""
 
-    scope: str
     specification: Explored
     both: int
     only_code: Views
     only_specification: Views
-
-    @property
-    def equal(self) -> bool:
-        """Tell whether both reach the same views, and no assertion failed."""
-        return not (self.only_code or self.only_specification or self.specification.failed)
-
-
-@final
-@dataclass(frozen=True, slots=True)
-class SpinScope:
-    """A scope that the specification alone is explored in: what ``source`` is told."""
-
-    name: str
-    defines: Mapping[str, object] = field(default_factory=dict)
-    source: str = "explore.pml"
-
-
-SHARED: Final[tuple[PlainScope | ConsumerScope, ...]] = (
-    PlainScope("three servers, one term, two entries", servers=3, terms=1, proposals=2),
-    PlainScope("three servers, one term, one proposal, power fails", servers=3, terms=1, proposals=1, crash=True),
-    PlainScope("two servers, two terms, power fails", servers=2, terms=2, proposals=2, crash=True),
-    PlainScope("two servers, three terms, power fails", servers=2, terms=3, proposals=1, crash=True),
-    ConsumerScope("a consumer: three messages, four deliveries", messages=3, sends=4),
-)
-"""Scopes in which specification and code reach the same views."""
-
-
-def _defines(servers: int, terms: int, proposals: int, *more: str) -> dict[str, object]:
-    sizes = {"SERVERS": servers, "TERMS": terms, "PROPOSALS": proposals, "ENTRIES": proposals + terms, "INDEX": "byte"}
-    return {**sizes, **dict.fromkeys(more, 1)}
-
-
-ALONE: Final = (
-    SpinScope("three servers, two terms", _defines(3, 2, 1)),
-    SpinScope("snapshots, power fails: two servers, two terms", _defines(2, 2, 2, "SNAPSHOTS", "CRASH")),
-    SpinScope("slow disks, power fails: three servers, one term", _defines(3, 1, 2, "SLOW_DISK", "CRASH")),
-    SpinScope("voters come and go: from two of three, two terms", {**_defines(3, 2, 2, "CHANGES"), "FOUNDERS": 3}),
-    SpinScope("a consumer: three servers, of which any may lead", source="consumer.pml"),
-)
-"""Scopes in which the specification is explored alone."""
 
 
 def is_here() -> bool:
@@ -103,32 +75,53 @@ def is_here() -> bool:
     return shutil.which("spin") is not None and shutil.which("gcc") is not None
 
 
-def explore(defines: Mapping[str, object], source: str = "explore.pml") -> Explored:
-    """Visit every state of the specification in a scope; raise ``SpinError``."""
+def explore(scope: SpinScope, edits: Sequence[Edit] = (), *, views: bool = False) -> Explored:
+    """Visit the states of the specification, changed by ``edits``, until an assertion fails; raise ``SpinError``."""
+    switches = [f"-D{word}" for word in scope.switches.split()] + ["-DVIEWS"] * views
     with TemporaryDirectory() as folder:
-        _write(Path(folder) / "scope.pml", defines, SOURCES / source, ())
-        _run(folder, "spin", "-a", "scope.pml")
-        _run(folder, "gcc", *_OPTIONS, "-o", "pan", "pan.c")
-        said = _run(folder, "./pan", "-m1000000")
+        for name, text in _edited(edits).items():
+            (Path(folder) / name).write_text(text, encoding="utf-8")
+        _run(folder, "spin", *switches, "-a", scope.source, must_succeed=True)
+        _run(
+            folder,
+            "gcc",
+            *_OPTIONS,
+            "-O1" if scope.states > _MANY_STATES else "-O0",
+            "-o",
+            "pan",
+            "pan.c",
+            must_succeed=True,
+        )
+        return found_in(_run(folder, "./pan", "-m100000", "-w21", "-n"))
+
+
+def found_in(said: str) -> Explored:
+    """Return what SPIN's verifier has found; raise ``SpinError`` where it neither ended its search nor refuted."""
     states = re.search(r"(\d+) states, stored", said)
-    if states is None or "max search depth too small" in said:
-        raise SpinError(said[-2000:])
     failed = re.search(r"assertion violated (.*) \(at depth", said)
+    trouble = re.search(r".*(pan:\d+: |out of memory|MEMLIM|depth too small|Search not completed|Interrupted).*", said)
+    if states is None or (failed is None and (trouble or not re.search(r"errors: 0$", said, re.MULTILINE))):
+        raise SpinError(f"the search is not complete: {trouble[0] if trouble else said[-2000:]}")
+    broken = next((name for words, name in _ASSERTED.items() if words in failed[1]), failed[1]) if failed else ""
     views = frozenset(_view(line) for line in set(said.splitlines()) if re.fullmatch(r"([\d.]+ )+", line))
-    return Explored(int(states[1]), views, failed[1] if failed else "")
+    return Explored(int(states[1]), views, broken)
 
 
-def compare(scope: PlainScope | ConsumerScope) -> Compared:
+def _edited(edits: Sequence[Edit]) -> dict[str, str]:
+    """Return the files of the specification by name, with ``edits`` made."""
+    files = {path.name: path.read_text(encoding="utf-8") for path in sorted(SOURCES.glob("*.pml"))}
+    for old, new in edits:
+        assert sum(text.count(old) for text in files.values()) == 1, f"{old!r} stands once in the specification"
+        files = {name: text.replace(old, new) for name, text in files.items()}
+    return files
+
+
+def compare(scope: SharedScope) -> Compared:
     """Explore the specification and the shipped functions in one scope; raise ``SpinError``."""
-    code: Views
-    if isinstance(scope, ConsumerScope):
-        sizes = {"SERVERS": 1, "MESSAGES": scope.messages, "SENDS": scope.sends, "VIEWS": 1}
-        found, code = explore(sizes, "consumer.pml"), frozenset(consumer_views(scope))
-    else:
-        more = ("VIEWS", "CRASH") if scope.crash else ("VIEWS",)
-        found = explore(_defines(scope.servers, scope.terms, scope.proposals, *more))
-        code = frozenset(PlainRaft(scope).views())
-    return Compared(scope.name, found, len(code & found.views), code - found.views, found.views - code)
+    found = explore(scope.specification, views=True)
+    plain = scope.code
+    code: Views = frozenset(consumer_views(plain) if isinstance(plain, ConsumerScope) else PlainRaft(plain).views())
+    return Compared(found, len(code & found.views), code - found.views, found.views - code)
 
 
 def why_refused(servers: int, transitions: Sequence[str]) -> str:
@@ -138,7 +131,8 @@ def why_refused(servers: int, transitions: Sequence[str]) -> str:
     """
     numbers = [[int(word) for word in line.split()[1:]] for line in transitions]
     most = max((max(each, default=0) for each in numbers), default=0)
-    terms = max((each[1] for line, each in zip(transitions, numbers, strict=True) if line.startswith("is ")), default=0)
+    states = [each for line, each in zip(transitions, numbers, strict=True) if line.startswith(("is ", "again "))]
+    terms = max((each[1] for each in states), default=0)
     parts = [transitions[at : at + _HISTORY_PART] for at in range(0, len(transitions), _HISTORY_PART)]
     with TemporaryDirectory() as folder:
         sizes = {"SERVERS": servers, "TERMS": terms + 1, "ENTRIES": most + 1, "INDEX": "short"}
@@ -178,7 +172,7 @@ def _view(line: str) -> tuple[tuple[int, ...], ...]:
     return tuple([tuple(map(int, part.split("."))) for part in line.split()])
 
 
-def _run(folder: str, *command: str) -> str:
+def _run(folder: str, *command: str, must_succeed: bool = False) -> str:
     """Return all that a command says; what it finds wrong with a model is no failure of its own."""
     try:
         done = subprocess.run(
@@ -193,30 +187,6 @@ def _run(folder: str, *command: str) -> str:
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise SpinError(str(error)) from error
-    if done.returncode and command[0] == "gcc":
+    if done.returncode and must_succeed:
         raise SpinError(done.stdout[-2000:])
     return done.stdout
-
-
-def report() -> int:
-    """Compare and explore every scope, and print what was found; return the exit code."""
-    if not is_here():
-        print(HOW_TO_INSTALL)
-        return 2
-    fine = True
-    print(f"{'the specification and the shipped code':<58} {'views of both':>14} {'others':>7}")
-    for shared in SHARED:
-        compared = compare(shared)
-        fine = fine and compared.equal
-        others = len(compared.only_code) + len(compared.only_specification)
-        print(f"{shared.name:<58} {compared.both:>14,} {others:>7,}  {_verdict(compared.specification)}", flush=True)
-    print(f"\n{'the specification alone':<58} {'states':>14}")
-    for scope in ALONE:
-        explored = explore(scope.defines, scope.source)
-        fine = fine and not explored.failed
-        print(f"{scope.name:<58} {explored.states:>14,}          {_verdict(explored)}", flush=True)
-    return 0 if fine else 1
-
-
-def _verdict(explored: Explored) -> str:
-    return f"fails: {explored.failed}" if explored.failed else "holds"

@@ -1,0 +1,111 @@
+"""``refjs models spin``: every scope of the specification, its comparison with the code, and its mutants, as rows."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass
+from typing import Final, final
+
+from refjs.models.specification import spin
+from refjs.models.specification.spin_scopes import ALONE, LARGE, MUTANTS, SHARED, SharedScope, SpinMutant, SpinScope
+
+_HEADS: Final = {
+    "compared": "the specification and the shipped code",
+    "alone": "the specification alone",
+    "mutant": "with one rule of it broken on purpose",
+}
+_NO_VERDICT: Final = 2
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One search by SPIN: ``compared``, ``alone`` or ``mutant``, its states, the views of both sides, its verdict."""
+
+    kind: str
+    scope: str
+    states: int
+    views: int | None
+    verdict: str
+    as_expected: bool
+
+
+def compared_row(shared: SharedScope) -> Row:
+    """Explore a scope in the specification and in the code; raise ``SpinError``."""
+    scope, compared = shared.specification, spin.compare(shared)
+    wrong = _wrong(scope, compared.specification)
+    if not wrong and (compared.only_code or compared.only_specification):
+        wrong = (
+            f"{len(compared.only_code):,} views of the code alone, {len(compared.only_specification):,} of SPIN alone"
+        )
+    if not wrong and compared.both != shared.views:
+        wrong = f"there should be {shared.views:,} views"
+    states = compared.specification.states
+    return Row("compared", scope.name, states, compared.both, wrong or "holds, with the same views", not wrong)
+
+
+def alone_row(scope: SpinScope) -> Row:
+    """Explore a scope in the specification; raise ``SpinError``."""
+    explored = spin.explore(scope)
+    wrong = _wrong(scope, explored)
+    return Row("alone", scope.name, explored.states, None, wrong or "holds", not wrong)
+
+
+def mutant_row(mutant: SpinMutant) -> Row:
+    """Explore a specification in which a rule is broken; raise ``SpinError``."""
+    explored = spin.explore(mutant.scope, mutant.edits)
+    verdict = f"breaks {explored.broken}" if explored.broken else "holds"
+    return Row("mutant", mutant.name, explored.states, None, verdict, explored.broken == mutant.property_id)
+
+
+def _wrong(scope: SpinScope, explored: spin.Explored) -> str:
+    if explored.broken:
+        return f"breaks {explored.broken}"
+    return "" if explored.states == scope.states else f"there should be {scope.states:,} states"
+
+
+def _rows(*, full: bool) -> Iterator[Row]:
+    yield from map(compared_row, SHARED)
+    yield from map(alone_row, (*ALONE, *LARGE) if full else ALONE)
+    yield from map(mutant_row, MUTANTS)
+
+
+def report(*, full: bool, as_json: bool) -> int:
+    """Print every row; return 0 where all are as expected, 1 where one is not, 2 where SPIN came to no verdict."""
+    if not spin.is_here():
+        print(spin.HOW_TO_INSTALL, file=sys.stderr)
+        return _NO_VERDICT
+    rows: list[Row] = []
+    try:
+        for row in _rows(full=full):
+            if not as_json:
+                _show(row, rows[-1].kind if rows else "")
+            rows.append(row)
+    except spin.SpinError as error:
+        print(f"refjs models spin: no verdict: {error}", file=sys.stderr)
+        return _NO_VERDICT
+    wrong = [row.scope for row in rows if not row.as_expected]
+    if as_json:
+        print(json.dumps([asdict(row) for row in rows], indent=2))
+    else:
+        mutants = sum(row.kind == "mutant" for row in rows)
+        print(f"\nscopes, limits and assumptions: docs/models.md\n{verdict_line(len(rows) - mutants, mutants, wrong)}")
+    return 1 if wrong else 0
+
+
+def verdict_line(scopes: int, mutants: int, wrong: list[str]) -> str:
+    """Return the last line of a report on so many scopes and mutants, of which ``wrong`` are not as expected."""
+    if wrong:
+        return f"FAILED: {len(wrong)} of {scopes + mutants} are not as expected: {' | '.join(wrong)}"
+    return f"ok: all {scopes} scopes hold, and all {mutants} mutants are found"
+
+
+def _show(row: Row, kind_before: str) -> None:
+    if row.kind != kind_before:
+        head = f"{_HEADS[row.kind]:<58} {'states':>10} {'' if row.views is None else 'views':>6}".rstrip()
+        print(f"\n{head}" if kind_before else head)
+    views = "" if row.views is None else f"{row.views:,}"
+    mark = "" if row.as_expected else "  NOT AS EXPECTED"
+    print(f"{row.scope:<58} {row.states:>10,} {views:>6}  {row.verdict}{mark}", flush=True)
