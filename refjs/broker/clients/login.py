@@ -14,7 +14,7 @@ from refjs.account.permissions import CompiledPermissions, SubjectLists
 from refjs.account.verdict import Admitted, Hashed, LoginRefused, Undecided, Verdict
 from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.clients.connection_limit import TOO_MANY
-from refjs.broker.clients.static_users import resolved
+from refjs.broker.clients.static_users import StaticUsers, resolved
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.events import CheckPassword
@@ -43,7 +43,7 @@ class Logins:
         self._hoped: dict[ConnId, Admitted] = {}
         """What those are granted whose password is being checked."""
         self.authenticator = authenticator
-        self.of_websockets: Authenticator | None = None
+        self.of_websockets: StaticUsers | None = None
         """What decides about clients that come by WebSocket, where they have users of their own (CFG-WS-005)."""
 
     def judge_of(self, connection: Connection) -> Authenticator:

@@ -7,6 +7,7 @@ costs next to nothing.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final, final
 
 from refjs.account.account import Account
@@ -48,6 +49,7 @@ class SecurityReload:
         engine = self._engine
         self._put_accounts(security)
         self._users.reload(security)
+        self._reload_websockets(security)
         stands, limited = self._users.stands, self._limited
         for connection in list(engine.router.connections.values()):
             admitted = connection.admitted
@@ -63,6 +65,12 @@ class SecurityReload:
             close_too_many(engine, account)
         for name in [name for name in engine.accounts.by_name if name not in self._kept]:
             engine.accounts.remove(name)
+
+    def _reload_websockets(self, security: SecurityConfig) -> None:
+        """Let WebSocket know the new users, too, where it has no more of its own than a ``no_auth_user``."""
+        own, users = self._engine.options.websocket_security, self._logins.of_websockets
+        if own is not None and users is not None and own.no_auth_user:
+            users.reload(replace(security, no_auth_user=own.no_auth_user))
 
     def _put_accounts(self, security: SecurityConfig) -> None:
         accounts = self._engine.accounts

@@ -1,0 +1,59 @@
+"""A reload of users while clients come by WebSocket, whose block has a login of its own (CFG-WS-005, CFG-RLD-002)."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+
+import pytest
+from websockets.exceptions import ConnectionClosed
+from websockets.sync.client import ClientConnection, connect
+
+from refjs.testing.cluster import free_ports
+from tests.e2e.conftest import KINDS
+from tests.e2e.test_reload import ENDED, Kind, reload
+from tests.unit.server.test_websocket import heard, is_let_in
+
+pytestmark = [pytest.mark.req("CFG-WS-005", "CFG-RLD-002"), pytest.mark.parametrize("kind", KINDS)]
+
+
+def configuration(port: int, login: str, **passwords: str) -> str:
+    users = ", ".join(f"{{user: {user}, password: {password}}}" for user, password in passwords.items())
+    return f'websocket {{listen: "127.0.0.1:{port}", no_tls: true, {login}}}\nauthorization {{users: [{users}]}}\n'
+
+
+def opened(port: int) -> AbstractContextManager[ClientConnection]:
+    connection: AbstractContextManager[ClientConnection] = connect(f"ws://127.0.0.1:{port}", open_timeout=30)
+    return connection
+
+
+def gets_in(port: int, user: str, password: str) -> bool:
+    with opened(port) as connection:
+        return is_let_in(connection, **{"user": user, "pass": password})
+
+
+def test_users_by_websocket_are_those_of_the_latest_configuration(kind: Kind) -> None:
+    """Where the block only names a ``no_auth_user``, a removed user and an old password get in no more."""
+    (port,) = free_ports(1)
+    login = "no_auth_user: guest"
+    with kind(config=configuration(port, login, guest="g", ann="old", bob="b"), jetstream=False) as server:
+        told = reload(server, server.home / "server.conf", configuration(port, login, guest="g", ann="new", eve="e"))
+
+        assert ENDED in told[-1]
+        tried = (("ann", "old"), ("bob", "b"), ("ann", "new"), ("eve", "e"))
+        assert [gets_in(port, *each) for each in tried] == [False, False, True, True]
+
+
+def test_the_login_of_the_block_outlives_a_reload_and_its_clients_do_not(kind: Kind) -> None:
+    """Their user is none of the server's, which have changed."""
+    (port,) = free_ports(1)
+    login = "authorization {username: ws, password: wp}"
+    block = configuration(port, login).splitlines()[0]
+    before, after = (f"{block}\nauthorization {{user: ann, password: {password}}}\n" for password in ("old", "new"))
+    with kind(config=before, jetstream=False) as server, opened(port) as connection:
+        assert is_let_in(connection, **{"user": "ws", "pass": "wp"})
+
+        assert ENDED in reload(server, server.home / "server.conf", after)[-1]
+
+        with pytest.raises(ConnectionClosed):
+            heard(connection, b"nothing but the end")
+        assert gets_in(port, "ws", "wp")
