@@ -375,7 +375,8 @@ class StreamHost(SweptStream):
         self._expiring = True
         until = part_of_time(self, now)
         self._expired_at = now if until == now else now + 1 - _EXPIRY_PACE  # the rest goes as soon as others had a turn
-        self.propose(Expire(until))
+        leaves_markers = self.replica.stream.config.subject_delete_marker_ttl > 0  # which have the entry's time
+        self.propose(Expire(self.stamp() if leaves_markers else until))
         self._set_alarm()
 
     def _set_alarm(self) -> None:

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from refjs.storage.memory import MemoryDisk
+from refjs.testing.virtual import VirtualServer
 from refjs.types.time_text import parse_time
 from refjs.types.units import MILLISECOND, MINUTE, SECOND
+from refjs.wire import client as wire
 from refjs.wire import headers
 from tests.support.cluster_net import cluster
+from tests.support.virtual_api import ask, connect
 
 
 @pytest.mark.req("STR-SCH-005", "STR-SEQ-006")
@@ -36,3 +40,24 @@ def test_what_a_schedule_fires_is_not_older_than_a_publish_on_its_way() -> None:
     assert "s.fired" in [message["subject"] for message in messages[1:-1]]
     times = [parse_time(message["time"]) for message in messages]
     assert times == sorted(times)
+
+
+@pytest.mark.req("STR-SDM-001", "STR-SEQ-006")
+def test_a_marker_is_not_older_than_the_message_before_it() -> None:
+    """A message is too old by a clock that was set back, too, and its marker comes behind a later publish (P13)."""
+    disk = MemoryDisk()
+    server = VirtualServer(disk=disk)
+    began, client = server.now, connect(server)
+    config = {"name": "S", "subjects": ["s.*"], "max_age": SECOND, "subject_delete_marker_ttl": MINUTE}
+    ask(client, "STREAM.CREATE.S", config)
+    for subject, wait in ((b"s.first", 10), (b"s.second", 1_190), (b"s.third", 0)):  # expiry rests after the first
+        client.send(wire.pub(subject, b""))
+        server.advance(wait * MILLISECOND)
+    behind = VirtualServer(now=began + 1_050 * MILLISECOND, disk=disk)
+    behind.advance(MILLISECOND)
+
+    third, marker = (ask(connect(behind), "STREAM.MSG.GET.S", {"seq": seq})["message"] for seq in (4, 5))
+    assert isinstance(third, dict)
+    assert isinstance(marker, dict)
+    assert (third["subject"], marker["subject"]) == ("s.third", "s.second")
+    assert parse_time(third["time"]) < parse_time(marker["time"])
