@@ -11,7 +11,7 @@ from refjs.cluster.logs import META
 from refjs.types.units import Nanos
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.verdict import Kind, Verdict, conclude, seconds
-from sim.histories.records import CONNECTION_BROKE, Action, Mark, Marked, Outcome, Pulled, PullEnded
+from sim.histories.records import CONNECTION_BROKE, Action, Elected, Mark, Marked, Outcome, Pulled, PullEnded
 from sim.wording import counted
 from sim.world.world import NEVER
 
@@ -24,7 +24,7 @@ ENDS_LEAD: Final = frozenset({Mark.DEPOSED, Mark.KILLED, Mark.POWER_FAILED})
 
 
 def one_leader_a_term(evidence: Evidence) -> Verdict:
-    """R1: no two servers ever led the same group in the same term."""
+    """R1: no two servers ever led the same group in the same term, and none without a quorum's votes in it."""
     findings: list[str] = []
     leaders: dict[tuple[str, int], Marked] = {}
     led = [mark for mark in evidence.marks if mark.mark is Mark.LED]
@@ -35,6 +35,10 @@ def one_leader_a_term(evidence: Evidence) -> Verdict:
                 f"{first.server} (from {seconds(first.at)}) and {mark.server} (from {seconds(mark.at)}) "
                 f"both led {mark.group} in term {mark.term}"
             )
+    for won in evidence.of(Elected):
+        if won.lacks:
+            where = f"{won.group} in term {won.term} at {seconds(won.at)}"
+            findings.append(f"{won.server} came to lead {where}, with the votes of {won.lacks} less than a quorum")
     return conclude("R1", R1, findings, examined=len(led))
 
 

@@ -136,7 +136,7 @@ class _Syncing:
 class _Group:
     """What is known of a group: its servers, and the log that a server knew to be committed."""
 
-    __slots__ = ("committed", "reached", "seen", "snapshots", "voters")
+    __slots__ = ("committed", "reached", "seen", "snapshots", "voters", "votes")
 
     def __init__(self) -> None:
         self.seen: dict[str, Seen] = {}
@@ -145,6 +145,8 @@ class _Group:
         """The last index that was committed in each term."""
         self.voters: tuple[str, ...] = ()
         self.snapshots: set[int] = set()
+        self.votes: dict[tuple[int, str], set[str]] = {}
+        """By term and candidate, the servers that have told it their vote."""
 
 
 class Listener(Protocol):
@@ -209,7 +211,7 @@ class Witness:
             seen.leading = leading
             self.turned += 1
             if leading:
-                self._elected(seen, leading)
+                self._elected(seen, leading, state.members.quorum)
         if state.commit != seen.commit:
             self._commit(seen, raft, before)
         if state.applied == seen.applied:
@@ -254,6 +256,8 @@ class Witness:
         seen = None if group is None else group.seen.get(server)
         if seen is not None:
             seen.term = max(seen.term, term)
+        if group is not None:
+            group.votes.setdefault((term, vote), set()).add(server)
         self._history.add(Voted(self._history.now, server, name, term, vote))
         if seen is not None and (seen.saved.term, seen.saved.vote) != (term, vote) and seen.saved.term <= term:
             self._history.add(Promised(self._history.now, server, name, "vote", term, seen.saved.term))
@@ -310,7 +314,7 @@ class Witness:
             agreed -= 1
         return agreed
 
-    def _elected(self, seen: Seen, term: int) -> None:
+    def _elected(self, seen: Seen, term: int, quorum: int) -> None:
         """Note what a new leader's log holds of what was committed in the terms before.
 
         A server may learn that it has won long after another one leads a later term.
@@ -319,7 +323,8 @@ class Witness:
         due = max((upto for known, upto in seen.group.reached.items() if known < term), default=0)
         index = min(chain.last, due)
         log = index, chain.sums[index], due, committed.sums[due]
-        self._history.add(Elected(self._history.now, seen.server, seen.name, term, *log))
+        lacks = max(quorum - len({seen.server, *seen.group.votes.get((term, seen.server), ())}), 0)
+        self._history.add(Elected(self._history.now, seen.server, seen.name, term, *log, lacks))
 
     def _commit(self, seen: Seen, raft: Raft, before: int) -> None:
         """Note a commit, where it says something new; the log ended at ``before`` when the step began."""

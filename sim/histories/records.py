@@ -523,7 +523,7 @@ class Elected(msgspec.Struct, frozen=True, tag="elected", omit_defaults=True):
     """What the log of a new leader holds, as ``Logged`` says it, up to the last index that it should have.
 
     ``due`` is the last index that any server knew to be committed in the terms before, ``due_digest`` the digest up to
-    there.
+    there.  ``lacks`` is how many votes were missing for a quorum, of those that were told to it in this term.
     """
 
     at: Nanos
@@ -534,6 +534,7 @@ class Elected(msgspec.Struct, frozen=True, tag="elected", omit_defaults=True):
     digest: int
     due: int = 0
     due_digest: int = 0
+    lacks: int = 0
 
 
 @final

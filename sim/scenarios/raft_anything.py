@@ -49,8 +49,8 @@ _BEGIN_MS: Final = 4 * _ELECTION_MS
 _HEAL_MS: Final = 6_000
 _END_MS: Final = 20_000
 _FAULTS_MAX: Final = 16
-_OFTEN: Final = (Kill, Partition, PowerFailure, SlowDisk, SlowLinks, LostDisk)
-_KINDS: Final = (*_OFTEN, *_OFTEN, Partition, BadWeather, BitFlips, Bridge, Clog, Pause, Reshape, Reshape, StepDown)
+_OFTEN: Final = (Kill, Partition, PowerFailure, SlowDisk, SlowLinks, LostDisk, BadWeather)
+_KINDS: Final = (*_OFTEN, *_OFTEN, Partition, BitFlips, Bridge, Clog, Pause, Reshape, Reshape, StepDown)
 
 
 def raft_anything() -> Scenario:
@@ -102,11 +102,19 @@ def _draw(rng: Rng, servers: tuple[str, ...]) -> Plan:
     scope = Scope(setup.server_names, (), (), (), _BEGIN_MS, _HEAL_MS - 1)
     kinds = [one(rng, _KINDS) for _ in range(rng.between(2, 6))]
     for _ in range(rng.between(4, _FAULTS_MAX)):
-        fault: Fault = drawn(rng, one(rng, kinds), scope, **_timing(rng, plan.faults))
+        kind = one(rng, kinds)
+        fault: Fault = drawn(rng, kind, scope, **_timing(rng, plan.faults), **_slowness(rng, kind))
         more = replace(plan, faults=(*plan.faults, fault))
         if fault.at_ms < _HEAL_MS and is_covered(more):
             plan = more
     return plan
+
+
+def _slowness(rng: Rng, kind: type[Fault]) -> dict[str, int]:
+    """Draw how late links and disks are: up to a few elections, so that what was said in one term comes in another."""
+    late = rng.between(_ELECTION_MS // 10, 3 * _ELECTION_MS)
+    fields = {"delay_ms": late, "sync_ms": late, "jitter_us": late * 1_000}
+    return {name: value for name, value in fields.items() if name in kind.__struct_fields__}
 
 
 def _timing(rng: Rng, earlier: tuple[Fault, ...]) -> dict[str, int]:

@@ -1,0 +1,24 @@
+"""A leader is held to the votes that were told to it in its term."""
+
+from __future__ import annotations
+
+from sim import SCENARIOS, run
+from sim.histories.records import Elected
+from sim.mutants.reach import swapped
+from sim.mutants.rules import mutants_of
+
+
+def test_a_leader_without_a_quorum_is_objected_to_though_no_other_one_leads() -> None:
+    """A candidate that counts wrongly is told at once, where two leaders of one term would take luck."""
+    hasty = next(
+        each
+        for each in mutants_of("refjs.raft.election")
+        if each.rule == "early return left out" and each.function == "_count"
+    )
+    assert not any(each.lacks for each in run(SCENARIOS["raft_anything"], 1).history.of(Elected))
+
+    with swapped(hasty):
+        done = run(SCENARIOS["raft_anything"], 1)
+
+    (verdict,) = [each for each in done.judgement.verdicts if each.property_id == "R1"]
+    assert any("less than a quorum" in finding for finding in verdict.findings)
