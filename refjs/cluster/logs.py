@@ -35,6 +35,7 @@ from refjs.storage.encrypted_log import EncryptedFile
 from refjs.storage.log import ClosedLog, Codec, Log
 from refjs.types.config import StreamConfig
 from refjs.types.log_line import Level, LogLine
+from refjs.types.plain import decode_stream_config
 from refjs.types.profile import Profile
 from refjs.types.rng import Rng
 from refjs.types.units import SECOND, Nanos, ServerId
@@ -109,6 +110,11 @@ class ClusterLogs(Logs):
         """Where others lead the metadata without this server: who is left out like it."""
         self._kept: dict[ServerId, tuple[int, int]] = {}
         """How many streams each server keeps, and how many of them are replicated."""
+        self.short: dict[str, list[ServerId]] = {}
+        """The groups that have fewer servers than their streams ask for, each with the members that it was taken from.
+
+        Those are known as far as the metadata that this server has read since its start tell of it.
+        """
         self.fault = ""
         """Why the disk is lost; empty where it is not."""
         self._use_keys()
@@ -389,6 +395,16 @@ class ClusterLogs(Logs):
         for peer in map(ServerId, assignment.peers):
             kept, replicated = self._kept.get(peer, (0, 0))
             self._kept[peer] = kept + delta, replicated + shared
+        if delta > 0 and assignment.revision > 1:  # a new stream has all that it asks for
+            self._note_short(assignment)
+
+    def _note_short(self, assignment: AssignStream) -> None:
+        if len(assignment.peers) >= decode_stream_config(assignment.config).num_replicas:
+            self.short.pop(assignment.group, None)
+            return
+        members, before = self.groups[META].raft.members.everybody(), self.short.get(assignment.group, [])
+        had_it = [*before, *_servers(assignment.holders())]
+        self.short[assignment.group] = [each for each in members if each in had_it and each not in assignment.peers]
 
     def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
         if self._options.me in assignment.holders():

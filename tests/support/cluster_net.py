@@ -187,6 +187,7 @@ class ClusterNet:
         Those that join wait to be told with whom they found a cluster, or to be taken in.
         """
         self._joins = joins
+        self._newcomers: list[str] = []
         self._in_parts = in_parts
         self._haste = haste
         self.keys = keys or NoKeys()
@@ -229,9 +230,9 @@ class ClusterNet:
         )
         cluster = ClusterOptions(
             me,
-            [ServerId(each) for each in self.names],
+            [ServerId(each) for each in self.names if each not in self._newcomers],
             tags=self._tags.get(name, []),
-            joins=self._joins,
+            joins=self._joins or name in self._newcomers,
             rules=self._rules,
             election_min=4 * SECOND // self._haste,
             election_max=9 * SECOND // self._haste,
@@ -243,7 +244,20 @@ class ClusterNet:
         node = Node(options, cluster, disk=disk, now=self.now, seed=self._rng.next64(), keys=self.keys)
         self.nodes[name] = node
         self.step(name, DeadlineReached())
+        for other in list(self.nodes):
+            if other != name and {name, other} & {*self._newcomers}:
+                self.step(other, PeerFound(me))
+                self.step(name, PeerFound(ServerId(other)))
         return node
+
+    def join(self) -> str:
+        """Start a server under the next free name, which waits to be taken in; return the name."""
+        name = f"n{len(self.names) + 1}"
+        self.names.append(name)
+        self._newcomers.append(name)
+        self.disks[name], self._lives[name] = MemoryDisk(), 0
+        self.start(name)
+        return name
 
     def kill(self, name: str) -> None:
         """End the process; its disk stays."""

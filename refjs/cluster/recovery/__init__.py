@@ -2,8 +2,8 @@
 
 Every two seconds ``Node._look_after`` lets each policy look at the groups of its server, in this order:
 
-1. ``membership_manager``, on the leader of the metadata only: takes servers into the cluster that have come, and moves
-   streams away from those that were removed.
+1. ``membership_manager``, on the leader of the metadata only: takes servers into the cluster that have come, moves
+   streams away from those that were removed, and gives streams the replicas that they lack.
 2. ``lost_quorums``: tells of groups that have not heard of a majority for ten seconds.  Where a stream has no leader
    its replicas answer direct reads.
 3. ``single_replica_recovery``: a log with a hole goes on with what can be read, if no other server keeps the stream.

@@ -33,46 +33,52 @@ class MembershipManager:
         self._members: dict[ServerId, None] = {}
         self._removed: dict[ServerId, Nanos] = {}
         self._strangers: dict[ServerId, None] = {}
-        self._came: dict[ServerId, None] = {}
-        """Who was taken in, as long as a stream may want it."""
 
     def look_after(self, jetstream: JetStream, now: Nanos) -> None:
-        """Take in who came, and find other servers for the streams of who went."""
+        """Take in who came, and find servers for the streams of who went, and for those that lack replicas."""
         meta = self._logs.groups[META]
         self._note_removed(meta, now)
+        self._forget_short(jetstream)
         if not meta.raft.leads():
             return
         voters, learners = meta.raft.peers, meta.raft.members.learners
-        self._came.update(dict.fromkeys(learners))  # before they vote: the next leader finds this in the log, or them
-        if self._came and self._complete(jetstream, list(self._came), now):
-            self._came = dict.fromkeys(learners)
+        self._complete(jetstream, now)
         wanted = tuple(sorted({*voters, *self._newcomers(now)}))
         if (wanted, ()) != (voters, learners):
             reshape(meta.raft, wanted, now)
             meta.touch()
-        self._quorum_override(jetstream, meta, now)
+        self._move_from_removed(jetstream, meta, now)
 
-    def _complete(self, jetstream: JetStream, came: list[ServerId], now: Nanos) -> bool:
-        """Let the servers that came keep the streams that had to do with fewer than they ask for.
+    def _complete(self, jetstream: JetStream, now: Nanos) -> None:
+        """Give one more replica to each stream that has fewer than it asks for, as soon as a member can keep it.
 
-        No other server: a stream may have been moved away from one that was there.  Return whether all were asked: one
-        that is on its way is not.
+        Not a member that it was taken from: that one is being emptied (CLU-CHG-007).
         """
-        all_asked = True
-        others = [server for server in self._members if server not in came]
-        for known in jetstream.assignments():
-            config = decode_stream_config(known.config)
-            if len(known.peers) >= config.num_replicas:
-                continue
-            if known.move is not None:
-                all_asked = False
-            else:
-                replicas = min(config.num_replicas, len(known.peers) + len(came))
-                without = [server for server in others if server not in known.peers]
-                chosen = self._logs.choose(replace(config, num_replicas=replicas), known.peers, without)
-                if not isinstance(chosen, ApiError):
+        short, asleep = self._logs.short, jetstream.sleeping_accounts()  # of which no stream is counted
+        away = [str(server) for server in self._members if not self._roster.online(server, now)]
+        for known in jetstream.assignments() if short or asleep else []:
+            if known.move is None and (known.group in short or known.account in asleep):
+                chosen = self._one_more(known, [*away, *short.get(known.group, [])])
+                if chosen:
                     jetstream.propose(moved(known, known.config, chosen, now))
-        return all_asked
+
+    def _one_more(self, known: AssignStream, unfit: list[str]) -> list[str]:
+        """Return the servers of a stream and another one; none where it needs no other, or there is none."""
+        without = [server for server in unfit if server not in known.peers]
+        if all(server in known.peers or server in without for server in self._members):
+            return []
+        config = decode_stream_config(known.config)
+        if len(known.peers) >= config.num_replicas:
+            return []
+        chosen = self._logs.choose(replace(config, num_replicas=len(known.peers) + 1), known.peers, without)
+        return [] if isinstance(chosen, ApiError) or any(peer not in chosen for peer in known.peers) else chosen
+
+    def _forget_short(self, jetstream: JetStream) -> None:
+        """Forget streams that were deleted, and that a stream was taken from a server which is no member any more."""
+        short = self._logs.short
+        if short:
+            groups = [known.group for known in jetstream.assignments() if known.group in short]
+            self._logs.short = {group: [each for each in short[group] if each in self._members] for group in groups}
 
     def _note_removed(self, meta: Group, now: Nanos) -> None:
         members = dict.fromkeys(meta.raft.members.everybody())
@@ -110,7 +116,7 @@ class MembershipManager:
             )
             self._logs.tell(Level.WARN, text)
 
-    def _quorum_override(self, jetstream: JetStream, meta: Group, now: Nanos) -> None:
+    def _move_from_removed(self, jetstream: JetStream, meta: Group, now: Nanos) -> None:
         """Move streams away from servers that are no members any more, and do with fewer where there are no others."""
         members = [str(server) for server in meta.raft.members.everybody()]
         for assignment in jetstream.assignments():

@@ -1,0 +1,77 @@
+"""Machines are replaced by others of new names: streams get their replicas back, in whatever order things happen."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.cluster.logs import META
+from refjs.cluster.messages import GroupMessage
+from refjs.types.units import SECOND
+from tests.support.cluster_net import ClusterNet, cluster
+from tests.unit.cluster.test_operations import SECURITY, STREAM, create
+
+pytestmark = pytest.mark.req("CLU-MET-007")
+
+
+def with_stream(size: int = 3) -> ClusterNet:
+    """Return a cluster of which every server keeps the stream, and n1 leads everything."""
+    net = cluster(size=size, security=SECURITY, haste=4)
+    net.crown("n1")
+    create(net.connect("n1", "a"), num_replicas=size)
+    net.crown("n1", STREAM)
+    return net
+
+
+def remove(net: ClusterNet, server: str) -> None:
+    """Remove a server from the cluster."""
+    assert net.connect(net.elect(), "s").api("SERVER.REMOVE", {"peer": server})["success"]
+
+
+def keepers(net: ClusterNet) -> list[str]:
+    """Return the voters of the stream, when there was time for everything."""
+    net.run(20 * SECOND)
+    return sorted(net.groups(STREAM)[net.elect(STREAM)].raft.peers)
+
+
+def test_a_new_server_that_is_away_at_the_removal_gets_the_stream() -> None:
+    """The leader has not heard of it since its own start, and gives it the replica when it does."""
+    net = with_stream()
+    new = net.join()
+    net.run(10 * SECOND)
+    net.kill(new)
+    for name in ("n1", "n2", "n3"):
+        net.restart(name)
+    net.elect()
+    net.crown("n1")
+    remove(net, "n3")
+    net.kill("n3")
+    net.run(10 * SECOND)
+    net.start(new)
+    assert keepers(net) == ["n1", "n2", new]
+
+
+def test_of_two_that_are_removed_at_once_each_is_replaced() -> None:
+    """Where one new server is there for two old ones it gets the stream, and so does the next that comes."""
+    net = with_stream(5)
+    first = net.join()
+    net.run(10 * SECOND)
+    for name in ("n4", "n5"):
+        net.kill(name)
+        remove(net, name)
+    assert keepers(net) == ["n1", "n2", "n3", first]
+    second = net.join()
+    assert keepers(net) == ["n1", "n2", "n3", first, second]
+
+
+def test_who_joins_while_a_stream_shrinks_is_not_forgotten_by_the_next_leader() -> None:
+    """The stream cannot let the old server go for a while, and meanwhile another one comes to lead the metadata."""
+    net = with_stream()
+    net.loses = lambda _source, _target, message: isinstance(message, GroupMessage) and message.group != META
+    net.kill("n3")
+    remove(net, "n3")
+    net.run(5 * SECOND)
+    new = net.join()
+    net.run(10 * SECOND)
+    net.crown("n2")
+    net.loses = lambda _source, _target, _message: False
+    assert keepers(net) == ["n1", "n2", new]
