@@ -38,8 +38,11 @@ class MembershipProgress:
         self.description = description
 
 
-def reshape(raft: Raft, wanted: Peers, now: Nanos) -> MembershipProgress:
-    """Take the next step of a group that this server leads; ``META`` tells that its members are those ``wanted``."""
+def reshape(raft: Raft, wanted: Peers, now: Nanos, *, away: Peers = ()) -> MembershipProgress:
+    """Take the next step of a group that this server leads; ``META`` tells that its members are those ``wanted``.
+
+    Learners that are ``away`` get no vote for now.
+    """
     members = raft.members
     if raft.state.members.last_change > raft.commit:
         return MembershipProgress(Stage.MEMBERSHIP, "waiting for quorum to change membership")
@@ -50,14 +53,14 @@ def reshape(raft: Raft, wanted: Peers, now: Nanos) -> MembershipProgress:
         raft.change_peers(members.voters, joining)
         return MembershipProgress(Stage.CATCHUP, "waiting for peer to catch up before adding it")
     if joining:
-        return _promote(raft, members, joining)
+        return _promote(raft, members, joining, away)
     return _dismiss(raft, members, wanted, now)
 
 
-def _promote(raft: Raft, members: Members, joining: Peers) -> MembershipProgress:
+def _promote(raft: Raft, members: Members, joining: Peers, away: Peers) -> MembershipProgress:
     """Let a learner vote that has caught up, and is sure of what it may vote for: else the group might be stuck."""
     for peer in joining:
-        if _has_caught_up(raft, peer):
+        if peer not in away and _has_caught_up(raft, peer):
             rest = tuple(each for each in joining if each != peer)
             raft.change_peers((*members.voters, peer), rest)
             return MembershipProgress(Stage.MEMBERSHIP, f"adding peer {peer}")

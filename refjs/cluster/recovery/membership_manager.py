@@ -43,9 +43,10 @@ class MembershipManager:
             return
         voters, learners = meta.raft.peers, meta.raft.members.learners
         self._complete(jetstream, now)
-        wanted = tuple(sorted({*voters, *self._newcomers(now)}))
+        there = self._newcomers(now)
+        wanted = tuple(sorted({*voters, *learners, *there}))  # who is left out counts as removed
         if (wanted, ()) != (voters, learners):
-            reshape(meta.raft, wanted, now)
+            reshape(meta.raft, wanted, now, away=tuple([each for each in learners if each not in there]))
             meta.touch()
         self._move_from_removed(jetstream, meta, now)
 

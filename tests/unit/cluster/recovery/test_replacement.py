@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from refjs.cluster.events import PeerLost
 from refjs.cluster.logs import META
 from refjs.cluster.messages import GroupMessage
-from refjs.types.units import SECOND
+from refjs.types.units import SECOND, ServerId
 from tests.support.cluster_net import ClusterNet, cluster
 from tests.unit.cluster.test_operations import SECURITY, STREAM, create
 
@@ -75,3 +76,19 @@ def test_who_joins_while_a_stream_shrinks_is_not_forgotten_by_the_next_leader() 
     net.crown("n2")
     net.loses = lambda _source, _target, _message: False
     assert keepers(net) == ["n1", "n2", new]
+
+
+def test_a_new_server_that_is_away_before_it_votes_is_taken_in_when_it_is_back() -> None:
+    """No operator has removed it, so it need not wait for five minutes; nor does it vote as long as it is away."""
+    net = cluster(security=SECURITY, haste=4)
+    raft = net.groups(META)[net.leader()].raft
+    new = net.join()
+    assert net.run_until(lambda: new in raft.members.learners)
+    net.run(SECOND // 2)
+    net.kill(new)
+    net.step(net.leader(), PeerLost(ServerId(new)))
+    net.run(10 * SECOND)
+    assert new not in raft.peers
+    net.start(new)
+    net.run(10 * SECOND)
+    assert new in raft.peers
