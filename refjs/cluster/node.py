@@ -340,6 +340,7 @@ class Node:
         led_before = group.led_since
         self._logs.followed(group)
         if group.name == META:
+            self._membership_manager.note_members(group)
             self._cluster_view.tell_dismissals()
             self._tell_leader(group.raft.leader)
             if group.led_since and not led_before:

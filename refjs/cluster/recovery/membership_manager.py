@@ -81,6 +81,12 @@ class MembershipManager:
             groups = [known.group for known in jetstream.assignments() if known.group in short]
             self._logs.short = {group: [each for each in short[group] if each in self._members] for group in groups}
 
+    def note_members(self, meta: Group) -> None:
+        """Remember who has become a member: it may be removed again before we look next."""
+        members = meta.raft.state.members
+        if members.last_change <= meta.raft.commit:
+            self._members.update(dict.fromkeys(members.now.everybody()))
+
     def _note_removed(self, meta: Group, now: Nanos) -> None:
         members = dict.fromkeys(meta.raft.members.everybody())
         for gone in [server for server in self._members if server not in members]:

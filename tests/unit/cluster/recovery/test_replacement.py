@@ -92,3 +92,15 @@ def test_a_new_server_that_is_away_before_it_votes_is_taken_in_when_it_is_back()
     net.start(new)
     net.run(10 * SECOND)
     assert new in raft.peers
+
+
+def test_a_server_that_is_removed_as_soon_as_it_has_come_stays_out() -> None:
+    """It has not been a member when the leader looks at the members next, and it still speaks."""
+    net = cluster(security=SECURITY, haste=4)
+    raft, admin = net.groups(META)[net.leader()].raft, net.connect(net.leader(), "s")
+    new = net.join()
+    assert net.run_until(lambda: new in raft.members.learners)
+    net.run(SECOND // 10)
+    assert admin.api("SERVER.REMOVE", {"peer": new})["success"]
+    net.run(10 * SECOND)
+    assert new not in raft.members.everybody()
