@@ -50,7 +50,7 @@ def count_own_vote(state: State) -> None:
     """Count a candidate's vote for itself as soon as it is durable."""
     standing = state.role is Role.CANDIDATE and state.ballot_ticket <= state.outbox.synced
     if (standing or state.role is Role.PRE_CANDIDATE) and state.config.me not in state.votes:
-        state.votes[state.config.me] = False
+        state.votes[state.config.me] = _may_have_forgotten(state)
         _count(state)
 
 
@@ -67,8 +67,12 @@ def on_request_vote(state: State, request: RequestVote) -> None:
             state.set_ballot(Ballot(state.term, request.source, state.ballot.fence))
         state.reset_election()
     term = request.term if granted else state.term
-    empty = state.memory_log.last_index == 0 and not state.newborn
-    state.tell(VoteReply(state.config.me, request.source, term, granted, request.pre, empty))
+    state.tell(VoteReply(state.config.me, request.source, term, granted, request.pre, _may_have_forgotten(state)))
+
+
+def _may_have_forgotten(state: State) -> bool:
+    """Tell whether this server's log is empty, and not known to have always been so."""
+    return state.memory_log.last_index == 0 and not state.newborn
 
 
 def _hears_its_leader(state: State) -> bool:

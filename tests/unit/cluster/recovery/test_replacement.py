@@ -7,6 +7,7 @@ import pytest
 from refjs.cluster.events import PeerLost
 from refjs.cluster.logs import META
 from refjs.cluster.messages import GroupMessage
+from refjs.raft.config import RaftRules
 from refjs.types.units import SECOND, ServerId
 from tests.support.cluster_net import ClusterNet, cluster
 from tests.unit.cluster.test_operations import SECURITY, STREAM, create
@@ -104,3 +105,24 @@ def test_a_server_that_is_removed_as_soon_as_it_has_come_stays_out() -> None:
     assert admin.api("SERVER.REMOVE", {"peer": new})["success"]
     net.run(10 * SECOND)
     assert new not in raft.members.everybody()
+
+
+@pytest.mark.req("CLU-PUB-001", "CLU-PUB-004")
+def test_a_server_that_lost_its_disk_is_not_elected_by_one_that_never_heard_of_anything() -> None:
+    """Its vote for itself is that of an empty log, too: both wait for the third, which has what was acknowledged."""
+    net = cluster(security=SECURITY, haste=4, rules=RaftRules(guard_empty_votes=True))
+    net.crown("n1")
+    net.loses = lambda *way: "n1" in way and isinstance(way[2], GroupMessage) and way[2].group != META
+    client = net.connect("n2", "a")
+    client.ask("$JS.API.STREAM.CREATE.S", b'{"name":"S","subjects":["s"],"num_replicas":3}')
+    net.run(6 * SECOND)
+    assert client.store("s")["seq"] == 1
+    net.kill("n3")
+    net.kill("n2")
+    net.wipe("n2")
+    net.start("n2")
+    net.loses = lambda _source, _target, _message: False
+    net.run(20 * SECOND)
+    net.start("n3")
+    net.run(10 * SECOND)
+    assert net.connect("n1", "a").api("STREAM.INFO.S")["state"]["messages"] == 1
