@@ -115,10 +115,11 @@ def on_vote_reply(state: State, reply: VoteReply) -> None:
 
 
 def _count(state: State) -> None:
-    """Win with the votes of a majority; of empty logs, where that matters, only with those of all."""
+    """Win with the votes of a majority; of empty logs, where that matters, only with those of all that are left."""
     votes = [state.votes[peer] for peer in state.members.peers if peer in state.votes]
     full = votes.count(False) if state.config.rules.guard_empty_votes else len(votes)
-    if full < state.members.quorum and len(votes) < len(state.members.peers):
+    awaited = [peer for peer in state.members.peers if peer not in state.votes and peer not in state.members.given_up]
+    if full < state.members.quorum and (awaited or len(votes) < state.members.quorum):
         return
     if state.role is Role.PRE_CANDIDATE:
         _stand(state, transfer=False)

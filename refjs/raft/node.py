@@ -294,6 +294,10 @@ class Raft:
         if state.members.lowered and not state.leader:
             state.election_at = now
 
+    def give_up(self, voters: Peers) -> None:
+        """Let empty logs elect without ``voters``, and no longer without others: an operator has removed those."""
+        self.state.members.given_up = voters
+
     def step_down(self, now: Nanos) -> None:
         """Give up leadership and let the others find a leader."""
         self.state.now = now

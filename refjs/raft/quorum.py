@@ -9,20 +9,22 @@ from __future__ import annotations
 
 from typing import final
 
-from refjs.raft.messages import Members
+from refjs.raft.messages import Members, Peers
 
 
 @final
 class Membership:
     """The members at the log's base, and the changes that the log holds."""
 
-    __slots__ = ("_base", "_changes", "last_change", "lowered", "now", "peers", "quorum")
+    __slots__ = ("_base", "_changes", "given_up", "last_change", "lowered", "now", "peers", "quorum")
 
     def __init__(self, base: Members) -> None:
         self._base = base
         self._changes: list[tuple[int, Members]] = []
         self.lowered = 0
         """How many voters will do, where an operator gave up the others; else 0."""
+        self.given_up: Peers = ()
+        """The voters that an operator has removed for good: no election waits for their votes."""
         self._follow_changes()
 
     def _follow_changes(self) -> None:
@@ -73,7 +75,7 @@ class Membership:
     def fork(self) -> Membership:
         """Return an independent copy."""
         copy = Membership(self._base)
-        copy._changes, copy.lowered = self._changes.copy(), self.lowered
+        copy._changes, copy.lowered, copy.given_up = self._changes.copy(), self.lowered, self.given_up
         copy._follow_changes()
         return copy
 

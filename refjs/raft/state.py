@@ -301,6 +301,7 @@ class State:
             self.memory_log.fingerprint(),
             self.members.now,
             self.members.lowered,
+            self.members.given_up,
             self.role,
             self.leader,
             self.commit,

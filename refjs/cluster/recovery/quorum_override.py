@@ -1,7 +1,8 @@
 """Going on without a majority, because an operator gave the other servers up (CLU-MET-010).
 
 For the metadata the operator says so by ``META.RESCUE``, of which there is an end: by then the lost servers should
-have been removed from the cluster.  The streams whose majority was removed follow on their own.
+have been removed from the cluster.  The streams whose majority was removed follow on their own.  Nor does a stream
+wait for the vote of a removed server where its logs are empty, and would else need the votes of all.
 """
 
 from __future__ import annotations
@@ -44,8 +45,13 @@ class QuorumOverride:
         if meta.raft.leader:
             members = meta.raft.members.everybody()
             for group in self._logs.groups.values():
-                if group is not meta and group.is_leaderless() and group.wanted:
-                    self._go_on(group, {*members, *group.wanted}, now)
+                if group.wanted:
+                    known: set[str] = {*members, *group.wanted}
+                    group.raft.give_up(tuple([peer for peer in group.raft.peers if peer not in known]))
+                    if group.is_leaderless():
+                        self._go_on(group, known, now)
+                else:
+                    group.raft.give_up(())
 
     def _go_on(self, group: Group, known: set[str], now: Nanos) -> None:
         """Let a majority of those decide that are members of the cluster, or shall keep the stream."""

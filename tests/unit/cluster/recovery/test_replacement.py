@@ -107,6 +107,25 @@ def test_a_server_that_is_removed_as_soon_as_it_has_come_stays_out() -> None:
     assert new not in raft.members.everybody()
 
 
+def test_a_stream_that_never_had_a_leader_gets_one_when_its_dead_server_is_removed() -> None:
+    """Empty logs elect only with the votes of all, and one that was removed for good is not waited for."""
+    net = cluster(security=SECURITY, haste=4, rules=RaftRules(guard_empty_votes=True))
+    net.crown("n1")
+    net.loses = lambda _source, _target, message: isinstance(message, GroupMessage) and message.group != META
+    net.connect("n1", "a").ask("$JS.API.STREAM.CREATE.S", b'{"name":"S","subjects":["s"],"num_replicas":3}')
+    net.run(SECOND)
+    net.kill("n3")
+    net.kill("n2")
+    for file in net.disks["n2"].list(f"{net.groups(STREAM)['n1'].name}/"):  # as if it had died before it made them
+        net.disks["n2"].remove(file)
+    net.start("n2")
+    net.loses = lambda _source, _target, _message: False
+    net.run(20 * SECOND)
+    assert not any(group.raft.leader for group in net.groups(STREAM).values())
+    remove(net, "n3")
+    assert keepers(net) == ["n1", "n2"]
+
+
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-004")
 def test_a_server_that_lost_its_disk_is_not_elected_by_one_that_never_heard_of_anything() -> None:
     """Its vote for itself is that of an empty log, too: both wait for the third, which has what was acknowledged."""
