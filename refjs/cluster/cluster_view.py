@@ -118,14 +118,25 @@ class GroupedClusterView(ClusterView):
         return None
 
     def why_it_stays(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
-        return why_it_stays(assignment, wanted)
+        refused, keep = why_it_stays(assignment, wanted), self._may_stay(assignment, wanted)
+        if refused is not None or keep == assignment.peers:
+            return refused
+        chosen = self._logs.choose(wanted, keep)
+        return chosen if isinstance(chosen, ApiError) else None
+
+    def _may_stay(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
+        """Return the servers of a stream, but for those never heard of where it asks for a tag that it did not."""
+        before = (decode_stream_config(assignment.config).placement or Placement()).tags or []
+        if all(tag in before for tag in (wanted.placement or Placement()).tags or []):
+            return assignment.peers
+        return [peer for peer in assignment.peers if self._roster.status(ServerId(peer)) is not None]
 
     def peers_after(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
         complete = len(assignment.peers) == wanted.num_replicas
         if complete and is_placed_alike(decode_stream_config(assignment.config), wanted):
             return []
         leader = self.leader_of(assignment)
-        keep = sorted(assignment.peers, key=lambda peer: peer != leader)
+        keep = sorted(self._may_stay(assignment, wanted), key=lambda peer: peer != leader)
         chosen = self._logs.choose(wanted, keep)
         return [] if isinstance(chosen, ApiError) else chosen
 

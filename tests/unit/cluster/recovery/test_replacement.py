@@ -126,6 +126,25 @@ def test_a_stream_that_never_had_a_leader_gets_one_when_its_dead_server_is_remov
     assert keepers(net) == ["n1", "n2"]
 
 
+@pytest.mark.req("CLU-CHG-003", "CLU-PLC-001")
+@pytest.mark.parametrize("tagged", [("n1", "n2"), ("n1", "n2", "n4")])
+def test_a_server_that_was_never_heard_of_has_no_tag_that_a_stream_asks_for_anew(tagged: tuple[str, ...]) -> None:
+    """The stream goes to one that has it, or the update is refused."""
+    net = cluster(size=4, security=SECURITY, haste=4, tags={name: ["ssd"] for name in tagged})
+    create(net.connect("n1", "a"), num_replicas=3)
+    assert sorted(net.groups(STREAM)) == ["n1", "n2", "n3"]
+    net.kill("n3")
+    for name in ("n1", "n2", "n4"):
+        net.restart(name)
+    net.run(10 * SECOND)
+    config = {"name": "S", "subjects": ["s"], "num_replicas": 3, "placement": {"tags": ["ssd"]}}
+    answer = net.connect("n1", "a").api("STREAM.UPDATE.S", config)
+    if "n4" in tagged:
+        assert keepers(net) == [*tagged]
+    else:
+        assert answer["error"]["err_code"] == 10005
+
+
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-004")
 def test_a_server_that_lost_its_disk_is_not_elected_by_one_that_never_heard_of_anything() -> None:
     """Its vote for itself is that of an empty log, too: both wait for the third, which has what was acknowledged."""
