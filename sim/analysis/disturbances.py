@@ -47,6 +47,9 @@ class Trouble:
             Mark.POWER_FAILED: "without power",
             Mark.WEATHER: "bad weather",
             Mark.WIPED: "wiped clean",
+            Mark.JOINED: f"added to the cluster {self.detail}".strip(),
+            Mark.GONE: "gone for good",
+            Mark.REMOVED: "removed from the cluster",
         }
         return _ONE.sub(r"1 \1", self.detail) if self.mark is Mark.STRUCK else words.get(self.mark, self.mark.value)
 
@@ -60,6 +63,8 @@ def troubles(evidence: Evidence) -> list[Trouble]:
     running: dict[tuple[Mark, str], list[Trouble]] = {}
     struck: list[Trouble] = []
     for mark in evidence.marks:
+        if mark.mark is Mark.GONE:  # it is not down any more, but no server of the cluster
+            _end(Marked(mark.at, Mark.STARTED, mark.server), running)
         if mark.mark in _ENDS:
             _end(mark, running)
         elif mark.mark is Mark.MENDED:

@@ -60,7 +60,8 @@ def lanes(evidence: Evidence, group: str) -> list[Lane]:
 
 def _lane(server: str, marks: list[Marked], ended_at: Nanos) -> Lane:
     spans: list[Span] = []
-    began, life, term, shown = 0, Role.FOLLOWER, 0, (Role.FOLLOWER, 0)
+    life = Role.DOWN if marks and marks[0].mark is Mark.JOINED else Role.FOLLOWER
+    began, term, shown = 0, 0, (life, 0)
     for mark in marks:
         life, term = _after(mark, life, term)
         now_shown = (Role.LEADER, term) if life is Role.FOLLOWER and term else (life, 0)

@@ -8,6 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final, TypeVar, final
 
+from msgspec.structs import replace
+
 from refjs.types.units import MINUTE, SECOND, Nanos, Seq
 from sim.checkers.verdict import seconds
 from sim.histories.history import History
@@ -22,6 +24,7 @@ from sim.histories.records import (
     Delivered,
     FloorSeen,
     Invoked,
+    Mark,
     Marked,
     Observed,
     Outcome,
@@ -219,7 +222,11 @@ class Evidence:
         changes = [r for r in self.asked(Action.CREATE_STREAM, Action.UPDATE_STREAM) if r.record.target == stream]
         granted = [each for each in changes if each.outcome is Outcome.OK]
         late = [each for each in changes if each.completed > changes[-1].invoked or each.attempts > 1]
-        return [each.record.stream for each in [*granted[-1:], *late] if each.record.stream is not None]
+        terms = [each.record.stream for each in [*granted[-1:], *late] if each.record.stream is not None]
+        if any(each.record.target == stream for each in self.asked(Action.CANCEL_MOVE)):  # which takes these two back
+            before = self.all_terms(stream)
+            terms += [replace(each, num_replicas=old.num_replicas, tags=old.tags) for each in terms for old in before]
+        return terms
 
     def all_terms(self, stream: str) -> list[StreamTerms]:
         """Return everything that was ever asked of the stream: a server may follow old terms for a while."""
@@ -347,6 +354,8 @@ def _note(evidence: Evidence, record: Record) -> None:
             evidence.floors.append(record)
         case Marked():
             evidence.marks.append(record)
+            if record.mark is Mark.JOINED:
+                evidence.servers += (record.server,)
         case Copies():
             evidence.copies[record.copy] = record
         case Placed():

@@ -218,6 +218,11 @@ def leader_due(evidence: Evidence, group: str = "") -> Nanos:
     return due if group == META or not led else max(due, led[-1] + evidence.bounds.leader_ns)
 
 
+def has_settled(evidence: Evidence) -> bool:
+    """Tell whether there was time after the heal to take servers in, to remove others, and to move their streams."""
+    return leader_due(evidence, META) + evidence.bounds.answer_ns <= evidence.ended_at
+
+
 def led_by_two(evidence: Evidence, stream: str, since: Nanos, until: Nanos) -> bool:
     """Tell whether two servers took themselves for the leader of a stream at one time between two.
 

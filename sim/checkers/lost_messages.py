@@ -13,9 +13,10 @@ from typing import Final
 from refjs.types.units import Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals, Test
+from sim.checkers.leadership import has_settled
 from sim.checkers.uptimes import up_at_the_end
 from sim.checkers.verdict import Kind, Verdict, conclude, seconds
-from sim.histories.records import Action, Conversed, Listed, Mark, Observed, Outcome, Position
+from sim.histories.records import Action, Conversed, Listed, Mark, Marked, Observed, Outcome, Position
 from sim.wording import counted
 
 P3: Final = "no acknowledged publish is lost or altered, on any server"
@@ -24,7 +25,7 @@ P12: Final = "a copy has each message of its origin once, in its order"
 R11: Final = "replicas that have come equally far have equal digests"
 R12: Final = "no consumer refers to a sequence behind its stream's last"
 L2: Final = "every live replica has caught up by the end"
-L5: Final = "a server that came back with nothing has recovered from its peers"
+L5: Final = "a server that came with nothing has recovered from its peers, and one that is gone is replaced"
 
 
 def nothing_lost(evidence: Evidence) -> Verdict:
@@ -159,18 +160,44 @@ def caught_up(evidence: Evidence) -> Verdict:
 
 
 def recovered(evidence: Evidence) -> Verdict:
-    """L5: a server that lost its disk is up again, and as far as the others, by the end."""
+    """L5: a server that lost its disk is up again, and as far as the others, by the end; so is one that has joined.
+
+    One that is gone for good is removed, and no stream counts on it.
+    """
     wiped = {mark.server: mark for mark in evidence.marks if mark.mark is Mark.WIPED}
     findings = [
         f"{behind}, after its disk was lost at {seconds(wiped[server].at)}"
         for server, behind in _behind(evidence)
         if server in wiped
     ]
-    down = set(wiped) - set(up_at_the_end(evidence.servers, evidence.marks))
+    gone = {mark.server for mark in evidence.marks if mark.mark is Mark.GONE}
+    down = set(wiped) - set(up_at_the_end(evidence.servers, evidence.marks)) - gone
     findings += [
         f"{server} lost its disk at {seconds(wiped[server].at)} and never came back" for server in sorted(down)
     ]
-    return conclude("L5", L5, findings, examined=len(wiped), kind=Kind.LIVENESS)
+    changes = [mark for mark in evidence.marks if mark.mark in (Mark.JOINED, Mark.GONE) and has_settled(evidence)]
+    for mark in changes:
+        findings += _not_replaced(evidence, mark) if mark.mark is Mark.GONE else _not_filled(evidence, mark)
+    return conclude("L5", L5, findings, examined=len(wiped) + len(changes), kind=Kind.LIVENESS)
+
+
+def _not_filled(evidence: Evidence, joined: Marked) -> list[str]:
+    """Return in which of its streams a new server lags."""
+    since = f"after it joined at {seconds(joined.at)}"
+    return [f"{behind}, {since}" for server, behind in _behind(evidence) if server == joined.server]
+
+
+def _not_replaced(evidence: Evidence, gone: Marked) -> list[str]:
+    """Return what still counts on a server that is gone; a stream that has no other one is lost, and stays there."""
+    since = f"{gone.server}, which is gone since {seconds(gone.at)}"
+    if not any(mark.mark is Mark.REMOVED and mark.server == gone.server for mark in evidence.marks):
+        return [f"the cluster never confirmed the removal of {since}"]
+    up = up_at_the_end(evidence.servers, evidence.marks)
+    return [
+        f"{stream} is still to be kept by {since}"
+        for stream, servers in evidence.placed.items()
+        if gone.server in servers and any(server in up for server in servers)
+    ]
 
 
 def consumers_behind_streams(evidence: Evidence) -> Verdict:

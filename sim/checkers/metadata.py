@@ -7,8 +7,9 @@ from typing import Final
 
 from refjs.types.units import Nanos
 from sim.checkers.evidence import CREATIONS, DELETIONS, Evidence, Request
+from sim.checkers.leadership import has_settled
 from sim.checkers.verdict import Verdict, conclude
-from sim.histories.records import Action, Listed, Outcome, StreamTerms
+from sim.histories.records import Action, Listed, Mark, Outcome, StreamTerms
 
 M1: Final = "a stream or consumer whose creation was acknowledged does not vanish"
 M2: Final = "of creations of one name with different configurations one wins, and equal ones agree"
@@ -89,11 +90,30 @@ def placed_as_asked(evidence: Evidence) -> Verdict:
 
 def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> list[str]:
     """Return whether a server still keeps a stream that was taken from it last, and not changed since."""
-    changes = evidence.asked(Action.REMOVE_PEER, Action.UPDATE_STREAM)
-    last = max((each for each in changes if each.record.target == stream), key=_completed, default=None)
-    if last is None or last.outcome is not Outcome.OK or last.record.server not in servers:
+    asked = evidence.asked(Action.REMOVE_PEER, Action.UPDATE_STREAM, Action.MOVE, Action.CANCEL_MOVE)
+    changes = [each for each in asked if each.record.target == stream]
+    last = max(changes, key=_completed, default=None)
+    if last is None or last.outcome is not Outcome.OK or last.record.server not in servers or _was_rebuilt(evidence):
+        return []
+    if any(each is not last and each.completed > last.invoked and _may_overtake(each, last) for each in changes):
         return []
     return [f"{stream} is kept by {last.record.server} after {last}"]
+
+
+def _may_overtake(one: Request, other: Request) -> bool:
+    """Tell whether two requests may be answered in another order than they are carried out: a move's answer waits."""
+    return one.record.client != other.record.client or other.record.action is Action.MOVE
+
+
+def _was_rebuilt(evidence: Evidence) -> bool:
+    """Tell whether a server was emptied or lost: then streams go wherever they can, without being asked to."""
+    return any(mark.mark is Mark.GONE or (mark.mark is Mark.JOINED and mark.detail != "") for mark in evidence.marks)
+
+
+def _may_lack_replicas(evidence: Evidence, stream: str) -> bool:
+    """Tell whether a stream may not have got back yet what it had on a server that has left, or was told not to."""
+    is_cancelled = any(each.record.target == stream for each in evidence.asked(Action.CANCEL_MOVE))
+    return _was_rebuilt(evidence) and (is_cancelled or not has_settled(evidence))
 
 
 def _completed(request: Request) -> Nanos:
@@ -103,7 +123,8 @@ def _completed(request: Request) -> Nanos:
 def _misplaced(evidence: Evidence, stream: str, servers: Sequence[str], terms: StreamTerms) -> list[str]:
     """Return what is wrong with the ``servers`` that keep a stream, where it was to have these ``terms``."""
     findings: list[str] = []
-    if len(set(servers)) != terms.num_replicas or len(servers) != terms.num_replicas:
+    is_short = len(servers) < terms.num_replicas and not _may_lack_replicas(evidence, stream)
+    if is_short or len(servers) > terms.num_replicas or len(set(servers)) != len(servers):
         findings.append(f"{stream} is kept by {', '.join(servers)}, and was to have {terms.num_replicas} replicas")
     findings += [f"{stream} is kept by {server}, which there is not" for server in {*servers} - {*evidence.servers}]
     findings += [

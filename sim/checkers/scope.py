@@ -72,7 +72,7 @@ WITHOUT_EVIDENCE: Final[Mapping[str, str]] = {
     "L2": _NO_PEERS,
     "L3": "no publish was begun or awaited so long after the heal",
     "L4": _NO_LEADER,
-    "L5": "no server lost its disk",
+    "L5": "no server lost its disk, nor was there time for one that joined or left",
 }
 """Why a property was not judged of which a history had nothing to examine."""
 _BROKE_OFF: Final = "the run broke off"

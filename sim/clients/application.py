@@ -26,6 +26,10 @@ class Operator(Protocol):
     def stands_alone(self) -> bool:
         """Whether there is one server, which belongs to no cluster."""
 
+    @property
+    def is_as_founded(self) -> bool:
+        """Whether the servers are those of the beginning."""
+
     def operate(self, server: str, *, up: bool) -> None:
         """End a server's process, or start it."""
 

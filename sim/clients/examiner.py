@@ -84,7 +84,7 @@ class Examiner:
         """Tell whether the vector is about as many servers as there are."""
         operator, servers = self._app.operator, self._app.servers
         if vector.need is Need.CLUSTER:
-            return operator is not None and len(vector.servers) == len(servers)
+            return operator is not None and operator.is_as_founded and len(vector.servers) == len(servers)
         stands_alone = operator is not None and operator.stands_alone
         return stands_alone or (vector.need is None and vector.id not in _ALONE)
 

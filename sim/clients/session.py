@@ -87,6 +87,7 @@ class Session:
         "_servers",
         "_world",
         "connected_to",
+        "login",
         "name",
     )
 
@@ -104,6 +105,8 @@ class Session:
         self._repeated = repeated
         self._answered: set[Subject] = set()
         self.connected_to = ""
+        self.login = b""
+        """Further options of CONNECT, as JSON behind a comma."""
         self._world = world
         self._dialer = dialer
         self._servers = list(servers)
@@ -226,9 +229,9 @@ class Session:
             self._lose()
 
     def _introduce(self, connection: Line) -> None:
-        options = b'{"verbose":false,"pedantic":false,"headers":true,"no_responders":true,"name":"%b"}'
+        options = b'{"verbose":false,"pedantic":false,"headers":true,"no_responders":true,"name":"%b"%b}'
         subscribe = wire.sub(self._prefix + b"*", _REQUESTS_SID)
-        connection.send(wire.connect(options % self.name.encode()) + subscribe + wire.PING)
+        connection.send(wire.connect(options % (self.name.encode(), self.login)) + subscribe + wire.PING)
 
     def _become_usable(self, connection: Line) -> None:
         if not self.usable:

@@ -119,7 +119,10 @@ class Served(ABC):
         self.history = history
         self._world = world
         self._network = network
-        self._workforce = Workforce(Application(world, self, history, setup.server_names, self), actions)
+        self._app = Application(world, self, history, setup.server_names, self)
+        self._workforce = Workforce(self._app, actions)
+        self._behind = {name: [name] for name in setup.server_names}
+        """The servers behind each address that clients know, which are reached in turn."""
 
     @property
     @abstractmethod
@@ -152,8 +155,15 @@ class Served(ABC):
         return self._workforce.undone()
 
     def dial(self, caller: Caller, server: str) -> TcpConnection:
-        """Open a connection from a client to a server's port."""
-        connection = TcpConnection(self._network, caller, self._port(server), caller.name, server)
+        """Open a connection from a client to the port of a server, or of one that has its address."""
+        return self.connect(caller, caller.name, server)
+
+    def connect(self, caller: Caller, endpoint: str, address: str) -> TcpConnection:
+        """Open a connection for ``caller``, who is at ``endpoint``."""
+        behind = self._behind[address]
+        server = behind[0]
+        self._behind[address] = [*behind[1:], server]
+        connection = TcpConnection(self._network, caller, self._port(server), endpoint, server)
         connection.footage = self.history.footage
         return connection
 
@@ -161,6 +171,11 @@ class Served(ABC):
     def stands_alone(self) -> bool:
         """Whether there is one server, which belongs to no cluster."""
         return False
+
+    @property
+    def is_as_founded(self) -> bool:
+        """Whether the servers are those of the beginning."""
+        return tuple([host.name for host in self.hosts]) == self._app.servers
 
     def operate(self, server: str, *, up: bool) -> None:
         """End a server's process, or start it, for a client that asks for it."""

@@ -6,14 +6,12 @@ another travels in pipes, as over a TCP route.  What one turn tells a server goe
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from hashlib import sha256
-from itertools import permutations
 from typing import Final, assert_never, final
 
-from refjs.account.config import NO_LIMIT
 from refjs.broker.broker import Broker
 from refjs.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, PeersReceived, SendPeer
 from refjs.cluster.group import Group
@@ -33,25 +31,27 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
-from refjs.engine.options import BrokerOptions
-from refjs.engine.server_quota import JetStreamBounds
 from refjs.jetstream.api.jetstream import JetStream
 from refjs.raft.config import RaftRules
-from refjs.raft.messages import Snapshot
+from refjs.raft.messages import Members, Snapshot
+from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.replica.replica import Replica
 from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
+from sim.cluster.configuration import Configuration
+from sim.cluster.console import Console
 from sim.cluster.deployment import Port, Served
 from sim.cluster.faulty_logs import prepare
 from sim.cluster.faulty_replicas import forget_deliveries, known_streams, take_late
 from sim.cluster.profiles import PROFILES, SAFE, Lapse, Profile
 from sim.cluster.witness import Seen, Witness
+from sim.faults.targets import Reply
 from sim.histories import survey
 from sim.histories.audit import Auditor
 from sim.histories.history import History
-from sim.histories.records import Mark
+from sim.histories.records import Mark, Marked
 from sim.plans.actions import Action
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
@@ -61,7 +61,8 @@ from sim.world.message_text import of_peer
 from sim.world.network import MILLION, Deliver, Link, Network, Pipe
 from sim.world.releases import Release
 from sim.world.server import Arrival, Machine, Server
-from sim.world.setup import Setup
+from sim.world.settings import AccountSettings, Settings
+from sim.world.setup import Setup, server_name
 from sim.world.world import NEVER, World
 
 _REPLICAS_MAX: Final = 5
@@ -88,7 +89,9 @@ class _Machine(Machine[NodeEvent]):
     def __init__(self, cluster: JetStreamCluster, server: Server[NodeEvent], rng: Rng) -> None:
         self.node: Node | None = None
         self.port = Port(server)
-        self.max_storage = 0
+        self.configuration = Configuration()
+        self.joins = False
+        """Whether it knows no other server when it starts, and waits to be found and taken in, as a served one does."""
         self.packets: dict[ServerId, _Way] = {}
         self.pipes: dict[ServerId, _Way] = {}
         self._cluster = cluster
@@ -107,12 +110,15 @@ class _Machine(Machine[NodeEvent]):
     def boot(self, now: Nanos) -> None:
         me = ServerId(self._server.name)
         profile = self._cluster.profiles[me]
-        bounds = JetStreamBounds(max_storage=self.max_storage or NO_LIMIT)
-        options = BrokerOptions(server_name=me, server_id=me, cluster_name="sim", bounds=bounds)
+        options = self.configuration.options(me)
+        options.cluster_name = "sim"
+        self.joins = self.joins or (self._cluster.has_grown and not self._server.disk.list(""))
         quicker = self._cluster.quicker
         cluster = ClusterOptions(
             me,
-            list(self._cluster.names),
+            [me] if self.joins else list(self._cluster.names),
+            joins=self.joins,
+            tags=[*self._cluster.tags.get(me, ()), *self.configuration.server.tags],
             election_min=4 * SECOND // quicker,
             election_max=9 * SECOND // quicker,
             heartbeat=SECOND // quicker,
@@ -121,7 +127,8 @@ class _Machine(Machine[NodeEvent]):
             compact_entries=self._cluster.compact_every,
         )
         cluster.retain_entries = self._cluster.retained or cluster.retain_entries
-        prepare(self._server.disk, META, tuple(self._cluster.names), profile)
+        if not self.joins:
+            prepare(self._server.disk, META, tuple(self._cluster.names), profile)
         self.port.without_power = False
         self._cluster.greet(self._server.name)
         self.node = Node(options, cluster, disk=self._server.disk, now=now, seed=self._rng.next64())
@@ -300,12 +307,23 @@ class _Machine(Machine[NodeEvent]):
                 footage.hold(self._server.name, name, len(host.replica.stream.store))
 
 
+def _send(way: _Way, event: NodeEvent) -> None:
+    """Let a server notice something of a route, in order with what comes over it."""
+    assert way.pipe is not None
+    way.pipe.send(Arrival(way.server, event))
+
+
 def _state_of(jetstream: JetStream, group: str) -> JetStream | Replica | None:
     """Return what applies the log of a group; None where there is none."""
     if group == META:
         return jetstream
     host = jetstream.host_of(group)
     return None if host is None else host.replica
+
+
+def _how_far(raft: Raft) -> tuple[int, int]:
+    """Return what puts logs into the order in which elections prefer them."""
+    return raft.state.memory_log.last_term, raft.last_index
 
 
 def _written(state: JetStream | Replica) -> bytes:
@@ -347,24 +365,29 @@ class JetStreamCluster(Served):
         self.witness.on_commit.append(self.auditor.commit)
         self._routes_end = setup.routes_end
         profile = profile if rules is None else replace(profile, rules=rules)
-        self.profiles = dict.fromkeys(setup.server_names, PROFILES[setup.profile] if setup.profile else profile)
+        self._profile = PROFILES[setup.profile] if setup.profile else profile
+        self.profiles: dict[str, Profile] = {}
+        self.tags = setup.tags
         self.compact_every = setup.snapshot_entries or compact_every
         self.retained = setup.snapshot_entries // 2
         """How many entries before a snapshot are kept for followers that lag a little; 0 for as many as always."""
         self.names = [ServerId(name) for name in setup.server_names]
+        """The servers that found the cluster."""
+        self.has_grown = False
+        """Whether a server has joined the cluster since it has a leader: the founders are not its members any more."""
+        self._gone: list[str] = []
+        self._account = AccountSettings()
+        """What the latest configuration says of the account."""
+        self._console = Console(self._app, self.connect)
         self._servers: dict[str, Server[NodeEvent]] = {}
         self._machines: dict[str, _Machine] = {}
         for name in setup.server_names:
             self._build(world, name)
-        for source, target in permutations(self.names, 2):
-            server, link = self._servers[target], network.link(source, target)
-            self._machines[source].packets[target] = _Way(source, server, link)
-            self._machines[source].pipes[target] = _Way(source, server, link, network.pipe(source, target))
 
     @property
     def hosts(self) -> Sequence[Server[NodeEvent]]:
-        """The servers."""
-        return list(self._servers.values())
+        """The servers that have come, and are not gone for good."""
+        return [server for name, server in self._servers.items() if name not in self._gone]
 
     def leader(self) -> str | None:
         """Return the living leader of the first stream's group, of the highest term, where there is one."""
@@ -389,9 +412,69 @@ class JetStreamCluster(Served):
         """Tell a server to be a lame duck, as its operator's signal does."""
         self._servers[server].receive(Announced(Announcement(lame_duck=True)))
 
-    def configure(self, server: str, max_storage: int) -> None:
-        """Let a server have room for so many bytes of streams."""
-        self._machines[server].max_storage = max_storage
+    def configure(self, server: str, settings: Settings) -> None:
+        """Change the configuration of a server."""
+        if isinstance(settings, AccountSettings):
+            self._account = settings
+        reloaded = self._machines[server].configuration.change(settings)
+        if reloaded is not None:
+            self._servers[server].receive(reloaded)
+
+    def add_server(self, instead_of: str) -> Server[NodeEvent]:
+        """Set up a machine with the accounts of the others; it shares an address, or has that of one that is gone."""
+        name = server_name(len(self._servers) + 1)
+        self._build(self._world, name)
+        self._machines[name].joins = True
+        self._machines[name].configuration.change(self._account)
+        self.has_grown = any(mark.mark is Mark.LED for mark in self.history.of(Marked))
+        shared = [behind for behind in self._behind.values() if instead_of in behind]
+        behind = shared[0] if shared else min(self._behind.values(), key=len)
+        if instead_of in self._gone:  # connections to it are reset, now that its address answers
+            self._port(instead_of).without_power = False
+        behind[:] = [name, *[each for each in behind if each not in self._gone]]
+        return self._servers[name]
+
+    def give_up(self, server: str) -> None:
+        """Count on a server no more; clients try it in vain as long as no other has its address."""
+        self._gone.append(server)
+        for behind in self._behind.values():
+            if server in behind and len(behind) > 1:
+                behind.remove(server)
+
+    def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
+        """Ask the API as the operator."""
+        self._console.ask(request, body, heard)
+
+    def members(self) -> Members:
+        """Return the members of the cluster, as far as the leader of the metadata knows them to be committed."""
+        node = self._metadata_leader()
+        if node is None:
+            return Members(())
+        raft = node.group(META).raft
+        return raft.state.members.at(raft.commit)
+
+    def keeps(self, server: str) -> bool:
+        """Tell whether the leader of the metadata has a stream on a server; without one that may well be."""
+        node = self._metadata_leader()
+        if node is None or node.broker.jetstream is None:
+            return True
+        return any(server in known.holders() for known in node.broker.jetstream.assignments())
+
+    def quorum_left(self) -> int:
+        """Return most of the voters that are left, where no server leads the metadata and these are too few to."""
+        rafts = [machine.node.group(META).raft for machine in self._machines.values() if machine.node is not None]
+        if not rafts or self._metadata_leader() is not None:
+            return 0
+        voters = max(rafts, key=_how_far).peers
+        left = len([voter for voter in voters if voter not in self._gone])
+        return left // 2 + 1 if 0 < 2 * left <= len(voters) else 0
+
+    def _metadata_leader(self) -> Node | None:
+        """Return the living server that leads the metadata in the latest term that any knows."""
+        nodes = [machine.node for machine in self._machines.values() if machine.node is not None]
+        term = max([node.group(META).raft.term for node in nodes], default=0)
+        leading = [node for node in nodes if node.group(META).raft.term == term and node.group(META).raft.leads()]
+        return leading[0] if leading else None
 
     def reinstall(self, server: str, release: Release) -> None:
         """Let a server begin anew as one of another release."""
@@ -449,15 +532,25 @@ class JetStreamCluster(Served):
         self._notify(name, PeerLost(ServerId(name)))
 
     def greet(self, name: str) -> None:
-        """Let every other server notice that ``name`` has opened its routes."""
+        """Let every other server notice that ``name`` has opened its routes.
+
+        Where one of two servers has joined, they know of each other by nothing else, and both notice it.
+        """
         self._notify(name, PeerFound(ServerId(name)))
+        machine = self._machines[name]
+        for peer, way in machine.pipes.items():
+            other = self._machines[peer]
+            if other.node is not None and (machine.joins or other.joins):
+                if not self._routes_end:
+                    _send(way, PeerFound(ServerId(name)))
+                _send(other.pipes[ServerId(name)], PeerFound(peer))
 
     def _notify(self, name: str, event: NodeEvent) -> None:
         for way in self._machines[name].pipes.values() if self._routes_end else ():
-            assert way.pipe is not None
-            way.pipe.send(Arrival(way.server, event))
+            _send(way, event)
 
     def _build(self, world: World, name: str) -> None:
+        self.profiles[name] = self._profile
         rng = world.stream(f"server {name}")
         clock = Clock(rng.between(-_CLOCK_ERROR_NS, _CLOCK_ERROR_NS), rng.between(-200, 200))
         disk = SimDisk(world, rng.split(), habits=self.profiles[name].habits)
@@ -466,3 +559,12 @@ class JetStreamCluster(Served):
         server.install(machine)
         self._servers[name] = server
         self._machines[name] = machine
+        for other in self._servers:
+            if other != name:
+                self._link(name, other)
+                self._link(other, name)
+
+    def _link(self, source: str, target: str) -> None:
+        machine, server, link = self._machines[source], self._servers[target], self._network.link(source, target)
+        machine.packets[ServerId(target)] = _Way(source, server, link)
+        machine.pipes[ServerId(target)] = _Way(source, server, link, self._network.pipe(source, target))

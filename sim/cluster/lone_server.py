@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import assert_never, final
 
-from refjs.account.config import NO_LIMIT
 from refjs.broker.broker import Broker
 from refjs.engine.announcement import Announcement
 from refjs.engine.events import (
@@ -23,11 +22,10 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
-from refjs.engine.options import BrokerOptions
-from refjs.engine.server_quota import JetStreamBounds
 from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
 from refjs.types.units import Nanos
+from sim.cluster.configuration import Configuration
 from sim.cluster.deployment import Port, Served
 from sim.cluster.profiles import PROFILES
 from sim.histories import survey
@@ -39,6 +37,7 @@ from sim.world.disk import SimDisk
 from sim.world.network import MILLION, Network
 from sim.world.releases import Release
 from sim.world.server import Machine, Server
+from sim.world.settings import Settings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
@@ -51,18 +50,15 @@ class _Machine(Machine[Event]):
         self._sync_always = sync_always
         self._in_parts = in_parts
         self.port = Port(server)
-        self.max_storage = 0
+        self.configuration = Configuration()
         self.broker: Broker | None = None
         self._server = server
         self._rng = rng
 
     def boot(self, now: Nanos) -> None:
         self.port.without_power = False
-        name = self._server.name
-        bounds = JetStreamBounds(max_storage=self.max_storage or NO_LIMIT)
-        options = BrokerOptions(
-            server_name=name, server_id=name, sync_always=self._sync_always, in_parts=self._in_parts, bounds=bounds
-        )
+        options = self.configuration.options(self._server.name)
+        options.sync_always, options.in_parts = self._sync_always, self._in_parts
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._server.disk)
 
     def step(self, event: Event, now: Nanos) -> None:
@@ -86,7 +82,7 @@ class _Machine(Machine[Event]):
             case CloseConnection():
                 self.port.close(effect.conn)
             case Reload() | CheckPassword():
-                raise AssertionError("there is no configuration to read again, and nobody has a password")
+                raise AssertionError("no client asks for a reload, and passwords are checked within the turn")
             case LogLine():
                 pass
             case _:
@@ -150,10 +146,12 @@ class LoneServer(Served):
         assert server == self._server.name
         self._server.receive(Announced(Announcement(lame_duck=True)))
 
-    def configure(self, server: str, max_storage: int) -> None:
-        """Let the server have room for so many bytes of streams."""
+    def configure(self, server: str, settings: Settings) -> None:
+        """Change the configuration of the server."""
         assert server == self._server.name
-        self._machine.max_storage = max_storage
+        reloaded = self._machine.configuration.change(settings)
+        if reloaded is not None:
+            self._server.receive(reloaded)
 
     def reinstall(self, server: str, release: Release) -> None:
         """Let the server treat its disk as another release does; without a group, nothing else differs."""

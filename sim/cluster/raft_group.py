@@ -49,6 +49,7 @@ from sim.world.replica import (
     pack,
 )
 from sim.world.server import Arrival, Machine, Server
+from sim.world.settings import Settings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
@@ -228,7 +229,7 @@ class RaftGroup:
         """Let a server hand over before it ends."""
         self.servers[server].receive(Ordered(retiring=True))
 
-    def configure(self, server: str, max_storage: int) -> None:
+    def configure(self, server: str, settings: Settings) -> None:
         """Nothing changes: a list of values has no limits."""
 
     def reinstall(self, server: str, release: Release) -> None:

@@ -31,6 +31,7 @@ from sim.world.network import Network
 from sim.world.releases import Release
 from sim.world.replica import GROUP
 from sim.world.server import Machine, Server
+from sim.world.settings import Settings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
@@ -284,7 +285,7 @@ class RaftSteps:
     def retire(self, server: str) -> None:
         """Nothing happens by itself."""
 
-    def configure(self, server: str, max_storage: int) -> None:
+    def configure(self, server: str, settings: Settings) -> None:
         """Nothing changes: a list of values has no limits."""
 
     def reinstall(self, server: str, release: Release) -> None:

@@ -19,18 +19,30 @@ from sim.faults.disks import (
     StaleRestore,
     Truncation,
 )
+from sim.faults.machines import Decommission, Grow, Replace
 from sim.faults.networks import BadWeather, Bridge, Clog, Partition, Ring, SlowClient, SlowLinks, Swizzle
-from sim.faults.operators import Reshape, StepDown
-from sim.faults.processes import Kill, LameDuck, Pause, PowerFailure, Reconfigure, RollingRestart, SlowProcess, Upgrade
+from sim.faults.operators import HandOver, Move, Reshape, StepDown
+from sim.faults.processes import (
+    Kill,
+    LameDuck,
+    Pause,
+    PowerFailure,
+    Quota,
+    Reconfigure,
+    RollingRestart,
+    SlowProcess,
+    Upgrade,
+)
 from sim.faults.targets import LEADER, Millis
 from sim.world.disk import Fate
 from sim.world.disk_corruption import FileClass
 
 __all__ = [
-    "LEADER", "BadWeather", "BitFlips", "Bridge", "ClockDrift", "ClockJump", "Clog", "DiskFull", "Fate", "Fault",
-    "FileClass", "Kill", "LameDuck", "LostDisk", "Millis", "MisdirectedWrites", "Partition", "Pause",
-    "PowerFailure", "Reconfigure", "Reshape", "Ring", "RollingRestart", "SlowClient", "SlowDisk", "SlowLinks",
-    "SlowProcess", "StaleRestore", "StepDown", "Swizzle", "Truncation", "Upgrade", "describe", "targets",
+    "LEADER", "BadWeather", "BitFlips", "Bridge", "ClockDrift", "ClockJump", "Clog", "Decommission", "DiskFull", "Fate",
+    "Fault", "FileClass", "Grow", "HandOver", "Kill", "LameDuck", "LostDisk", "Millis", "MisdirectedWrites", "Move",
+    "Partition", "Pause", "PowerFailure", "Quota", "Reconfigure", "Replace", "Reshape", "Ring", "RollingRestart",
+    "SlowClient", "SlowDisk", "SlowLinks", "SlowProcess", "StaleRestore", "StepDown", "Swizzle", "Truncation",
+    "Upgrade", "describe", "targets",
 ]  # fmt: skip
 
 Fault: TypeAlias = (
@@ -41,6 +53,7 @@ Fault: TypeAlias = (
     | RollingRestart
     | Upgrade
     | Reconfigure
+    | Quota
     | LameDuck
     | Partition
     | Bridge
@@ -61,6 +74,11 @@ Fault: TypeAlias = (
     | ClockDrift
     | StepDown
     | Reshape
+    | HandOver
+    | Move
+    | Grow
+    | Replace
+    | Decommission
 )
 
 

@@ -1,13 +1,17 @@
-"""What operators do to a cluster that works: another leader, other members."""
+"""What operators do to a cluster that works: another leader, other members, a stream on other servers."""
 
 from __future__ import annotations
 
 from functools import partial
-from typing import final
+from typing import Final, final
 
-from sim.faults.targets import Arena, FaultBase, Mend, Targets
-from sim.histories.records import Mark
+from refjs.account.config import GLOBAL
+from sim.faults.targets import LEADER, Arena, FaultBase, Mend, Operation, Reply, Targets, ignore, nothing
+from sim.histories.records import Action, Mark, Requested
 from sim.wording import listed
+
+_OPERATOR: Final = "operator"
+"""Who asks, as histories name it."""
 
 
 @final
@@ -22,7 +26,7 @@ class StepDown(FaultBase, tag="step_down", frozen=True):
     def strike(self, arena: Arena) -> Mend:
         for at in range(0, max(1, self.lasting_ms), max(1, self.every_ms)):
             arena.after_ms(at, partial(self._ask, arena))
-        return _nothing
+        return nothing
 
     def _ask(self, arena: Arena) -> None:
         arena.history.mark(Mark.STRUCK, detail="asked to step down")
@@ -53,5 +57,59 @@ class Reshape(FaultBase, tag="reshape", frozen=True):
         return mend
 
 
-def _nothing() -> None:
-    """Leave it as it is: the leader stays the leader."""
+@final
+class HandOver(Operation, tag="hand_over", frozen=True):
+    """The leader of a stream is asked once to step down, or of its ``consumer``; without a stream, of the metadata."""
+
+    stream: str = ""
+    consumer: str = ""
+    to: str = ""
+    """The server that is to lead, where it matters."""
+
+    def servers(self) -> tuple[str, ...]:
+        return (self.to,) if self.to else ()
+
+    def words(self) -> str:
+        led = f"{self.stream}/{self.consumer}".rstrip("/") if self.stream else "the metadata"
+        return f"whoever leads {led} is asked to hand over{self.to and ' to '}{self.to}"
+
+    def strike(self, arena: Arena) -> Mend:
+        request = "META.LEADER.STEPDOWN"
+        if self.stream:
+            kind = "CONSUMER" if self.consumer else "STREAM"
+            request = f"{kind}.LEADER.STEPDOWN.{self.stream}.{self.consumer}".rstrip(".")
+        heirs = arena.resolve(self.servers())
+        arena.history.mark(Mark.STRUCK, detail=self.words())
+        arena.cluster.ask(request, {"placement": {"preferred": heirs[0].name}} if heirs else {}, ignore)
+        return nothing
+
+
+@final
+class Move(Operation, tag="move", frozen=True):
+    """A stream is to go from ``target`` to a server that does not keep it (``ACCOUNT.STREAM.MOVE``, asked once)."""
+
+    stream: str = "ORDERS"
+    target: str = LEADER
+    cancel: bool = False
+    """Whether the operator takes it back in the end (``CANCEL_MOVE``), which comes too late for a move that is over."""
+
+    def servers(self) -> tuple[str, ...]:
+        return (self.target,)
+
+    def words(self) -> str:
+        return f"{self.stream} is to move away from {self.target}{', which is cancelled' * self.cancel}"
+
+    def strike(self, arena: Arena) -> Mend:
+        for host in arena.resolve([self.target]):
+            arena.struck([host], f"asked to let {self.stream} go")
+            self._ask(arena, Action.MOVE, "MOVE", host.name)
+        return partial(self._ask, arena, Action.CANCEL_MOVE, "CANCEL_MOVE", "") if self.cancel else nothing
+
+    def _ask(self, arena: Arena, action: Action, verb: str, server: str) -> None:
+        history, operation = arena.history, arena.history.number()
+        history.add(Requested(history.now, _OPERATOR, operation, action, self.stream, server=server))
+
+        def heard(reply: Reply) -> None:
+            history.complete(_OPERATOR, operation, reply.outcome, error=reply.error)
+
+        arena.cluster.ask(f"ACCOUNT.STREAM.{verb}.{GLOBAL}.{self.stream}", {"server": server} if server else {}, heard)

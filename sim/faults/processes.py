@@ -8,10 +8,11 @@ from typing import final
 from refjs.types.units import MICROSECOND, Nanos
 from sim.faults.targets import LEADER, Arena, Count, FaultBase, Held, Host, Mend, Millis, Targets
 from sim.histories.records import Mark
-from sim.wording import listed
+from sim.wording import counted, listed
 from sim.world.disk import Fate
 from sim.world.releases import Release
 from sim.world.server import Life
+from sim.world.settings import AccountSettings, ServerSettings
 
 
 @final
@@ -197,35 +198,96 @@ class Upgrade(FaultBase, tag="upgrade", frozen=True):
 class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
     """Servers are restarted with a configuration that leaves streams ``max_storage`` bytes, and later with their own.
 
-    They are down for ``down_ms`` each time.
+    They are down for ``down_ms`` each time.  What is 0 or empty stays as it is in their own.
     """
 
     targets: Targets = (LEADER,)
-    max_storage: Count = 100_000
+    max_storage: Millis = 100_000
     down_ms: Count = 500
+    max_memory: Millis = 0
+    """The same for streams in memory."""
+    tags: tuple[str, ...] = ()
+    """Those that they have beside their own, such as ``!jetstream``, which keeps new streams away."""
+    sync_interval_ms: Millis = 0
+    """How often a lone server syncs, and gives space back."""
 
     def servers(self) -> tuple[str, ...]:
         return self.targets
 
     def words(self) -> str:
-        return f"{listed(self.targets)}: restarted with room for {self.max_storage:,} bytes"
+        return f"{listed(self.targets)}: restarted with {self._settings_in_words()}"
+
+    def _settings_in_words(self) -> str:
+        said = (
+            (self.max_storage, f"room for {self.max_storage:,} bytes"),
+            (self.max_memory, f"memory for {self.max_memory:,} bytes"),
+            (len(self.tags), f"the tag{'s' * (len(self.tags) > 1)} {', '.join(self.tags)}"),
+            (self.sync_interval_ms, f"a sync every {self.sync_interval_ms} ms"),
+        )
+        return listed([words for is_set, words in said if is_set] or ["the same configuration"])
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve(self.targets)
+        settings = ServerSettings(self.max_storage, self.max_memory, self.tags, self.sync_interval_ms)
         for host in hosts:
-            self._restart(arena, host, self.max_storage)
+            self._restart(arena, host, settings, self._settings_in_words())
 
         def mend() -> None:
             for host in hosts:
-                self._restart(arena, host, 0)
+                self._restart(arena, host, ServerSettings(), "all the room it had")
 
         return mend
 
-    def _restart(self, arena: Arena, host: Host, max_storage: int) -> None:
+    def _restart(self, arena: Arena, host: Host, settings: ServerSettings, detail: str) -> None:
         arena.kill(host, self)
-        arena.struck([host], f"room for {max_storage:,} bytes" if max_storage else "all the room it had")
-        arena.deployment.configure(host.name, max_storage)
+        arena.struck([host], detail)
+        arena.deployment.configure(host.name, settings)
         arena.after_ms(self.down_ms, partial(arena.bring_back, [host], self))
+
+
+@final
+class Quota(FaultBase, tag="quota", frozen=True):
+    """The account of the clients gets limits, and loses them afterwards; 0 is no limit.
+
+    The servers reload their configuration; with ``restart`` they are killed for it, and start again at once.
+    """
+
+    max_bytes: Millis = 10_000
+    """What its streams may hold in files, and in memory."""
+    max_streams: Millis = 0
+    max_consumers: Millis = 0
+    restart: bool = False
+
+    def needs_accounts(self) -> bool:
+        return True
+
+    def words(self) -> str:
+        return f"the account has {self._limits_in_words()}, by a {'restart' if self.restart else 'reload'}"
+
+    def _limits_in_words(self) -> str:
+        limits = (self.max_bytes, "byte"), (self.max_streams, "stream"), (self.max_consumers, "consumer")
+        said = [counted(most, what) for most, what in limits if most]
+        return f"room for {listed(said)}" if said else "no limits"
+
+    def strike(self, arena: Arena) -> Mend:
+        limits = AccountSettings(self.max_bytes, self.max_streams, self.max_consumers)
+        detail = f"account with {self._limits_in_words()}"
+        arena.history.mark(Mark.STRUCK, detail=detail)
+        lift = arena.impose("quota", partial(self._set, arena, limits), partial(self._set, arena, AccountSettings()))
+
+        def mend() -> None:
+            lift()
+            arena.history.mark(Mark.MENDED, detail=detail)
+
+        return mend
+
+    def _set(self, arena: Arena, limits: AccountSettings) -> None:
+        restarted = list(arena.deployment.hosts) if self.restart else []
+        for host in restarted:
+            arena.kill(host, self)
+        for host in arena.deployment.hosts:
+            arena.deployment.configure(host.name, limits)
+        arena.bring_back(restarted, self)
 
 
 @final

@@ -9,19 +9,21 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, unique
-from typing import Annotated, Final, Protocol, TypeAlias, final
+from typing import Annotated, Final, Protocol, TypeAlias, final, runtime_checkable
 
 import msgspec
 
+from refjs.raft.messages import Members
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos
 from sim.histories.history import History
-from sim.histories.records import Mark
+from sim.histories.records import Mark, Outcome
 from sim.world.clock import Clock
 from sim.world.disk import Fate, SimDisk
 from sim.world.network import Network, Pair, both_ways
 from sim.world.releases import Release
 from sim.world.server import Life
+from sim.world.settings import Settings
 from sim.world.setup import Weather
 from sim.world.world import Action, World
 
@@ -95,7 +97,7 @@ class Deployment(Protocol):
 
     @property
     def hosts(self) -> Sequence[Host]:
-        """The servers, in the order of their names."""
+        """The servers that there are now, in the order of their names."""
 
     @property
     def clients(self) -> Sequence[str]:
@@ -113,11 +115,43 @@ class Deployment(Protocol):
     def retire(self, server: str) -> None:
         """Tell a server that it will be stopped soon."""
 
-    def configure(self, server: str, max_storage: int) -> None:
-        """Let a server that is down have room for so many bytes of streams when it starts; 0 is any number."""
+    def configure(self, server: str, settings: Settings) -> None:
+        """Change the configuration of a server; one that is up reloads what can be reloaded."""
 
     def reinstall(self, server: str, release: Release) -> None:
         """Let a server that is down follow the rules of another release when it starts."""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """What has come of one request of an operator."""
+
+    outcome: Outcome
+    error: str = ""
+
+
+@runtime_checkable
+class Operated(Protocol):
+    """A cluster of whole servers, as its operator has it: machines, the API, and what monitoring shows."""
+
+    def add_server(self, instead_of: str) -> Host:
+        """Set up a machine under the next free name; clients find it where they found ``instead_of``, if any."""
+
+    def give_up(self, server: str) -> None:
+        """Count a server that is down among the hosts no more."""
+
+    def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
+        """Ask once for what stands behind ``$JS.API.``, as a user of the account that may."""
+
+    def members(self) -> Members:
+        """Return the members that the leader of the metadata knows to be committed; none where no server leads."""
+
+    def keeps(self, server: str) -> bool:
+        """Tell whether the leader of the metadata has a stream on ``server``, or on its way from or to it."""
+
+    def quorum_left(self) -> int:
+        """Return how many are most of the voters that were not given up, where those are no quorum; else 0."""
 
 
 @final
@@ -139,6 +173,14 @@ class Arena:
     """The faults that keep a server in something."""
     changes: dict[str, list[Action]] = field(default_factory=dict)
     """By what is changed: how to set it right, and then each change that lasts."""
+    owed: list[Action] = field(default_factory=list)
+    """What is done when everything is mended, unless its time comes sooner."""
+
+    @property
+    def cluster(self) -> Operated:
+        """The deployment, for an ``Operation``: no plan has one for another kind."""
+        assert isinstance(self.deployment, Operated), "the nemesis refuses such a plan"
+        return self.deployment
 
     def resolve(self, targets: Iterable[str]) -> list[Host]:
         """Return the servers that ``targets`` name, each once, in the order of their names."""
@@ -229,6 +271,16 @@ class Arena:
         """Run ``action`` later, unless everything has been mended by then."""
         self.world.after(delay * MILLISECOND, lambda: None if self.is_over else action())
 
+    def after_ms_or_heal(self, delay: Millis, action: Action) -> None:
+        """Run ``action`` later, at the latest when everything is mended."""
+
+        def pay() -> None:
+            self.owed.remove(pay)
+            action()
+
+        self.owed.append(pay)
+        self.after_ms(delay, pay)
+
 
 class FaultBase(msgspec.Struct, frozen=True, tag_field="fault", forbid_unknown_fields=True):
     """What every fault has: when it begins, how long it lasts, what it strikes, and its description in words."""
@@ -244,6 +296,10 @@ class FaultBase(msgspec.Struct, frozen=True, tag_field="fault", forbid_unknown_f
         """Return the clients that the fault names."""
         return ()
 
+    def needs_accounts(self) -> bool:
+        """Tell whether servers must be configured with accounts from the beginning."""
+        return False
+
     def words(self) -> str:
         """Say what happens, without the time."""
         raise NotImplementedError
@@ -253,5 +309,16 @@ class FaultBase(msgspec.Struct, frozen=True, tag_field="fault", forbid_unknown_f
         raise NotImplementedError
 
 
+class Operation(FaultBase, frozen=True):
+    """What an operator does to a cluster of whole servers, and cannot do to anything else."""
+
+    def needs_accounts(self) -> bool:
+        return True
+
+
 def nothing() -> None:
     """Mend what needs no mending."""
+
+
+def ignore(reply: Reply) -> None:
+    """Take an answer that changes nothing in what the operator does next."""

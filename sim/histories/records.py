@@ -160,6 +160,12 @@ class Mark(StrEnum):
     CUT = "cut"
     HEALED = "healed"
     WIPED = "wiped"
+    JOINED = "joined"
+    """A server that was not there in the beginning has come, with nothing on its disk."""
+    GONE = "gone"
+    """The server is down, and will never be back."""
+    REMOVED = "removed"
+    """The cluster has confirmed that the server is no member any more."""
     WEATHER = "weather"
     CLEARED = "cleared"
     STRUCK = "struck"
@@ -276,6 +282,8 @@ class Action(StrEnum):
     PURGE = "purge"
     DELETE = "delete message"
     REMOVE_PEER = "remove peer"
+    MOVE = "move stream"
+    CANCEL_MOVE = "cancel move"
 
 
 @final

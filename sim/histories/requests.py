@@ -49,6 +49,25 @@ class _Pause(msgspec.Struct, frozen=True):
     pause_until: datetime | None = None
 
 
+@final
+class _Placement(msgspec.Struct, frozen=True):
+    """What is read of a stream's placement."""
+
+    tags: tuple[str, ...] = ()
+
+
+@final
+class _Placed(msgspec.Struct, frozen=True):
+    """Where a stream's configuration has its placement."""
+
+    placement: _Placement | None = None
+
+
+def _terms(body: bytes) -> StreamTerms:
+    terms, placement = msgspec.json.decode(body, type=StreamTerms), msgspec.json.decode(body, type=_Placed).placement
+    return terms if placement is None else msgspec.structs.replace(terms, tags=placement.tags)
+
+
 def record_of(now: Nanos, client: str, operation: int, subject: str, body: bytes) -> Requested | None:
     """Return the record of a request, or None where it changes nothing that judges look at."""
     _, _, room, verb, *names = subject.split(".")
@@ -58,8 +77,7 @@ def record_of(now: Nanos, client: str, operation: int, subject: str, body: bytes
         if action is Action.PURGE:
             purge = msgspec.json.decode(body or b"{}", type=_Removal)
             return Requested(*who, action, names[0], seq=purge.seq, subject=purge.filter, keep=purge.keep)
-        terms = msgspec.json.decode(body, type=StreamTerms) if body else None
-        return Requested(*who, action, names[0], stream=terms)
+        return Requested(*who, action, names[0], stream=_terms(body) if body else None)
     if room == "STREAM" and verb == "MSG" and names[0] == "DELETE":
         return Requested(*who, Action.DELETE, names[1], seq=msgspec.json.decode(body, type=_Removal).seq)
     if room == "STREAM" and verb == "PEER":

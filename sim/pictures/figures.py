@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import cycle
 from typing import Final, Literal, TypeAlias
 
 from matplotlib.axes import Axes
@@ -74,7 +75,7 @@ def logs(history: History, group: str = "") -> Figure:
     evidence = collect(history)
     chosen = group or next(iter(groups(evidence)), "")
     figure, (axes,) = panels("log of each server", x="simulated time [s]", y="entries", height=3.6)
-    for color, server in zip(COLORS, evidence.servers, strict=False):
+    for color, server in zip(cycle(COLORS), evidence.servers, strict=False):
         reached = [one for one in history.footage.positions if (one.server, one.group) == (server, chosen)]
         _log(axes, reached, color, server)
     _shade(axes, evidence)
@@ -87,7 +88,7 @@ def holdings(history: History, stream: str) -> Figure:
     assert history.footage is not None, "only a filmed run has holdings: run(..., film=True)"
     evidence = collect(history)
     figure, (axes,) = panels(f"messages of {stream} on each server", x="simulated time [s]", height=3.6)
-    for color, server in zip(COLORS, evidence.servers, strict=False):
+    for color, server in zip(cycle(COLORS), evidence.servers, strict=False):
         held = [one for one in history.footage.holdings if (one.server, one.stream) == (server, stream)]
         times = [one.at / SECOND for one in held]
         axes.step(times, [one.messages for one in held], where="post", color=color, linewidth=1.6, label=server)

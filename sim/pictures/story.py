@@ -35,11 +35,11 @@ _TOLD: Final = (
 """What is told of publishes behind those that were kept."""
 _BROKEN_TOLD: Final = 3
 _PREDICATES: Final = (
-    (r"slow|clogged", r"is \g<0>"),
+    (r"slow|clogged|emptied|asked to let .* go", r"is \g<0>"),
     (r"slow links", "has slow links"),
     (r"slow disk", "has a slow disk"),
     (r"disk full", "has a full disk"),
-    (r"room for .*", r"has \g<0>"),
+    (r"(room for|memory for|the tags?|a sync every|the same configuration).*", r"has \g<0>"),
     (r"all the room it had", r"has \g<0> again"),
     (r"writes go astray", "has its writes go astray"),
     (r"lame duck", "retires as a lame duck"),
@@ -50,6 +50,9 @@ _PREDICATES: Final = (
     (r"(an old piece) came (back in .*)", r"has \1 come \2"),
     (r"slow client (.*)", r"the client \1 is slow"),
     (r"asked to step down", r"the leader is \g<0>"),
+    (r"whoever leads .*", r"\g<0>"),
+    (r"account with (.*)", r"the account has \1"),
+    (r"rescued with .*", r"the cluster is \g<0>"),
     (r"members (.*)", r"the group is to be kept by \1"),
 )
 """What a history says of a fault (``Marked.detail``), and how a sentence about its server goes on."""
@@ -82,7 +85,8 @@ def _opening(history: History, evidence: Evidence) -> str:
     began = next(history.of(Began), None)
     name = f"{began.scenario}, seed {began.seed}: " if began is not None else ""
     publishers = {publish.client for publishes in evidence.publishes.values() for publish in publishes}
-    cast = f"{counted(len(evidence.servers), 'server')} and {counted(len(publishers), 'publisher')}"
+    founders = len(evidence.servers) - sum(mark.mark is Mark.JOINED for mark in evidence.marks)
+    cast = f"{counted(founders, 'server')} and {counted(len(publishers), 'publisher')}"
     return f"{name}{cast}, for {_seconds(evidence.ended_at)}.{_led_first(history, evidence)}"
 
 

@@ -8,12 +8,13 @@ from simpy.events import ProcessGenerator
 
 from refjs.types.units import MILLISECOND
 from sim.faults import Fault
-from sim.faults.targets import Arena, Deployment
+from sim.faults.targets import Arena, Deployment, Operated, Operation
 from sim.histories.history import History
 from sim.histories.records import Quieted
-from sim.plans.plan import Plan
+from sim.plans.plan import BadPlanError, Plan
 from sim.world.network import Network
 from sim.world.processes import Environment
+from sim.world.settings import AccountSettings
 from sim.world.world import World
 
 __all__ = ["Deployment", "Nemesis"]
@@ -32,7 +33,14 @@ class Nemesis:
         self._heal = self._environment.event()
 
     def follow(self, plan: Plan) -> None:
-        """Let everything happen that the plan says, beginning now."""
+        """Let everything happen that the plan says, beginning now; raise ``BadPlanError`` where it cannot."""
+        deployment = self._arena.deployment
+        for fault in plan.faults:
+            if isinstance(fault, Operation) and not isinstance(deployment, Operated):
+                raise BadPlanError(f"the fault at {fault.at_ms} ms needs a cluster of servers with JetStream")
+        if any(fault.needs_accounts() for fault in plan.faults):
+            for host in deployment.hosts:
+                deployment.configure(host.name, AccountSettings())
         self._environment.process(self._follow(plan))
 
     def _follow(self, plan: Plan) -> ProcessGenerator:
@@ -43,6 +51,8 @@ class Nemesis:
         self._arena.is_over = True
         for host in self._arena.deployment.hosts:
             self._arena.start(host)
+        while self._arena.owed:
+            self._arena.owed[0]()
         self._arena.history.add(Quieted(self._arena.world.now))
 
     def _befall(self, fault: Fault) -> ProcessGenerator:

@@ -13,7 +13,8 @@ import msgspec
 
 from refjs.types.saved_text import as_utf8
 from sim.bad_input import BadInputError
-from sim.faults import LEADER, Fault, Millis, Reshape, targets
+from sim.faults import LEADER, Fault, Millis, Reconfigure, Reshape, targets
+from sim.faults.machines import newcomers
 from sim.histories.history import History
 from sim.histories.records import Began, ConsumerTerms, StreamTerms
 from sim.histories.requests import record_of
@@ -21,7 +22,7 @@ from sim.plans import yaml_file
 from sim.plans.actions import ADMINISTRATOR, Action, AddConsumer, AddStream, Ask, Crash, clients_of
 from sim.plans.yaml_file import BadYamlError
 from sim.world.releases import Release
-from sim.world.setup import Setup
+from sim.world.setup import Setup, server_name
 from sim.world.topology import Shape
 
 _HEADER: Final = (
@@ -29,10 +30,10 @@ _HEADER: Final = (
 )
 _READING_ORDER: Final = ("scenario", "seed", "setup", "clients", "faults", "heal_ms", "end_ms", "came_to")
 
-_SELDOM: Final = ("step_us", "profile", "quicker", "snapshot_entries")
+_SELDOM: Final = ("step_us", "profile", "quicker", "snapshot_entries", "tags")
 """What a set-up says only where there is something to say."""
 
-_SELDOM_DONE: Final = frozenset({"again_after_ms", "ignore_one_in", "seq"})
+_SELDOM_DONE: Final = frozenset({"again_after_ms", "ignore_one_in", "seq", "max_memory", "sync_interval_ms"})
 """What a step says only where it is not 0."""
 
 _CHOICES: Final = {
@@ -68,6 +69,21 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     scenario: str = ""
     seed: int | None = None
     came_to: CameTo | None = None
+
+    @property
+    def server_names(self) -> tuple[str, ...]:
+        """The servers of the beginning, and behind them those that may join."""
+        servers = (self.setup or Setup()).servers + newcomers(self.faults)
+        return tuple(server_name(number) for number in range(1, servers + 1))
+
+    def tags(self) -> dict[str, tuple[str, ...]]:
+        """Return the tags that servers may have at some time, for those that have any."""
+        own, found = (self.setup or Setup()).tags, dict[str, tuple[str, ...]]()
+        restarts = [fault for fault in self.faults if isinstance(fault, Reconfigure)]
+        for name in self.server_names:
+            more = [tag for fault in restarts if {name, LEADER} & {*fault.targets} for tag in fault.tags]
+            found[name] = tuple(dict.fromkeys((*own.get(name, ()), *more)))
+        return {name: tags for name, tags in found.items() if tags}
 
     def dump(self) -> str:
         """Return the plan as YAML, a line for each fault and each action."""
@@ -131,7 +147,7 @@ def check(plan: Plan) -> None:
 
 
 def _check_servers(plan: Plan) -> None:
-    servers = (plan.setup or Setup()).server_names
+    servers = plan.server_names
     known = {LEADER, *servers}
     for fault in plan.faults:
         for target in targets(fault):
@@ -145,7 +161,7 @@ def _check_servers(plan: Plan) -> None:
 def _check_clients(plan: Plan) -> None:
     actions = plan.clients or ()
     clients = clients_of(actions)
-    taken = {ADMINISTRATOR, *(plan.setup or Setup()).server_names} & {*clients}
+    taken = {ADMINISTRATOR, *plan.server_names} & {*clients}
     if taken:
         raise BadPlanError(f"no client can be called {min(taken)!r}, for somebody else is")
     named = [("fault", fault.at_ms, client) for fault in plan.faults for client in fault.named_clients()]

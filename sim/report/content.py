@@ -129,7 +129,7 @@ def content(history: History, judgement: Judgement, question: str = "") -> Conte
         seed=began.seed,
         ended=evidence.ended_at,
         quiet=-1 if evidence.quiet_at is None else evidence.quiet_at,
-        servers=began.servers,
+        servers=evidence.servers,
         clients=began.clients,
         publishes=_publishes(evidence, names, texts),
         messages=[] if footage is None else _messages(footage, names, kinds, texts),
@@ -157,7 +157,7 @@ def content(history: History, judgement: Judgement, question: str = "") -> Conte
 
 def _facts(evidence: Evidence, began: Began, footage: Footage | None) -> str:
     numbers = {
-        "server": len(began.servers),
+        "server": len(evidence.servers),
         "client": len(began.clients),
         "publish": sum(map(len, evidence.publishes.values())),
         "fault": len(troubles(evidence)),

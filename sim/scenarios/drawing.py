@@ -37,6 +37,7 @@ from sim.plans.actions import (
 )
 from sim.plans.plan import Plan
 from sim.scenarios.drawn_fields import NotDrawnError, Scope, any_size, drawn, one, vectors
+from sim.scenarios.drawn_operations import can_be_operated, with_operator, with_time
 from sim.scenarios.survivable_faults import damages, survivable
 from sim.world.setup import Setup
 
@@ -97,6 +98,9 @@ def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     heal_ms = BEGIN_MS + one(rng, (2_000, 4_000, 8_000))
     clients = _clients(rng, setup, heal_ms)
     plan = Plan(heal_ms, heal_ms + QUIET_MS, (), clients, setup)
+    if rng.below(4) == 0:
+        plan = with_operator(rng, plan, scope_of)
+        heal_ms, clients = plan.heal_ms, plan.clients or ()
     for _ in range(any_size(rng, 8) if rng.below(16) else 0):
         plan = with_fault(rng, plan)
     if rng.below(6) == 0:
@@ -122,6 +126,7 @@ def scope_of(plan: Plan) -> Scope:
         consumers=tuple(f"{action.stream}/{action.consumer}" for action in actions if isinstance(action, AddConsumer)),
         from_ms=BEGIN_MS,
         until_ms=plan.heal_ms,
+        newcomers=plan.server_names[(plan.setup or Setup()).servers :],
     )
 
 
@@ -130,7 +135,7 @@ def with_fault(rng: Rng, plan: Plan) -> Plan:
     for _ in range(3):
         with suppress(NotDrawnError):
             fault = drawn(rng, one(rng, _FAULTS), scope_of(plan))
-            more = replace(plan, faults=(*plan.faults, fault))
+            more = with_time(replace(plan, faults=(*plan.faults, fault)))
             if is_covered(more):
                 return more
     return plan
@@ -151,6 +156,8 @@ def _with_blackout(rng: Rng, plan: Plan) -> Plan:
 
 def is_covered(plan: Plan) -> bool:
     """Tell whether the promise covers the faults of a plan."""
+    if not can_be_operated(plan):
+        return False
     return not any(map(damages, plan.faults)) or survivable(plan, plan.setup or Setup()).survivable
 
 

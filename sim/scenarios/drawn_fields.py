@@ -13,7 +13,7 @@ from typing import Annotated, Final, TypeAlias, TypeVar, final, get_args, get_or
 import msgspec
 
 from refjs.types.rng import Rng
-from sim.faults import LEADER
+from sim.faults import LEADER, HandOver
 
 T = TypeVar("T")
 S = TypeVar("S", bound=msgspec.Struct)
@@ -31,6 +31,8 @@ class Scope:
     """As ``stream/consumer``."""
     from_ms: int
     until_ms: int
+    newcomers: tuple[str, ...] = ()
+    """The servers that may join later."""
 
 
 Draw: TypeAlias = Callable[[Rng, Scope], object]
@@ -87,11 +89,12 @@ def _upto(most: int, least: int = 0) -> Draw:
 
 
 def _target(rng: Rng, scope: Scope) -> str:
-    return one(rng, (LEADER, *scope.servers))
+    return one(rng, (LEADER, *scope.servers, *scope.newcomers))
 
 
 def _targets(rng: Rng, scope: Scope) -> tuple[str, ...]:
-    return one(rng, ((LEADER,), scope.servers, some(rng, scope.servers)))
+    servers = scope.servers + scope.newcomers
+    return one(rng, ((LEADER,), servers, some(rng, servers)))
 
 
 _KNOWN: Final[Mapping[str, Draw]] = {
@@ -100,7 +103,8 @@ _KNOWN: Final[Mapping[str, Draw]] = {
     "target": _target,
     "targets": _targets,
     "isolated": _targets,
-    "server": lambda rng, scope: one(rng, scope.servers),
+    "server": lambda rng, scope: one(rng, scope.servers + scope.newcomers),
+    "to": lambda rng, scope: one(rng, ("", one(rng, scope.servers + scope.newcomers))),
     "members": lambda rng, scope: some(rng, scope.servers),
     "order": lambda rng, scope: shuffled(rng, scope.servers),
     "back": lambda rng, scope: shuffled(rng, scope.servers),
@@ -116,6 +120,14 @@ _KNOWN: Final[Mapping[str, Draw]] = {
     "sync_ms": _upto(2_000),
     "delay_ms": _upto(1_500),
     "down_ms": _upto(1_000, 50),
+    "remove_ms": _upto(6_000),
+    "max_storage": _upto(200_000, 500),
+    "max_memory": _of(0, 0, 2_000, 50_000),
+    "max_bytes": _upto(50_000, 500),
+    "max_streams": _of(0, 0, 1, 2),
+    "max_consumers": _of(0, 0, 1, 2),
+    "tags": _of((), (), ("!jetstream",), ("new",)),
+    "sync_interval_ms": _of(0, 20, 500),
     "every_ms": _of(5, 20, 20, 50, 50, 200),
     "count": _of(1, 10, 50, 200),
     "batch": _upto(50),
@@ -145,7 +157,10 @@ class NotDrawnError(Exception):
 def drawn(rng: Rng, kind: type[S], scope: Scope, **given: object) -> S:
     """Return a fault or an action of a kind; raise ``NotDrawnError`` where some field has no value to be drawn."""
     values = dict(given)
-    if "consumer" in kind.__struct_fields__ and "consumer" not in given:
+    if kind is HandOver:
+        led = one(rng, ("", one(rng, scope.streams), one(rng, scope.consumers or ("",))))
+        values["stream"], _, values["consumer"] = led.partition("/")
+    elif "consumer" in kind.__struct_fields__ and "consumer" not in given:
         values["stream"], _, values["consumer"] = one(rng, scope.consumers or ("/",)).partition("/")
         if not values["consumer"]:
             raise NotDrawnError(kind.__name__)

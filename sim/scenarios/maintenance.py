@@ -6,7 +6,7 @@ from typing import Final
 
 from refjs.types.rng import Rng
 from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.faults import LEADER, Fault, Kill, LostDisk, Partition, Reconfigure
+from sim.faults import LEADER, Decommission, Fault, HandOver, Kill, LostDisk, Move, Partition, Reconfigure, Replace
 from sim.plans.actions import (
     Action,
     AddConsumer,
@@ -20,8 +20,9 @@ from sim.plans.actions import (
     Work,
 )
 from sim.plans.plan import Plan
+from sim.scenarios.drawn_fields import one
 from sim.scenarios.scenario import Scenario
-from sim.world.setup import Setup
+from sim.world.setup import Setup, server_name
 
 _HEAL_MS: Final = 45_000
 _END_MS: Final = 80_000
@@ -43,6 +44,30 @@ def maintenance() -> Scenario:
     """Return the scenario."""
     question = "Streams move off servers that are replaced, and others get little room: is anything lost on the way?"
     return Scenario("maintenance", question, JetStreamCluster, _plan, _CLIENTS, setup=Setup(servers=_SERVERS))
+
+
+def replacement() -> Scenario:
+    """Return the scenario of machines that go for good, and of others that come under new names."""
+    question = "Machines die or are retired, and others join under new names: do streams get their replicas back?"
+    return Scenario("replacement", question, JetStreamCluster, _replacing, _CLIENTS)
+
+
+def _replacing(rng: Rng, servers: tuple[str, ...]) -> Plan:
+    """Replace one machine that has died, or all as planned; meanwhile leaders change, and the first new one fails."""
+    at, new = rng.between(12_000, 16_000), server_name(len(servers) + 1)
+    faults: list[Fault] = [Replace(at, rng.between(500, 12_000), one(rng, (LEADER, *servers)), rng.below(12_000))]
+    if rng.below(3) == 0:
+        faults = [Decommission(at + 8_000 * number, 20_000, name) for number, name in enumerate(servers)]
+    for _ in range(rng.below(5)):
+        when, lasting, server = at + rng.below(16_000), rng.between(500, 6_000), one(rng, (LEADER, new, *servers))
+        kinds: tuple[Fault, ...] = (
+            Kill(when, lasting, server),
+            Partition(when, lasting, (server,)),
+            HandOver(when, 0),
+            Move(when, rng.below(50), one(rng, ("ORDERS", "KEYS")), server, cancel=rng.below(2) == 0),
+        )
+        faults.append(one(rng, kinds))
+    return Plan(_HEAL_MS, _END_MS, tuple(faults))
 
 
 def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:

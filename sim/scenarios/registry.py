@@ -31,7 +31,7 @@ from sim.scenarios.machines import (
     silent_damage,
     wrong_clocks,
 )
-from sim.scenarios.maintenance import maintenance
+from sim.scenarios.maintenance import maintenance, replacement
 from sim.scenarios.own import file_of, load_scenario
 from sim.scenarios.power_cuts import lone_server, power_cuts
 from sim.scenarios.raft_group import raft_group, raft_steps
@@ -58,6 +58,7 @@ _ALL: Final = (
     writing(),
     daily_work(),
     maintenance(),
+    replacement(),
     chaos(),
     chaos_of_five(),
     anything(),

@@ -198,14 +198,13 @@ def _play(scenario: Scenario, world: World, history: History, plan: Plan) -> Non
     """Let the plan happen."""
     setup, actions = plan.setup or Setup(), plan.clients or ()
     endpoints = (ADMINISTRATOR, *clients_of(actions))
-    topology = build(setup.shape, setup.server_names, endpoints, setup.latency_ns)
+    topology = build(setup.shape, plan.server_names, endpoints, setup.latency_ns)
     network = Network(world, topology, setup.weather)
     cluster = scenario.deploy(world, network, history, setup, actions)
     for host in cluster.hosts:
         host.step_ns = setup.step_us * MICROSECOND
-    history.add(
-        Began(scenario.name, world.seed, setup.server_names, endpoints[1:], cluster.consumers, plan=plan.as_data())
-    )
+    cast = setup.server_names, endpoints[1:], cluster.consumers
+    history.add(Began(scenario.name, world.seed, *cast, plan=plan.as_data(), tags=plan.tags()))
     Nemesis(world, network, history, cluster).follow(plan)
     cluster.start()
     end = plan.end_ms * MILLISECOND

@@ -47,8 +47,15 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """How many times quicker than usually elections and heartbeats come; 0 leaves it to the scenario."""
     snapshot_entries: Annotated[int, msgspec.Meta(ge=0)] = 0
     """After how many entries a snapshot takes the place of a group's log; 0 leaves it to the scenario."""
+    tags: dict[str, tuple[str, ...]] = {}
+    """By the name of a server, what streams may ask for in their placement."""
 
     @property
     def server_names(self) -> tuple[str, ...]:
         """``n1``, ``n2`` and so on."""
-        return tuple(intern(f"n{number}") for number in range(1, self.servers + 1))  # as ``Reader.text`` does
+        return tuple(server_name(number) for number in range(1, self.servers + 1))
+
+
+def server_name(number: int) -> str:
+    """Return the name of the first server, the second, and so on."""
+    return intern(f"n{number}")  # as ``Reader.text`` does

@@ -1,0 +1,52 @@
+"""The configuration of one simulated server: what its operator has written, as the options that the core takes."""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from refjs.account.config import GLOBAL, NO_LIMIT, SYSTEM, AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.engine.events import SecurityChanged
+from refjs.engine.options import BrokerOptions
+from refjs.engine.server_quota import JetStreamBounds
+from refjs.types.units import MILLISECOND
+from sim.world.settings import AccountSettings, ServerSettings, Settings
+
+OPERATOR: Final = UserConfig("operator", "secret")
+"""The user of the system account."""
+_CLIENT: Final = UserConfig("client", "secret")
+"""Who all are that do not say who they are."""
+
+
+@final
+class Configuration:
+    """What a server reads when it starts."""
+
+    def __init__(self) -> None:
+        self.server = ServerSettings()
+        self.account: AccountSettings | None = None
+        """None where there are neither users nor accounts."""
+
+    def change(self, settings: Settings) -> SecurityChanged | None:
+        """Take other settings; return what a server that runs is told of them, if anything."""
+        if isinstance(settings, ServerSettings):
+            self.server = settings
+            return None
+        self.account = settings
+        return SecurityChanged(_security(settings))
+
+    def options(self, name: str) -> BrokerOptions:
+        """Return the options of the server ``name``."""
+        server = self.server
+        bounds = JetStreamBounds(max_memory=server.max_memory or NO_LIMIT, max_storage=server.max_storage or NO_LIMIT)
+        options = BrokerOptions(server_name=name, server_id=name, bounds=bounds)
+        options.sync_interval = server.sync_interval_ms * MILLISECOND or options.sync_interval
+        if self.account is not None:
+            options.security = _security(self.account)
+        return options
+
+
+def _security(account: AccountSettings) -> SecurityConfig:
+    size = account.max_bytes or NO_LIMIT
+    limits = JetStreamLimits(size, size, account.max_streams or NO_LIMIT, account.max_consumers or NO_LIMIT)
+    accounts = AccountConfig(GLOBAL, jetstream=limits), AccountConfig(SYSTEM, users=(OPERATOR,))
+    return SecurityConfig(accounts, users=(_CLIENT,), no_auth_user=_CLIENT.name)

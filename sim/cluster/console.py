@@ -1,0 +1,75 @@
+"""The operator's console: asks the API of a cluster as the ``nats`` command does, as a user of either account."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, final
+
+import msgspec
+
+from refjs.types.units import SECOND, Nanos
+from sim.clients.application import Application
+from sim.clients.session import Answer, Caller, NoAnswer, Session, no_responders
+from sim.cluster.configuration import OPERATOR
+from sim.faults.targets import Reply
+from sim.histories.records import Outcome
+from sim.histories.response import read_response
+from sim.plans.actions import ADMINISTRATOR
+from sim.world.agenda import Line
+
+_TIMEOUT_NS: Final[Nanos] = 2 * SECOND
+_LOGIN: Final = f',"user":"{OPERATOR.name}","pass":"{OPERATOR.password}"'.encode()
+_OF_THE_SYSTEM: Final = ("SERVER.", "META.", "ACCOUNT.")
+"""How the requests begin that are for the system account."""
+
+
+@final
+class Console:
+    """Connects, from where the administrator is, when there is something to ask."""
+
+    def __init__(self, app: Application, dial: Callable[[Caller, str, str], Line]) -> None:
+        """Make a console; ``dial`` opens a connection for a caller, from an endpoint, to a server."""
+        self._app = app
+        self._dial = dial
+        self._sessions: dict[bool, Session] = {}
+        self._waiting: list[Callable[[], None]] = []
+
+    def dial(self, caller: Caller, server: str) -> Line:
+        """Open a connection for one of the console's sessions."""
+        return self._dial(caller, ADMINISTRATOR, server)
+
+    def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
+        """Ask once for what stands behind ``$JS.API.``, as soon as there is a connection."""
+        session = self._session(system=request.startswith(_OF_THE_SYSTEM))
+        if not session.usable:
+            self._waiting.append(partial(self.ask, request, body, heard))
+            return
+        subject, answered = f"$JS.API.{request}".encode(), partial(_answered, session, heard)
+        session.request(subject, msgspec.json.encode(body) if body else b"", answered, timeout_ns=_TIMEOUT_NS)
+
+    def _session(self, *, system: bool) -> Session:
+        if system not in self._sessions:
+            name = f"{ADMINISTRATOR}.{'system' if system else 'console'}"
+            session = self._sessions[system] = Session(self._app.world, self, name, self._app.servers, self._go_on)
+            session.login = _LOGIN if system else b""
+            session.open()
+        return self._sessions[system]
+
+    def _go_on(self) -> None:
+        waiting, self._waiting = self._waiting, []
+        for ask in waiting:
+            ask()
+
+
+def _answered(session: Session, heard: Callable[[Reply], None], answer: Answer) -> None:
+    if answer is NoAnswer.TIMED_OUT:
+        session.move_on()
+    if isinstance(answer, NoAnswer):
+        heard(Reply(Outcome.UNKNOWN, answer.value))
+    elif no_responders(answer):
+        heard(Reply(Outcome.FAIL, "no responders"))
+    elif (error := read_response(answer.payload).error) is not None:
+        heard(Reply(Outcome.FAIL, error.description))
+    else:
+        heard(Reply(Outcome.OK))

@@ -1,0 +1,234 @@
+"""Operators replace machines, move streams and change limits: as plans say, and judges see what goes wrong."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import pytest
+from msgspec.structs import replace
+
+from refjs.cluster.logs import META
+from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND, SECOND
+from sim.analysis.lanes import Role, lanes
+from sim.checkers.evidence import collect
+from sim.faults import (
+    Decommission,
+    Fault,
+    Grow,
+    HandOver,
+    Kill,
+    LostDisk,
+    Move,
+    Partition,
+    Quota,
+    Reconfigure,
+    Replace,
+)
+from sim.histories.records import Action as Asked
+from sim.histories.records import Mark, Marked, Outcome, Placed
+from sim.mutants.operation_mutants import MUTANTS
+from sim.mutants.search import attempt
+from sim.mutants.seeding import Mutant
+from sim.pictures.story import tell
+from sim.plans.actions import Action, AddConsumer, AddStream, Publish, Pull, Purge, RemovePeer, Update
+from sim.plans.plan import BadPlanError, Plan
+from sim.report.content import content
+from sim.scenarios.drawing import BEGIN_MS, draw
+from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.scenario import Run, run
+from sim.scenarios.survivable_faults import survivable
+from sim.world.setup import Setup
+
+HEAL_MS, END_MS = 12_000, 25_000
+CLIENTS: Final[tuple[Action, ...]] = (
+    AddStream(BEGIN_MS),
+    AddConsumer(BEGIN_MS, config={"ack_wait": SECOND}),
+    Publish(0, "p1", 80, 250),
+    Pull(0, "c1"),
+)
+
+
+def planned(*faults: Fault, clients: tuple[Action, ...] = CLIENTS, servers: int = 3) -> Plan:
+    return Plan(HEAL_MS, END_MS, faults, clients, Setup(servers=servers, quicker=8))
+
+
+def borne(plan: Plan) -> Run:
+    """Run a plan to which no judge may object."""
+    done = run(SCENARIOS["anything"], 1, plan)
+    assert [verdict for verdict in done.judgement.verdicts if not verdict.ok] == []
+    return done
+
+
+def keepers(done: Run) -> list[str]:
+    """Return the servers that hold the stream in the end, which are those that it is placed on."""
+    (placed,) = done.history.of(Placed)
+    assert sorted(node.server for node in collect(done.history).observed["ORDERS"]) == sorted(placed.servers)
+    return sorted(placed.servers)
+
+
+def marked(done: Run, mark: Mark) -> list[str]:
+    return [record.server for record in done.history.of(Marked) if record.mark is mark]
+
+
+@pytest.mark.req("CLU-MET-007")
+@pytest.mark.parametrize(("lasting_ms", "remove_ms"), [(6_000, 0), (0, 6_000), (99_000, 99_000)])
+def test_a_machine_is_replaced_under_a_new_name(lasting_ms: int, remove_ms: int) -> None:
+    """Whether the old one is removed first, or the new one joins first, or both wait for the heal."""
+    done = borne(planned(Replace(3_000, lasting_ms, "n1", remove_ms)))
+
+    assert keepers(done) == ["n2", "n3", "n4"]
+    assert [marked(done, mark) for mark in (Mark.GONE, Mark.REMOVED, Mark.JOINED)] == [["n1"], ["n1"], ["n4"]]
+
+
+@pytest.mark.req("CLU-CHG-007", "CLU-MET-007")
+def test_all_machines_are_replaced_as_planned() -> None:
+    """No server of the beginning is left, and a stream of one replica has lost nothing on its way."""
+    old = tuple(Decommission(2_000 + 6_000 * number, 9_000, f"n{number + 1}") for number in range(3))
+    done = borne(
+        replace(planned(*old, clients=(AddStream(BEGIN_MS, replicas=1), *CLIENTS[1:])), heal_ms=24_000, end_ms=37_000)
+    )
+
+    assert marked(done, Mark.REMOVED) == ["n1", "n2", "n3"]
+    assert keepers(done)[0] in {"n4", "n5", "n6"}
+
+
+def test_a_server_that_cannot_be_emptied_in_time_stays() -> None:
+    """The new one is cut off, and the operator stops nothing that is needed."""
+    done = borne(planned(Decommission(3_000, 6_000, "n1"), Partition(3_001, 7_000, ("n4",))))
+
+    assert marked(done, Mark.GONE) == []
+    assert keepers(done) == ["n1", "n2", "n3"]
+
+
+def test_faults_strike_the_servers_that_there_are() -> None:
+    """A new server is struck from when it has joined, and one that is gone is started by nothing."""
+    early, late = Kill(2_000, 100, "n4"), Kill(8_000, 100, "n4")
+    done = borne(planned(early, Kill(2_500, 2_000, "n1"), Replace(3_000, 1_000, "n1"), late, Kill(9_000, 100, "n1")))
+
+    assert marked(done, Mark.KILLED) == ["n1", "n4"]
+    assert marked(done, Mark.STARTED) == ["n4", "n4"]
+
+
+@pytest.mark.req("CLU-CHG-009", "CLU-CHG-004")
+@pytest.mark.parametrize(("cancel", "kept"), [(False, ["n2", "n3", "n4"]), (True, ["n1", "n2", "n3"])])
+def test_a_stream_moves_to_a_server_that_has_joined(*, cancel: bool, kept: list[str]) -> None:
+    """That one is down for a while, so that there is time to take the move back."""
+    done = borne(planned(Grow(2_000, 0), Kill(7_000, 2_000, "n4"), Move(7_100, 500, target="n1", cancel=cancel)))
+
+    assert keepers(done) == kept
+    assert [each.outcome for each in collect(done.history).asked(Asked.MOVE)] == [Outcome.OK]
+
+
+@pytest.mark.req("CLU-MET-006", "CLU-CHG-006")
+@pytest.mark.parametrize(("stream", "consumer"), [("", ""), ("ORDERS", ""), ("ORDERS", "worker")])
+def test_leaders_hand_over_to_whom_the_operator_names(stream: str, consumer: str) -> None:
+    """Of the metadata, or of a stream with its consumers."""
+    done = borne(planned(*(HandOver(1_000 * at, 0, stream, consumer, f"n{at - 2}") for at in (3, 4, 5))))
+    led = [each for each in done.history.of(Marked) if each.mark is Mark.LED and (each.group == META) != bool(stream)]
+
+    assert [each.server for each in led[-2:]] == ["n2", "n3"]
+
+
+@pytest.mark.req("CLU-PLC-001", "CLU-CHG-003")
+def test_a_stream_goes_where_its_tags_are() -> None:
+    """Some servers have them from the beginning, and one gets them by a restart."""
+    plan = planned(
+        Reconfigure(2_000, 99_000, ("n3",), 0, tags=("ssd",)),
+        clients=(*CLIENTS, Update(7_000, {"placement": {"tags": ["ssd"]}})),
+    )
+    done = borne(replace(plan, setup=Setup(servers=5, quicker=8, tags={"n4": ("ssd",), "n5": ("ssd",)})))
+    terms = collect(done.history).stream_terms("ORDERS")
+
+    assert keepers(done) == ["n3", "n4", "n5"]
+    assert terms is not None
+    assert terms.tags == ("ssd",)
+
+
+def test_a_new_server_that_takes_no_streams_at_first_gets_them_later() -> None:
+    """The stream does with two replicas for as long as the only other server has the tag that keeps streams away."""
+    cordoned = Reconfigure(3_100, 7_000, ("n4",), 0, 50, tags=("!jetstream",))
+
+    assert keepers(borne(planned(Replace(3_000, 0, "n1", 4_000), cordoned))) == ["n2", "n3", "n4"]
+
+
+@pytest.mark.req("CFG-JS-003")
+@pytest.mark.parametrize("servers", [1, 3])
+@pytest.mark.parametrize("restart", [False, True])
+def test_an_account_that_is_full_refuses_until_there_is_room(servers: int, *, restart: bool) -> None:
+    """A purge makes room for a while, and the end of the limit for good; what was refused is not stored."""
+    clients = (AddStream(BEGIN_MS, replicas=servers), Publish(0, "p1", 100, 150, padding=100), Purge(6_000, keep=1))
+    done = borne(planned(Quota(3_000, 7_000, 1_500, restart=restart), clients=clients, servers=servers))
+    publishes = collect(done.history).publishes["ORDERS"]
+
+    def outcomes(since_ms: int, until_ms: int) -> set[Outcome]:
+        return {p.outcome for p in publishes if since_ms * MILLISECOND <= p.invoked < until_ms * MILLISECOND}
+
+    spans = (4_500, 5_900), (6_100, 6_600), (8_500, 9_900), (11_500, END_MS)
+    assert [outcomes(*span) for span in spans] == [{Outcome.FAIL}, {Outcome.OK}, {Outcome.FAIL}, {Outcome.OK}]
+
+
+def test_stories_and_pictures_know_who_came_and_went() -> None:
+    """A new server has a lane in which it is down until it joins."""
+    done = borne(planned(Replace(3_000, 2_000, "n1", 4_000)))
+    story = " ".join(tell(done.history, done.judgement))
+    old, *_, new = lanes(collect(done.history), META)
+
+    for words in ("3 servers", "n1 is gone for good", "n4 is added to the cluster in the place of n1", "n1 is removed"):
+        assert words in story
+    assert (new.server, new.spans[0].role, new.spans[0].end) == ("n4", Role.DOWN, 5_000 * MILLISECOND)
+    assert (old.spans[-1].role, old.spans[-1].begin) == (Role.DOWN, 3_000 * MILLISECOND)
+    assert content(done.history, done.judgement).servers == ("n1", "n2", "n3", "n4")
+
+
+@pytest.mark.parametrize(
+    ("scenario", "plan", "says"),
+    [
+        ("anything", planned(Grow(1, 1), Kill(2, 1, "n5")), "names the server 'n5'; there are n1, n2, n3, n4"),
+        ("anything", planned(Grow(1, 1), clients=(AddStream(BEGIN_MS), Pull(0, "n4"))), "no client can be called 'n4'"),
+        ("anything", planned(Grow(1, 1), servers=1), "needs a cluster"),
+        ("raft_group", Plan(10, 20, (Replace(1, 1),)), "needs a cluster"),
+    ],
+)
+def test_a_plan_is_refused_that_no_operator_could_follow(scenario: str, plan: Plan, says: str) -> None:
+    """Only a cluster of whole servers takes another in, and there are no more names than servers that may come."""
+    with pytest.raises(BadPlanError, match=says):
+        run(SCENARIOS[scenario], 1, plan)
+
+
+def test_a_machine_that_dies_for_good_counts_as_a_lost_disk() -> None:
+    """One that was emptied before takes no stream with it, and any number may go like that."""
+    single = (AddStream(BEGIN_MS, replicas=1),)
+    planned_ones = Decommission(1, 1, "n1"), Decommission(2, 1, "n2")
+    plans = (
+        planned(Replace(1, 1, "n1")),
+        planned(Replace(1, 1, "n1"), clients=single),
+        planned(Replace(1, 1, "n1"), LostDisk(2, 1, "n4")),
+        planned(*planned_ones, clients=single),
+        planned(*planned_ones, LostDisk(3, 1, "n3")),
+    )
+
+    assert [survivable(plan, Setup()).survivable for plan in plans] == [True, False, False, True, False]
+
+
+def test_anything_draws_all_that_operators_do() -> None:
+    """Each kind comes up in a few hundred plans, and so do tags, and faults of servers that have joined."""
+    plans = [draw(Rng(seed)) for seed in range(400)]
+    faults = [fault for plan in plans for fault in plan.faults]
+    actions = [action for plan in plans for action in plan.clients or ()]
+
+    assert {Replace, Decommission, Grow, Move, HandOver, Quota, Reconfigure} <= {type(fault) for fault in faults}
+    assert any(
+        "n4" in fault.servers() for plan in plans if plan.setup and plan.setup.servers == 3 for fault in plan.faults
+    )
+    assert any(isinstance(action, Update) and "placement" in action.config for action in actions)
+    assert any(isinstance(action, AddConsumer) and "num_replicas" in action.config for action in actions)
+    assert any(isinstance(action, RemovePeer) for action in actions)
+
+
+@pytest.mark.parametrize(("mutant", "judge"), [*zip(MUTANTS, ("L5", "M3"), strict=True)], ids=("kept", "short"))
+def test_a_replacement_that_goes_wrong_is_objected_to(mutant: Mutant, judge: str) -> None:
+    """A stream that counts on a server that is gone, or does without the new one, is found."""
+    done = attempt(mutant, 1, replace(planned(Replace(3_000, 6_000, "n1", 0)), end_ms=40_000))
+
+    assert judge in [verdict.property_id for verdict in done.judgement.verdicts if not verdict.ok]
