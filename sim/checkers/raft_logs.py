@@ -135,10 +135,12 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
 
     A disk that was lost counts until a moment after, and until its server is heard of in the group again: what it had
     answered before may be long on its way, and no server knows better.  So does one that has left the group, as all
-    do one after the other when the stream is deleted.
+    do one after the other when the stream is deleted.  Where so many voters are gone for good that no majority is left,
+    an operator lets the others go on, and most of those must have it.
     """
     logs, examined = evidence.of(Logged), 0
     ends = [mark for mark in evidence.marks if mark.mark in (Mark.WIPED, Mark.LEFT)]
+    gone = [mark for mark in evidence.marks if mark.mark is Mark.GONE]
     heard: dict[tuple[str, str], Nanos] = {}
     findings: list[str] = []
     for log in logs:
@@ -150,7 +152,10 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
         lost = {
             server for server, at in since.items() if log.at - _LATE_NS <= at or heard.get((server, log.group), 0) <= at
         }
-        if len({*log.durable, *lost} & set(log.voters)) <= len(log.voters) // 2:
+        left = set(log.voters) - {mark.server for mark in gone if mark.at <= log.at}
+        voters = left if 0 < 2 * len(left) <= len(log.voters) else set(log.voters)
+        copies = {*log.durable, *lost}
+        if 2 * len(copies & voters) <= len(voters) and 2 * len(copies & set(log.voters)) <= len(log.voters):
             disks = ", ".join(log.durable) or "nobody"
             findings.append(f"{_told(log)} committed it with the disks of {disks} alone, of {len(log.voters)}")
     return conclude("R8", R8, findings, examined=examined)

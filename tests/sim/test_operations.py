@@ -93,6 +93,17 @@ def test_all_machines_are_replaced_as_planned() -> None:
     assert keepers(done)[0] in {"n4", "n5", "n6"}
 
 
+@pytest.mark.req("CLU-MET-010")
+@pytest.mark.parametrize("servers", [3, 5])
+def test_a_stream_goes_on_when_most_of_its_machines_have_died(servers: int) -> None:
+    """The one that is left has everything; of three servers it is let decide on the metadata alone, too."""
+    plan = planned(Replace(3_000, 3_000, "n1"), Replace(3_000, 3_000, "n2"), servers=servers)
+    done = borne(replace(plan, heal_ms=20_000, end_ms=35_000))
+
+    assert keepers(done) == ["n3", "n4", "n5"]
+    assert any(each.detail.startswith("rescued") for each in done.history.of(Marked)) == (servers == 3)
+
+
 def test_a_server_that_cannot_be_emptied_in_time_stays() -> None:
     """The new one is cut off, and the operator stops nothing that is needed."""
     done = borne(planned(Decommission(3_000, 6_000, "n1"), Partition(3_001, 7_000, ("n4",))))
