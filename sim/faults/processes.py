@@ -309,7 +309,8 @@ class LameDuck(FaultBase, tag="lame_duck", frozen=True):
         for host in hosts:
             if host.life is Life.RUNNING:
                 arena.deployment.retire(host.name)
-            arena.after_ms(min(self.grace_ms, self.lasting_ms), partial(arena.kill, host, self))
+            if self.grace_ms < self.lasting_ms:  # else the mend ends it, and nothing may do so afterwards
+                arena.after_ms(self.grace_ms, partial(arena.kill, host, self))
 
         def mend() -> None:
             for host in hosts:

@@ -124,6 +124,13 @@ def test_a_clogged_link_loses_nothing() -> None:
     assert [when // MILLISECOND for when in arrived] == [BEGIN + LASTING + 1]
 
 
+def test_a_lame_duck_whose_grace_outlasts_the_fault_is_back_at_its_end() -> None:
+    """It is ended once, and does not stay down until the heal."""
+    stage = Stage((faults.LameDuck(BEGIN, 1_000, "n1", grace_ms=2_000),)).at(BEGIN + 3_000)
+
+    assert (stage.group.servers["n1"].life, stage.marks(Mark.KILLED)) == (Life.RUNNING, ["n1"])
+
+
 def test_swizzled_servers_are_held_up_in_one_order_and_let_go_in_another() -> None:
     """The marks show the servers clogged in turn, and free again in the other order."""
     stage = Stage((faults.Swizzle(BEGIN, LASTING, ("n3", "n1", "n2"), ("n1", "n2", "n3")),)).at(HEAL)
