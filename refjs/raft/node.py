@@ -296,7 +296,7 @@ class Raft:
 
     def give_up(self, voters: Peers) -> None:
         """Let empty logs elect without ``voters``, and no longer without others: an operator has removed those."""
-        self.state.members.given_up = voters
+        self.state.members.give_up(voters)
 
     def step_down(self, now: Nanos) -> None:
         """Give up leadership and let the others find a leader."""

@@ -24,7 +24,10 @@ class Membership:
         self.lowered = 0
         """How many voters will do, where an operator gave up the others; else 0."""
         self.given_up: Peers = ()
-        """The voters that an operator has removed for good: no election waits for their votes."""
+        """The voters that an operator has removed for good: no election waits for their votes.
+
+        Where the quorum is lowered for lack of them, it is most of the others, however many those become.
+        """
         self._follow_changes()
 
     def _follow_changes(self) -> None:
@@ -33,6 +36,8 @@ class Membership:
         """The index of that change, 0 where the log holds none, and the members after it."""
         self.peers = self.now.voters
         """Those that vote."""
+        if self.lowered and self.given_up:
+            self.lowered = len([peer for peer in self.peers if peer not in self.given_up]) // 2 + 1
         self.quorum = self.lowered or self.majority()
         """How many voters decide: a majority, unless an operator has lowered that."""
 
@@ -44,6 +49,13 @@ class Membership:
         """Let ``quorum`` voters decide, as long as a majority are more; 0 lets a majority decide again."""
         self.lowered = quorum if quorum < self.majority() else 0
         self.quorum = self.lowered or self.majority()
+
+    def give_up(self, voters: Peers) -> None:
+        """Note which voters are gone for good; where none is any more, a majority decides again."""
+        if voters != self.given_up:
+            self.given_up, self.lowered = voters, self.lowered if voters else 0
+            self._follow_changes()
+            self.lower(self.lowered)
 
     def at(self, index: int) -> Members:
         """Return the members after the entry ``index``, which must not be before the base."""

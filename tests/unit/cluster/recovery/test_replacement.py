@@ -164,3 +164,20 @@ def test_a_server_that_lost_its_disk_is_not_elected_by_one_that_never_heard_of_a
     net.start("n3")
     net.run(10 * SECOND)
     assert net.connect("n1", "a").api("STREAM.INFO.S")["state"]["messages"] == 1
+
+
+@pytest.mark.req("CLU-MET-010", "CLU-PUB-001")
+def test_a_stream_that_went_on_without_a_majority_needs_one_again_when_it_has_new_servers() -> None:
+    """The last of its old servers acknowledges nothing that it alone has."""
+    net = cluster(size=5, security=SECURITY, haste=4)
+    net.crown("n1")
+    client = net.connect("n1", "a")
+    create(client, num_replicas=3)
+    for name in ("n2", "n3"):
+        net.kill(name)
+        remove(net, name)
+    net.run(10 * SECOND)
+    assert keepers(net) == ["n1", "n4", "n5"]
+    assert client.store("s.x")["seq"] == 1
+    net.isolate("n1")
+    assert client.store("s.x", timeout=SECOND) is None
