@@ -37,7 +37,7 @@ from sim.plans.actions import (
 )
 from sim.plans.plan import Plan
 from sim.scenarios.drawn_fields import NotDrawnError, Scope, any_size, drawn, one, vectors
-from sim.scenarios.drawn_operations import can_be_operated, with_operator, with_time
+from sim.scenarios.maintenance import can_be_operated, with_operator, with_time
 from sim.scenarios.survivable_faults import damages, survivable
 from sim.world.setup import Setup
 
