@@ -84,7 +84,7 @@ def test_each_fault_is_a_line_of_a_plan_and_a_sentence() -> None:
     plan = Plan(10, 20, tuple(kind(1, 2, **needed.get(kind, {})) for kind in kinds))
 
     assert parse_plan(plan.dump()) == plan
-    assert len({faults.describe(fault) for fault in plan.faults}) == len(kinds) == 27
+    assert len({faults.describe(fault) for fault in plan.faults}) == len(kinds) == 33
 
 
 @pytest.mark.parametrize(
@@ -122,6 +122,13 @@ def test_a_clogged_link_loses_nothing() -> None:
     stage.at(HEAL)
 
     assert [when // MILLISECOND for when in arrived] == [BEGIN + LASTING + 1]
+
+
+def test_a_lame_duck_whose_grace_outlasts_the_fault_is_back_at_its_end() -> None:
+    """It is ended once, and does not stay down until the heal."""
+    stage = Stage((faults.LameDuck(BEGIN, 1_000, "n1", grace_ms=2_000),)).at(BEGIN + 3_000)
+
+    assert (stage.group.servers["n1"].life, stage.marks(Mark.KILLED)) == (Life.RUNNING, ["n1"])
 
 
 def test_swizzled_servers_are_held_up_in_one_order_and_let_go_in_another() -> None:

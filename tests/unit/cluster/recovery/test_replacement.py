@@ -1,0 +1,183 @@
+"""Machines are replaced by others of new names: streams get their replicas back, in whatever order things happen."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.cluster.events import PeerLost
+from refjs.cluster.logs import META
+from refjs.cluster.messages import GroupMessage
+from refjs.raft.config import RaftRules
+from refjs.types.units import SECOND, ServerId
+from tests.support.cluster_net import ClusterNet, cluster
+from tests.unit.cluster.test_operations import SECURITY, STREAM, create
+
+pytestmark = pytest.mark.req("CLU-MET-007")
+
+
+def with_stream(size: int = 3) -> ClusterNet:
+    """Return a cluster of which every server keeps the stream, and n1 leads everything."""
+    net = cluster(size=size, security=SECURITY, haste=4)
+    net.crown("n1")
+    create(net.connect("n1", "a"), num_replicas=size)
+    net.crown("n1", STREAM)
+    return net
+
+
+def remove(net: ClusterNet, server: str) -> None:
+    """Remove a server from the cluster."""
+    assert net.connect(net.elect(), "s").api("SERVER.REMOVE", {"peer": server})["success"]
+
+
+def keepers(net: ClusterNet) -> list[str]:
+    """Return the voters of the stream, when there was time for everything."""
+    net.run(20 * SECOND)
+    return sorted(net.groups(STREAM)[net.elect(STREAM)].raft.peers)
+
+
+def test_a_new_server_that_is_away_at_the_removal_gets_the_stream() -> None:
+    """The leader has not heard of it since its own start, and gives it the replica when it does."""
+    net = with_stream()
+    new = net.join()
+    net.run(10 * SECOND)
+    net.kill(new)
+    for name in ("n1", "n2", "n3"):
+        net.restart(name)
+    net.elect()
+    net.crown("n1")
+    remove(net, "n3")
+    net.kill("n3")
+    net.run(10 * SECOND)
+    net.start(new)
+    assert keepers(net) == ["n1", "n2", new]
+
+
+def test_of_two_that_are_removed_at_once_each_is_replaced() -> None:
+    """Where one new server is there for two old ones it gets the stream, and so does the next that comes."""
+    net = with_stream(5)
+    first = net.join()
+    net.run(10 * SECOND)
+    for name in ("n4", "n5"):
+        net.kill(name)
+        remove(net, name)
+    assert keepers(net) == ["n1", "n2", "n3", first]
+    second = net.join()
+    assert keepers(net) == ["n1", "n2", "n3", first, second]
+
+
+def test_who_joins_while_a_stream_shrinks_is_not_forgotten_by_the_next_leader() -> None:
+    """The stream cannot let the old server go for a while, and meanwhile another one comes to lead the metadata."""
+    net = with_stream()
+    net.loses = lambda _source, _target, message: isinstance(message, GroupMessage) and message.group != META
+    net.kill("n3")
+    remove(net, "n3")
+    net.run(5 * SECOND)
+    new = net.join()
+    net.run(10 * SECOND)
+    net.crown("n2")
+    net.loses = lambda _source, _target, _message: False
+    assert keepers(net) == ["n1", "n2", new]
+
+
+def test_a_new_server_that_is_away_before_it_votes_is_taken_in_when_it_is_back() -> None:
+    """No operator has removed it, so it need not wait for five minutes; nor does it vote as long as it is away."""
+    net = cluster(security=SECURITY, haste=4)
+    raft = net.groups(META)[net.leader()].raft
+    new = net.join()
+    assert net.run_until(lambda: new in raft.members.learners)
+    net.run(SECOND // 2)
+    net.kill(new)
+    net.step(net.leader(), PeerLost(ServerId(new)))
+    net.run(10 * SECOND)
+    assert new not in raft.peers
+    net.start(new)
+    net.run(10 * SECOND)
+    assert new in raft.peers
+
+
+def test_a_server_that_is_removed_as_soon_as_it_has_come_stays_out() -> None:
+    """It has not been a member when the leader looks at the members next, and it still speaks."""
+    net = cluster(security=SECURITY, haste=4)
+    raft, admin = net.groups(META)[net.leader()].raft, net.connect(net.leader(), "s")
+    new = net.join()
+    assert net.run_until(lambda: new in raft.members.learners)
+    net.run(SECOND // 10)
+    assert admin.api("SERVER.REMOVE", {"peer": new})["success"]
+    net.run(10 * SECOND)
+    assert new not in raft.members.everybody()
+
+
+def test_a_stream_that_never_had_a_leader_gets_one_when_its_dead_server_is_removed() -> None:
+    """Empty logs elect only with the votes of all, and one that was removed for good is not waited for."""
+    net = cluster(security=SECURITY, haste=4, rules=RaftRules(guard_empty_votes=True))
+    net.crown("n1")
+    net.loses = lambda _source, _target, message: isinstance(message, GroupMessage) and message.group != META
+    net.connect("n1", "a").ask("$JS.API.STREAM.CREATE.S", b'{"name":"S","subjects":["s"],"num_replicas":3}')
+    net.run(SECOND)
+    net.kill("n3")
+    net.kill("n2")
+    for file in net.disks["n2"].list(f"{net.groups(STREAM)['n1'].name}/"):  # as if it had died before it made them
+        net.disks["n2"].remove(file)
+    net.start("n2")
+    net.loses = lambda _source, _target, _message: False
+    net.run(20 * SECOND)
+    assert not any(group.raft.leader for group in net.groups(STREAM).values())
+    remove(net, "n3")
+    assert keepers(net) == ["n1", "n2"]
+
+
+@pytest.mark.req("CLU-CHG-003", "CLU-PLC-001")
+@pytest.mark.parametrize("tagged", [("n1", "n2"), ("n1", "n2", "n4")])
+def test_a_server_that_was_never_heard_of_has_no_tag_that_a_stream_asks_for_anew(tagged: tuple[str, ...]) -> None:
+    """The stream goes to one that has it, or the update is refused."""
+    net = cluster(size=4, security=SECURITY, haste=4, tags={name: ["ssd"] for name in tagged})
+    create(net.connect("n1", "a"), num_replicas=3)
+    assert sorted(net.groups(STREAM)) == ["n1", "n2", "n3"]
+    net.kill("n3")
+    for name in ("n1", "n2", "n4"):
+        net.restart(name)
+    net.run(10 * SECOND)
+    config = {"name": "S", "subjects": ["s"], "num_replicas": 3, "placement": {"tags": ["ssd"]}}
+    answer = net.connect("n1", "a").api("STREAM.UPDATE.S", config)
+    if "n4" in tagged:
+        assert keepers(net) == [*tagged]
+    else:
+        assert answer["error"]["err_code"] == 10005
+
+
+@pytest.mark.req("CLU-PUB-001", "CLU-PUB-004")
+def test_a_server_that_lost_its_disk_is_not_elected_by_one_that_never_heard_of_anything() -> None:
+    """Its vote for itself is that of an empty log, too: both wait for the third, which has what was acknowledged."""
+    net = cluster(security=SECURITY, haste=4, rules=RaftRules(guard_empty_votes=True))
+    net.crown("n1")
+    net.loses = lambda *way: "n1" in way and isinstance(way[2], GroupMessage) and way[2].group != META
+    client = net.connect("n2", "a")
+    client.ask("$JS.API.STREAM.CREATE.S", b'{"name":"S","subjects":["s"],"num_replicas":3}')
+    net.run(6 * SECOND)
+    assert client.store("s")["seq"] == 1
+    net.kill("n3")
+    net.kill("n2")
+    net.wipe("n2")
+    net.start("n2")
+    net.loses = lambda _source, _target, _message: False
+    net.run(20 * SECOND)
+    net.start("n3")
+    net.run(10 * SECOND)
+    assert net.connect("n1", "a").api("STREAM.INFO.S")["state"]["messages"] == 1
+
+
+@pytest.mark.req("CLU-MET-010", "CLU-PUB-001")
+def test_a_stream_that_went_on_without_a_majority_needs_one_again_when_it_has_new_servers() -> None:
+    """The last of its old servers acknowledges nothing that it alone has."""
+    net = cluster(size=5, security=SECURITY, haste=4)
+    net.crown("n1")
+    client = net.connect("n1", "a")
+    create(client, num_replicas=3)
+    for name in ("n2", "n3"):
+        net.kill(name)
+        remove(net, name)
+    net.run(10 * SECOND)
+    assert keepers(net) == ["n1", "n4", "n5"]
+    assert client.store("s.x")["seq"] == 1
+    net.isolate("n1")
+    assert client.store("s.x", timeout=SECOND) is None
