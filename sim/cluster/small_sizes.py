@@ -30,12 +30,13 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
     "refjs.stream.duplicate_window": {"_BLOCK": 3},
     "refjs.storage.segments": {"_WINDOWS_MAX": 2, "_NEAR": 128, "_AHEAD": 512},
     "refjs.raft.durable_state": {"_BALLOTS_MAX": 128},
-    "refjs.replica.stream_log": {"_SEGMENT_MIN": 1_024, "_PREFACES": 1, "_PAGES": 1, "_MOVED": 2},
+    "refjs.replica.stream_log": {"_SEGMENT_MIN": 1_024, "_PREFACES": 1, "_PAGES": 1, "_MOVED_MIN": 1, "_MOVED_MAX": 3},
     "refjs.cluster.group_bodies": {"_GATHERED_MAX": 256, "_PAGES": 1, "_MOVED": 2},
     "refjs.engine.engine": {"_FREED_PER_TURN": 3},
-    "refjs.jetstream.streams.sweep": {"PART": 3, "FEW": 5},
-    "refjs.jetstream.streams.count_ahead": {"_MANY": 4},
-    "refjs.jetstream.api.info_details": {"_SUBJECTS": 2, "_AT_ONCE": 1},
+    "refjs.jetstream.streams.sweep": {"PART": 3, "_DENSE_PART": 2, "FEW": 5},
+    "refjs.stream.search": {"_MANY": 4},
+    "refjs.jetstream.api.info_details": {"_SUBJECTS": 2, "_AT_ONCE": 4},
+    "refjs.jetstream.api.subject_counts": {"_RUN": 2, "_SAMPLED": 2},
 }
 """By module and name, what a constant is instead."""
 

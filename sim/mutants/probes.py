@@ -68,7 +68,8 @@ def _probed(module: str, mutants: tuple[RuleMutant, ...]) -> CodeType:
     for number, mutant in enumerate(mutants):
         if mutant.module == module:
             places.setdefault((mutant.line, mutant.before), []).append((number, mutant))
-    tree = _Prober(places).visit(ast.parse(path.read_text()))
+    tree = ast.parse(path.read_text())
+    _Prober(places).generic_visit(tree)
     return compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
 
 

@@ -5,15 +5,65 @@ Does a group of three that keeps Raft's rules lose, reorder or fork anything tha
 
 from __future__ import annotations
 
+import dataclasses
 from functools import partial
+from typing import Final
 
-from refjs.raft.config import RaftRules
+from msgspec.structs import replace
+
+from refjs.raft.config import RaftConfig, RaftRules
+from refjs.raft.durable_state import NOBODY
+from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND
+from sim.cluster.profiles import SAFE
 from sim.cluster.raft_group import RaftGroup
 from sim.cluster.raft_steps import RaftSteps
-from sim.plans.actions import appending
+from sim.faults import (
+    BadWeather,
+    BitFlips,
+    Bridge,
+    Clog,
+    Fault,
+    Kill,
+    LostDisk,
+    Partition,
+    Pause,
+    PowerFailure,
+    Reshape,
+    SlowDisk,
+    SlowLinks,
+    StepDown,
+)
+from sim.histories.history import History
+from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
+from sim.scenarios.drawing import is_covered
+from sim.scenarios.drawn_fields import Scope, any_size, drawn, one
 from sim.scenarios.everything import chaos
 from sim.scenarios.scenario import Scenario
+from sim.world.network import Network
+from sim.world.setup import Setup
+from sim.world.world import World
+
+_ELECTION_MS: Final = 200
+"""The shortest time without a leader after which a server campaigns."""
+_BEGIN_MS: Final = 4 * _ELECTION_MS
+_HEAL_MS: Final = 6_000
+_END_MS: Final = 20_000
+_FAULTS_MAX: Final = 16
+_OFTEN: Final[tuple[type[Fault], ...]] = (Kill, Partition, PowerFailure, SlowDisk, SlowLinks, LostDisk, BadWeather)
+_KINDS: Final[tuple[type[Fault], ...]] = (
+    *_OFTEN,
+    *_OFTEN,
+    Partition,
+    BitFlips,
+    Bridge,
+    Clog,
+    Pause,
+    Reshape,
+    Reshape,
+    StepDown,
+)
 
 
 def raft_group(rules: RaftRules | None = None, *, name: str = "raft_group") -> Scenario:
@@ -38,3 +88,76 @@ def raft_steps() -> Scenario:
         clients=(),
         properties=tuple(f"R{number}" for number in range(1, 10)),
     )
+
+
+def raft_anything() -> Scenario:
+    """Return the scenario in which all is drawn, and so small that a few entries make a snapshot of many parts."""
+    usual = raft_group()
+    return dataclasses.replace(
+        usual,
+        name="raft_anything",
+        question="Does Raft alone hold with any timers, windows and sizes, where each fault strikes as another ends?",
+        deploy=_tuned,
+        plan=_draw,
+        properties=tuple(name for name in usual.properties if name not in {"L1", "L4"}),  # they need a longer calm
+    )
+
+
+def _tuned(world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]) -> RaftGroup:
+    """Build a group whose configuration the seed draws; some ask for no pre-vote, and campaign close to each other."""
+    rng, election = world.stream("tuning"), _ELECTION_MS * MILLISECOND
+    careful = rng.below(2) == 0
+    tuning = RaftConfig(
+        NOBODY,
+        (),
+        election_min=election,
+        election_max=election + election // one(rng, (1, 1, 8)),
+        heartbeat=election // 4,
+        quorum_check=election * one(rng, (3, 10)),
+        transfer_timeout=election // 2,
+        prevote=careful,
+        sticky=careful,
+        prompt_commit=rng.below(2) == 0,
+        batch_entries=one(rng, (1, 3, 256)),
+        window=one(rng, (1, 2, 8)),
+        snapshot_part=one(rng, (50, 200, 64 * 1024)),
+        snapshot_window=one(rng, (1, 4)),
+        snapshot_beats=one(rng, (2, 10)),
+        retain_entries=one(rng, (0, 3, 256)),
+    )
+    profile = dataclasses.replace(SAFE, compact_every=setup.snapshot_entries or SAFE.compact_every)
+    return RaftGroup(world, network, history, setup, actions, profile=profile, tuning=tuning)
+
+
+def _draw(rng: Rng, servers: tuple[str, ...]) -> Plan:
+    """Draw faults of a few kinds, of which most begin just behind the beginning or the end of an earlier one."""
+    del servers
+    latency = one(rng, (1, 5, 15)) * MILLISECOND
+    setup = Setup(one(rng, (3, 3, 5)), latency, snapshot_entries=one(rng, (5, 20, 1_000)))
+    clients = appending(publishers=one(rng, (2, 4)), every_ms=one(rng, (20, 50)), count=100)
+    plan = Plan(_HEAL_MS, _END_MS, (), clients, setup)
+    scope = Scope(setup.server_names, (), (), (), _BEGIN_MS, _HEAL_MS - 1)
+    kinds = [one(rng, _KINDS) for _ in range(rng.between(2, 6))]
+    for _ in range(rng.between(4, _FAULTS_MAX)):
+        kind = one(rng, kinds)
+        fault: Fault = drawn(rng, kind, scope, **_timing(rng, plan.faults), **_slowness(rng, kind))
+        more = replace(plan, faults=(*plan.faults, fault))
+        if fault.at_ms < _HEAL_MS and is_covered(more):
+            plan = more
+    return plan
+
+
+def _slowness(rng: Rng, kind: type[Fault]) -> dict[str, int]:
+    """Draw how late links and disks are: up to a few elections, so that what was said in one term comes in another."""
+    late = rng.between(_ELECTION_MS // 10, 3 * _ELECTION_MS)
+    fields = {"delay_ms": late, "sync_ms": late, "jitter_us": late * 1_000}
+    return {name: value for name, value in fields.items() if name in kind.__struct_fields__}
+
+
+def _timing(rng: Rng, earlier: tuple[Fault, ...]) -> dict[str, int]:
+    """Draw when a fault strikes, and for how long: for a moment, or for a few elections."""
+    timing = {"lasting_ms": one(rng, (any_size(rng, _ELECTION_MS), rng.between(_ELECTION_MS, 8 * _ELECTION_MS)))}
+    if earlier and rng.below(4):
+        before = one(rng, earlier[-3:])
+        timing["at_ms"] = before.at_ms + one(rng, (0, before.lasting_ms, before.lasting_ms)) + any_size(rng, 400) - 1
+    return timing

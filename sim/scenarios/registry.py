@@ -34,8 +34,7 @@ from sim.scenarios.machines import (
 from sim.scenarios.maintenance import maintenance, replacement
 from sim.scenarios.own import file_of, load_scenario
 from sim.scenarios.power_cuts import lone_server, power_cuts
-from sim.scenarios.raft_anything import raft_anything
-from sim.scenarios.raft_group import raft_group, raft_steps
+from sim.scenarios.raft_group import raft_anything, raft_group, raft_steps
 from sim.scenarios.scenario import Scenario
 from sim.scenarios.writing import writing
 

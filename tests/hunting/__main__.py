@@ -38,12 +38,13 @@ def hunt_together(numbers: Sequence[int], seconds: float) -> None:
     """Hunt one build with all these rules broken, and print which rule alone each deviation's script tells.
 
     That takes the time of one hunt and is harder than each alone: every cause has to be made small, and hides others.
+    A rule that makes the server hang, as number 37 does, is to be hunted alone.
     """
     hunt = Hunt(url="", command=_command(numbers), release="", seed=1, tell=lambda _: None)
     hunt.run(seconds)
     told = [(f"after {each.seconds} s", each.trace) for each in hunt.deviations if each.trace is not None]
     print(f"{len(hunt.deviations)} deviations in {hunt.played} scripts", flush=True)
-    try_builds(numbers, told)
+    try_builds(numbers, told, patience=30)
 
 
 def _command(numbers: Sequence[int]) -> str:

@@ -59,7 +59,9 @@ def _play(trace: Trace) -> dict[str, list[Json]]:
     return dict(said(try_here(trace), restarts=need_of(trace) is Need.RESTARTS))
 
 
-def try_builds(numbers: Sequence[int], scripts: Iterable[tuple[str, Trace]], *flags: str) -> None:
+def try_builds(
+    numbers: Sequence[int], scripts: Iterable[tuple[str, Trace]], *flags: str, patience: float | None = None
+) -> None:
     """Play the scripts with this refjs, then with each build in a process of its own, which prints what finds it."""
     with TemporaryDirectory() as folder:
         file = Path(folder, "played.jsonl")
@@ -68,7 +70,10 @@ def try_builds(numbers: Sequence[int], scripts: Iterable[tuple[str, Trace]], *fl
                 out.write(msgspec.json.encode(Played(name, trace, _play(trace))) + b"\n")
         for number in map(str, numbers):
             command = [*_BROKEN, number, "-m", "tests.hunting.in_process", number, "--played", str(file), *flags]
-            subprocess.run(command, check=True)
+            try:
+                subprocess.run(command, check=True, timeout=patience)
+            except subprocess.TimeoutExpired:
+                print(f"{number:>3} never ends", flush=True)
 
 
 def _differing(file: Path) -> Iterator[str]:

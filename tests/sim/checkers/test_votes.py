@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from sim import SCENARIOS, run
+from sim.checkers.evidence import collect
+from sim.checkers.leadership import one_leader_a_term
 from sim.histories.records import Elected
 from sim.mutants.reach import swapped
 from sim.mutants.rules import mutants_of
@@ -20,5 +22,8 @@ def test_a_leader_without_a_quorum_is_objected_to_though_no_other_one_leads() ->
     with swapped(hasty):
         done = run(SCENARIOS["raft_anything"], 1)
 
-    (verdict,) = [each for each in done.judgement.verdicts if each.property_id == "R1"]
-    assert any("less than a quorum" in finding for finding in verdict.findings)
+    hasty_leader = next(each for each in done.history.of(Elected) if each.lacks)
+    findings = one_leader_a_term(collect(done.history)).findings
+    finding = next(each for each in findings if "quorum" in each)
+    assert finding.startswith(f"{hasty_leader.server} came to lead")
+    assert finding.endswith("less than a quorum")
