@@ -37,7 +37,7 @@ FAULTS: Final = {
     "ballot forgotten by a restart": "new_term>=kept_term",
     "sent counts as stored": "commit[s]==i",
     "entries acknowledged before they are durable": "commit[s]==i",
-    "half is a quorum": "role[s]==2",
+    "half is a quorum": "commit[s]==i",
     "logs compared by length only": "asked_last",
 }
 """Faults seeded in the core, and what the specification then misses: the third is a stale leader that commits."""

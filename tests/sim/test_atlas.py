@@ -92,7 +92,7 @@ def test_scenarios_draw_what_is_covered(name: str) -> None:
     scenario = SCENARIOS[name]
     plans = [scenario.plan(World(seed).stream("plan"), scenario.setup.server_names) for seed in range(200)]
 
-    assert [reason for plan in plans for reason in survivable(plan, scenario.setup).reasons] == []
+    assert [reason for plan in plans for reason in survivable(plan, plan.setup or scenario.setup).reasons] == []
 
 
 def test_a_loss_that_no_server_could_have_known_is_allowed() -> None:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import pytest
 
 from refjs.stream import message_index, store
-from sim import SCENARIOS, run
+from sim import SCENARIOS, Plan, run
 from sim.cluster.small_sizes import small_sizes
 from sim.mutants.probes import Probes
 from sim.mutants.rules import mutants_of
+from sim.plans.actions import AddConsumer, AddStream, Publish, Pull
 from sim.plans.plan import BadPlanError
+from sim.world.setup import Setup
 
 
 def test_a_size_is_small_wherever_it_is_used_and_only_for_a_while() -> None:
@@ -20,14 +22,15 @@ def test_a_size_is_small_wherever_it_is_used_and_only_for_a_while() -> None:
 
 
 def test_small_sizes_lead_where_the_same_run_does_not_come() -> None:
-    """Messages leave memory for the index, and every script is answered as ever."""
-    reading = [each for each in mutants_of("refjs.stream.message_index") if each.function == "MessageIndex.add_all"]
-    probes = Probes(reading)
+    """With fifty messages pages of the index are read back from disk, and no judge objects."""
+    reading = [each for each in mutants_of("refjs.stream.message_index") if each.before == "page.is_loaded = True"]
+    clients = AddStream(0, replicas=1), Publish(0, "p1", 50, 5), AddConsumer(1_000), Pull(1_000, "c1")
+    probes, plan = Probes(reading), Plan(1, 10_000, (), clients, Setup(servers=1))
 
     with probes.watching() as usually:
-        run(SCENARIOS["scripts"], 1)
+        run(SCENARIOS["anything"], 1, plan)
     with probes.watching() as now:
-        done = run(SCENARIOS["scripts_small"], 1)
+        done = run(SCENARIOS["anything_small"], 1, plan)
 
     assert done.judgement.kind == "ok"
     assert now
