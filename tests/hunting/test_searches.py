@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import sys
+import time
 from itertools import islice
 
 from refjs.conform.families import cases
+from refjs.conform.families.streams import expiry
 from refjs.conform.hunting.causes import Cause, Causes
-from refjs.conform.hunting.comparisons import InSteps, is_outlived
+from refjs.conform.hunting.comparisons import InSteps, InTime, is_outlived
 from refjs.conform.hunting.fatal import find_fatal
 from refjs.conform.hunting.pursuits import Pack, Script
 from refjs.conform.hunting.scripts import Need, need_of
@@ -57,6 +59,22 @@ def test_what_came_late_may_tell_of_something_else() -> None:
     for headers, outlived in (({}, ["late"]), ({"Nats-Schedule": "@every 1s"}, ["later", "late"])):
         trace = Trace(steps=[Request(at=0, lane="soon", subject="s", headers=headers)], end=1)
         assert [lane for lane in (*lanes, "never") if is_outlived(trace, recording, lane)] == outlived
+
+
+def test_what_differs_while_the_machine_is_busy_is_played_again() -> None:
+    """Its steps were late, so that it tells nothing; the only case that shows a fault is not lost by that."""
+    number = next(number for number, rule in enumerate(BROKEN) if rule.sound.startswith("self.window.window ="))
+    case = next(each for each in expiry.cases() if each.name.startswith("expiry/duplicates/update/"))
+    with OwnedServer(f"{sys.executable} -m tests.hunting.broken_server {number} {_SERVE}") as server:
+        comparison = InTime(server.url, "t", DEFAULT)
+        name, busy = comparison.begin(case.trace, 0), time.monotonic() + 1.5
+        while not (findings := comparison.turn()):
+            if time.monotonic() < busy:
+                time.sleep(0.3)
+        comparison.close()
+
+    assert list(findings) == [name]
+    assert findings[name] is not None
 
 
 def test_what_ends_a_server_is_told_by_its_last_steps() -> None:

@@ -6,7 +6,7 @@ import time
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import Final, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.hunting.fatal import check_alive
 from refjs.conform.hunting.pursuits import Comparison
@@ -45,9 +45,21 @@ _FACTORS: Final = (3, 5, 8)
 """How much more slowly traces are played whose times matter."""
 _RESTARTING: Final = (1, 3, 5)
 """The same for traces in which the server restarts: most of them say nothing about time."""
+_TRIES: Final = 3
+"""So often a trace is played in which the servers differ while the machine is too busy to tell."""
 
-Judged: TypeAlias = Callable[[Recording], Finding | None]
-"""Compares what a server did in one trace with the reference."""
+Judged: TypeAlias = Callable[[Recording], tuple[Finding | None, bool]]
+"""Compares what a server did in one trace with the reference, and tells whether it came too late for that."""
+
+
+class _Try(NamedTuple):
+    """A trace that is being played, under the name of its first try."""
+
+    name: str
+    trace: Trace
+    calm: int
+    judge: Judged
+    number: int
 
 
 class _SideBySide(Comparison):
@@ -65,7 +77,7 @@ class _SideBySide(Comparison):
         self._salt = salt
         self._profile = profile
         self._count = count
-        self._judges: dict[str, Judged] = {}
+        self._tries: dict[str, _Try] = {}
         self._room = float(self.at_once)
         self._begun = 0
 
@@ -88,11 +100,14 @@ class _SideBySide(Comparison):
             self._room = min(self.at_once, self._room + 1 / self._room)
 
     def begin(self, trace: Trace, calm: int) -> str:
+        return self._try("", trace, calm, 1)
+
+    def _try(self, first: str, trace: Trace, calm: int, number: int) -> str:
         self._count += 1
         self._begun += 1
         performer, judge = self._prepare(trace, f"x{self._salt:0>2}q{self._count:06d}", calm)
         name = self._stage.begin(performer)
-        self._judges[name] = judge
+        self._tries[name] = _Try(first or name, trace, calm, judge, number)
         return name
 
     def turn(self) -> Mapping[str, Finding | None]:
@@ -100,9 +115,16 @@ class _SideBySide(Comparison):
         ended = self._stage.turn()
         if any(recording.errors[-1:] == [LOST] for recording in ended.values()):
             check_alive(self._url)  # else the server has ended with them
-        for recording in ended.values():
+        findings: dict[str, Finding | None] = {}
+        for name, recording in ended.items():
             self._adapt(recording)
-        return {name: self._judges.pop(name)(recording) for name, recording in ended.items()}
+            tried = self._tries.pop(name)
+            finding, is_late = tried.judge(recording)
+            if finding is not None and is_late and tried.number < _TRIES:
+                self._try(tried.name, tried.trace, tried.calm, tried.number + 1)
+            else:
+                findings[tried.name] = None if is_late else finding
+        return findings
 
     def close(self) -> None:
         with suppress(TargetError):  # a server that is gone keeps nothing
@@ -130,12 +152,12 @@ class InSteps(_SideBySide):
     def _prepare(self, trace: Trace, prefix: str, calm: int) -> tuple[Performer, Judged]:
         ours = try_here(trace, self._profile)
 
-        def judge(recording: Recording) -> Finding | None:
+        def judge(recording: Recording) -> tuple[Finding | None, bool]:
             expected, came = said(ours), said(observe(recording))
             mismatch = compare_as(self._profile, expected, came, ANY_TIME)
-            if mismatch is None or is_outlived(trace, recording, mismatch.lane):
-                return None
-            return Finding(trace, mismatch, expected, came)
+            if mismatch is None:
+                return None, False
+            return Finding(trace, mismatch, expected, came), is_outlived(trace, recording, mismatch.lane)
 
         return Pace(trace, prefix, ours, _SILENCES[calm], _PATIENCE[calm]), judge
 
@@ -164,11 +186,9 @@ class InTime(_SideBySide):
         factor = _FACTORS[calm]
         slower = stretched(trace, factor)
 
-        def judge(recording: Recording) -> Finding | None:
+        def judge(recording: Recording) -> tuple[Finding | None, bool]:
             finding = find(slower, recording, factor, self._profile)
-            if finding is None or recording.late > factor * _LATENESS:
-                return None
-            return finding._replace(trace=trace)
+            return None if finding is None else finding._replace(trace=trace), recording.late > factor * _LATENESS
 
         return _Punctual(slower, prefix), judge
 
