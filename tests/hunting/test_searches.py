@@ -77,6 +77,21 @@ def test_what_differs_while_the_machine_is_busy_is_played_again() -> None:
     assert findings[name] is not None
 
 
+def test_traces_with_timers_begin_a_few_at_a_time() -> None:
+    """More begin only when some have been on time."""
+    case = next(iter(expiry.cases()))
+    with OwnedServer(f"{sys.executable} -m refjs {_SERVE}") as server:
+        comparison, begun = InTime(server.url, "t", DEFAULT), 0
+        for _ in range(10):
+            while comparison.has_room():
+                comparison.begin(case.trace, 0)
+                begun += 1
+            assert not comparison.turn()
+        comparison.close()
+
+    assert 0 < begun < InTime.at_once // 10
+
+
 def test_what_ends_a_server_is_told_by_its_last_steps() -> None:
     """The faulty one here ends when it is asked for ``$JS.API.INFO``."""
     steps = [

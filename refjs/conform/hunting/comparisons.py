@@ -63,13 +63,14 @@ class _Try(NamedTuple):
 
 
 class _SideBySide(Comparison):
-    """Plays up to ``at_once`` traces on connections of their own, and fewer where the server is slow.
+    """Plays ``at_first`` so many traces on connections of their own, then up to ``at_once``; fewer where it is slow.
 
     What comes late tells nothing, and the more traces there are the later all is.  ``salt`` and a number, from
     ``count`` on, make the names of each trace its own.
     """
 
     at_once: int
+    at_first: int
 
     def __init__(self, url: str, salt: str, profile: Profile, count: int = 0) -> None:
         self._url = url
@@ -78,7 +79,8 @@ class _SideBySide(Comparison):
         self._profile = profile
         self._count = count
         self._tries: dict[str, _Try] = {}
-        self._room = float(self.at_once)
+        self._room = float(self.at_first)
+        self._was_ever_slow = False
         self._begun = 0
 
     @abstractmethod
@@ -93,11 +95,12 @@ class _SideBySide(Comparison):
         return self._begun < _AT_A_TURN and len(self._stage) < self._room
 
     def _adapt(self, recording: Recording) -> None:
-        """Play fewer at a time where one was slow, and slowly more again; all that are played now may be slow, too."""
+        """Play more at a time until one is slow, then fewer, and slowly more again; all that play may be slow, too."""
         if self._was_slow(recording):
+            self._was_ever_slow = True
             self._room = max(_FEWEST, self._room * (1 - 1 / (2 * self._room)))
         else:
-            self._room = min(self.at_once, self._room + 1 / self._room)
+            self._room = min(self.at_once, self._room + (1 / self._room if self._was_ever_slow else 1))
 
     def begin(self, trace: Trace, calm: int) -> str:
         return self._try("", trace, calm, 1)
@@ -144,7 +147,7 @@ def is_outlived(trace: Trace, recording: Recording, lane: str) -> bool:
 class InSteps(_SideBySide):
     """Plays traces in which no time matters: the next step comes when the answers to the last have come."""
 
-    at_once = 160
+    at_once = at_first = 160
 
     def _was_slow(self, recording: Recording) -> bool:
         return bool(recording.times) and recording.times[-1] * MILLISECOND > _SLOW
@@ -178,6 +181,7 @@ class InTime(_SideBySide):
     """Plays traces each at its own times, stretched; the reference then plays them at the times that it came to."""
 
     at_once = 300  # most of them wait
+    at_first = 16  # hundreds that begin together are all late, and the first ones are the best
 
     def _was_slow(self, recording: Recording) -> bool:
         return recording.late > _LATENESS
