@@ -16,7 +16,7 @@ from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import Observations, compare, observe
 from refjs.conform.traces.play import play
 from refjs.conform.traces.run import try_here
-from refjs.conform.traces.trace import Restart, Trace
+from refjs.conform.traces.trace import Restart, Trace, has_restarts
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
 from sim.clients.application import Application
@@ -24,7 +24,6 @@ from sim.clients.link import RunOverError, SimulatedLink
 from sim.clients.scripts import (
     Script,
     configured,
-    has_restarts,
     named,
     quiet_places,
     rests,

@@ -18,7 +18,7 @@ from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.moments import moved
 from refjs.conform.traces.stream_traces import stream_trace
-from refjs.conform.traces.trace import REST, Request, Restart, Step, Trace
+from refjs.conform.traces.trace import REST, Request, Restart, Step, Trace, has_restarts
 from sim.plans.plan import BadPlanError
 
 _RANDOM: Final = re.compile(r"random/(streams|consumers)/(\d{1,18})")
@@ -69,11 +69,6 @@ def named(pattern: str) -> list[Script]:
     if not found:
         raise BadPlanError(f"no script is called {pattern!r}: try 'streams/limits/*' or 'random/consumers/1'")
     return found
-
-
-def has_restarts(trace: Trace) -> bool:
-    """Tell whether a trace restarts its server."""
-    return any(isinstance(step, Restart) for step in trace.steps)
 
 
 def suits_a_cluster(trace: Trace) -> bool:

@@ -18,7 +18,7 @@ from refjs.conform.hunting.comparisons import InSteps, InTime
 from refjs.conform.hunting.pursuits import CALM, Comparison
 from refjs.conform.traces.command import describe
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import Restart
+from refjs.conform.traces.trace import has_restarts
 from refjs.testing.peer import RealServer
 from refjs.types.profile import DEFAULT
 
@@ -32,7 +32,7 @@ SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
 @pytest.mark.parametrize("families", [consumers.FAMILIES, streams.FAMILIES], ids=["consumers", "streams"])
 def test_cases_show_no_difference(families: Sequence[Family], nats_server_binary: Path) -> None:
     """Whatever clients do with consumers and streams, both servers answer, deliver and count the same."""
-    found = [case for family in families for case in family() if not _restarts(case)][::SAMPLE]
+    found = [case for family in families for case in family() if not has_restarts(case.trace)][::SAMPLE]
     timed = {case.name: case for case in found if needs_time(case.trace)}
     others = {case.name: case for case in found if case.name not in timed}
     with RealServer(binary=nats_server_binary) as server:
@@ -41,10 +41,6 @@ def test_cases_show_no_difference(families: Sequence[Family], nats_server_binary
             **_differences(InTime(server.url, "ft", DEFAULT), timed),
         }
     assert not differences, "\n".join(f"{name}\n{describe(finding)}" for name, finding in differences.items())
-
-
-def _restarts(case: Case) -> bool:
-    return any(isinstance(step, Restart) for step in case.trace.steps)
 
 
 def _differences(comparison: Comparison, cases: Mapping[str, Case]) -> dict[str, Finding]:

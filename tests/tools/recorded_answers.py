@@ -12,12 +12,12 @@ from argparse import ArgumentParser
 from refjs.conform.families import cases
 from refjs.conform.families.recorded import FILE, anywhere, digest_of, key_of, recorded
 from refjs.conform.traces.run import play_here
-from refjs.conform.traces.trace import Restart, Trace
+from refjs.conform.traces.trace import Trace, has_restarts
 
 
 def answers_to(trace: Trace) -> str:
     """Return the digest of what refjs answers."""
-    return digest_of(anywhere(play_here(trace), restarts=any(isinstance(step, Restart) for step in trace.steps)))
+    return digest_of(anywhere(play_here(trace), restarts=has_restarts(trace)))
 
 
 def main() -> int:

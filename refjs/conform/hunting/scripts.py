@@ -17,7 +17,7 @@ from refjs.conform.hunting.symptoms import ingredients
 from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.restart_traces import restart_trace
 from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
-from refjs.conform.traces.trace import Restart, Trace
+from refjs.conform.traces.trace import Trace, has_restarts
 from refjs.types.profile import Profile
 
 _DRAWN: Final = 3
@@ -35,7 +35,7 @@ class Need(Enum):
 
 def need_of(trace: Trace) -> Need:
     """Return what ``trace`` needs."""
-    if any(isinstance(step, Restart) for step in trace.steps):
+    if has_restarts(trace):
         return Need.RESTARTS
     return Need.TIME if needs_time(trace) or depends_on_time(trace) else Need.NOTHING
 

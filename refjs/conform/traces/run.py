@@ -16,7 +16,7 @@ from refjs.conform.link import SocketLink, TargetError
 from refjs.conform.traces.compare import Mismatch, Observations, compare, observe
 from refjs.conform.traces.play import Recording, is_prompt, play
 from refjs.conform.traces.strategy import traces
-from refjs.conform.traces.trace import Request, Restart, Step, Trace
+from refjs.conform.traces.trace import Request, Step, Trace, has_restarts
 from refjs.engine.options import BrokerOptions
 from refjs.storage.memory import MemoryDisk
 from refjs.types.profile import DEFAULT, Profile
@@ -76,7 +76,7 @@ def try_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
 
 def record_here(trace: Trace, prefix: str, profile: Profile = DEFAULT) -> Recording:
     """Return every message that refjs sends in ``trace``, as ``play_here`` plays it; names begin with ``prefix``."""
-    disk = MemoryDisk() if any(isinstance(step, Restart) for step in trace.steps) else None
+    disk = MemoryDisk() if has_restarts(trace) else None
     brokers: list[Broker] = []
 
     def start(now: Nanos) -> Broker:

@@ -111,6 +111,11 @@ class Trace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     end: int
 
 
+def has_restarts(trace: Trace) -> bool:
+    """Tell whether ``trace`` restarts its server."""
+    return any(isinstance(step, Restart) for step in trace.steps)
+
+
 def encode(trace: Trace) -> str:
     """Return ``trace`` as JSON, a step a line."""
     lines = ",\n".join(f"  {msgspec.json.encode(step).decode()}" for step in trace.steps)
