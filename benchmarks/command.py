@@ -9,6 +9,8 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import platform
+import re
 import sys
 import time
 from contextlib import ExitStack
@@ -175,10 +177,18 @@ def _environment() -> dict[str, str]:
     return {
         "date": time.strftime("%Y-%m-%d"),
         "cores": str(os.cpu_count()),
+        "processor": _processor(),
         "python": sys.version.split()[0],
         "platform": sys.platform,
         "load_at_start": f"{os.getloadavg()[0]:.1f}",
     }
+
+
+def _processor() -> str:
+    """Return what the processor is called: ratios differ from one to the next, too."""
+    facts = Path("/proc/cpuinfo")
+    named = re.search(r"model name\s*: (.+)", facts.read_text() if facts.exists() else "")
+    return platform.machine() if named is None else named[1]
 
 
 def _page(rows: list[Row], names: list[str], machine: dict[str, str]) -> list[str]:
@@ -190,7 +200,7 @@ def _page(rows: list[Row], names: list[str], machine: dict[str, str]) -> list[st
         "",
         _ORIGIN,
         "",
-        f"{machine['date']}, {machine['cores']} cores, Python {machine['python']} on {machine['platform']}.",
+        "{date}, {cores} cores of {processor}, Python {python} on {platform}.".format(**machine),
         f"Load average before the start: {machine['load_at_start']} (a busy machine lowers all figures).",
         f"Medians of {_REPETITIONS} repetitions, targets in turns, the load generator on the same machine.",
         "A ratio above 1 is better than nats-server, whatever the unit.",
