@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final, assert_never, final
 
 from refjs.consumer.consumer import Applied, Consumer, Delivery, Start, patterns_of
@@ -65,7 +66,7 @@ from refjs.subject.grammar import is_concrete, is_subset
 from refjs.subject.interest import Interest
 from refjs.types.config import Retention, StreamConfig
 from refjs.types.message import StoredMessage
-from refjs.types.plain import decode_consumer_config
+from refjs.types.plain import decode_consumer_config, decode_stream_config
 from refjs.types.profile import Profile
 from refjs.types.units import Nanos, Subject
 
@@ -261,7 +262,19 @@ class Replica:
             self._tell_marked(outcome.markers)
         return outcome
 
+    def _begin_as(self, config: StreamConfig) -> None:
+        """Begin with another configuration, where nothing has happened yet (STR-CFG-022).
+
+        A server opens a replica with what the metadata say now; its log may begin with what they said long before.
+        """
+        stream = self.stream
+        is_empty = len(stream.store) == 0 and stream.store.last_seq == max(stream.config.first_seq - 1, 0)
+        if is_empty and not self.revision and not self.consumers and config != stream.config:
+            self.stream = Stream(config, stream.created, self.profile, stream.store.body_store)
+
     def _refill(self, entry: Refill) -> Outcome:
+        if not self.refilling and self.stream.config.first_seq:  # a backup has its own sequences
+            self._begin_as(replace(self.stream.config, first_seq=0))
         self.refilling = entry.more
         refill(self.stream, entry.messages, entry.last_seq, entry.stamp)
         if self.stream.config.mirror is not None:
@@ -279,6 +292,10 @@ class Replica:
     def _adopt(self, entry: Adopt) -> Outcome:
         if entry.revision <= self.revision:
             return Removed(0)
+        if not self.revision:  # it is born so, and not changed: what a backup has brought stays
+            config = decode_stream_config(entry.config)
+            self._begin_as(config)
+            self.stream.config = config
         if self.refilling:  # the server ended half-way
             self.refilling = False
             self.stream.store.clear()

@@ -174,7 +174,7 @@ class MessageStore(Home):
         """Whether it may be time to ``make_room``."""
         self.bytes = 0
         self.subjects: SubjectTree[SubjectChain] = SubjectTree()
-        self._body_store = body_store
+        self.body_store = body_store
         self._pages: MessageIndex | None = None if body_store is None else MessageIndex(body_store)
         self._young: dict[Seq, StoredMessage] = {}
         self._newest: StoredMessage | None = None
@@ -333,8 +333,8 @@ class MessageStore(Home):
         self._free_numbers.append(chain.number)
 
     def _release(self, place: int, size: int) -> None:
-        if size and self._body_store is not None:
-            self._body_store.release(place, size)
+        if size and self.body_store is not None:
+            self.body_store.release(place, size)
 
     def find_first(self) -> None:
         """Let the first sequence be that of the oldest message."""
@@ -349,9 +349,9 @@ class MessageStore(Home):
         """
         self.finish_removals()
         count, self.tallies = len(self), []
-        if self._pages is not None and self._body_store is not None:
+        if self._pages is not None and self.body_store is not None:
             self._pages.clear()
-            self._body_store.release_all()
+            self.body_store.release_all()
         self._discard()
         self.bytes = 0
         self.last_seq = max(self.last_seq, next_seq - 1)
@@ -383,7 +383,7 @@ class MessageStore(Home):
 
     def settle_down(self, keep: int = 0) -> None:
         """Put all but the newest ``keep`` messages in the body store."""
-        pages, body_store, young = self._pages, self._body_store, self._young
+        pages, body_store, young = self._pages, self.body_store, self._young
         self._young_bytes = 0
         if pages is None or body_store is None or len(young) <= keep:
             return
@@ -408,15 +408,15 @@ class MessageStore(Home):
         return message
 
     def read_body(self, message: StoredMessage) -> bytes:
-        assert self._body_store is not None
+        assert self.body_store is not None
         place, pages = message.place, self._pages
         if pages is not None and pages.has_moved:  # perhaps since the message was asked for
             row = pages.get(message.seq)
             place = place if row is None else row.place
         try:
-            return self._body_store.read(place)
+            return self.body_store.read(place)
         except LostBodyError as error:
-            if self._body_store.is_strict:
+            if self.body_store.is_strict:
                 raise
             raise LostMessage(message.seq, str(error)) from error
 
@@ -432,7 +432,7 @@ class MessageStore(Home):
 
         It may be done in parts: then return the ``start`` of the next one, 0 at the end.
         """
-        pages, body_store = self._pages, self._body_store
+        pages, body_store = self._pages, self.body_store
         assert pages is not None
         assert body_store is not None
         for number in pages.around(segment, start):

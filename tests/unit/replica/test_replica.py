@@ -10,10 +10,11 @@ from refjs.consumer.consumer import Applied, Consumer
 from refjs.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Extend, GiveUp, PassTime, Refuse, Terminate
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.jetstream.consumers.reply_subjects import parse_place
-from refjs.replica.entries import CreateConsumer, ForConsumer
+from refjs.replica.entries import Adopt, CreateConsumer, ForConsumer, GroupEntry, Refill
 from refjs.replica.replica import Replica
 from refjs.stream.entries import DeleteMessage, Publish, Purge
 from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, Retention, StreamConfig
+from refjs.types.message import StoredMessage
 from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND, Nanos, Seq
@@ -283,3 +284,33 @@ def test_a_purge_of_what_is_wanted_passes_nothing_that_is_pending() -> None:
     bench.replica.apply(Purge(b"b", 0, 0))
     assert (bench.pending(), bench.floor()) == ([1], (0, 0))
     bench.replica.check_invariants()
+
+
+FIRST = StreamConfig(name="S", subjects=[">"], duplicate_window=SECOND)
+
+
+@pytest.mark.req("STR-CFG-022")
+@pytest.mark.parametrize("restored", [False, True])
+@pytest.mark.parametrize(
+    ("born", "now"),
+    [
+        (FIRST, replace(FIRST, first_seq=10)),
+        (replace(FIRST, first_seq=10), FIRST),
+        (replace(FIRST, first_seq=10), replace(FIRST, first_seq=20)),
+        (replace(FIRST, retention=Retention.INTEREST), FIRST),
+    ],
+)
+def test_a_log_leads_to_one_state_whatever_the_stream_is_configured_as_by_now(
+    born: StreamConfig, now: StreamConfig, *, restored: bool
+) -> None:
+    """A server that starts or joins opens a replica with the latest configuration, and reads its log from birth."""
+    backup = [Refill([StoredMessage(3, T0, b"a", 0, b"")], 4, [], T0, more=False)] if restored else []
+    log: list[GroupEntry] = [*backup, Adopt(encode_config(born), 1, T0), Publish(b"a", 0, b"", T0)]
+    first, late = Replica(born, T0, DEFAULT), Replica(now, T0, DEFAULT)
+
+    for entry in log:
+        first.apply(entry)
+        late.apply(entry)
+
+        assert isinstance(entry, Refill) or late.snapshot() == first.snapshot()
+    assert late.stream.store.last_seq == (5 if restored else max(born.first_seq, 1))
