@@ -21,12 +21,18 @@ def go_on_without_lost(replica: Replica) -> str:
         return ""
     for seq in [seq for seq in stream.schedules.fired if seq not in store]:
         del stream.schedules.fired[seq]
+    count_anew(replica)
+    return f"its index is damaged: messages {_ranges(store)} are lost"
+
+
+def count_anew(replica: Replica) -> None:
+    """Let consumers wait for, and count, only what is there: messages were lost, or entries about them."""
+    stream, store = replica.stream, replica.stream.store
     for consumer in replica.consumers.values():
         for seq in [*consumer.outstanding(), *consumer.first]:
             if seq not in store:
                 consumer.removed(StoredMessage(seq, stream.stamp, b"", 0, b""), stream.stamp)
         consumer.num_pending = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq)
-    return f"its index is damaged: messages {_ranges(store)} are lost"
 
 
 def _ranges(store: MessageStore) -> str:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.consumer.entries import Deliver
-from refjs.replica.damaged_state import go_on_without_lost
+from refjs.replica.damaged_state import count_anew, go_on_without_lost
 from refjs.replica.entries import ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import MARK, StreamBodies
@@ -91,6 +91,8 @@ class StreamLog(Log[GroupEntry]):
             self._preface_size = len(found.preface)
         lost = go_on_without_lost(self.replica)
         self._replay(found)
+        if self.lines:  # of damage
+            count_anew(self.replica)
         if found.torn_bytes:
             text = f"{found.torn_bytes} bytes at the end of its log were never synced and are cut off"
             self._tell(Level.WARN, text)
@@ -148,6 +150,8 @@ class StreamLog(Log[GroupEntry]):
             last: Seq = MARK.unpack_from(data)[0]
             if index != expected:
                 self._skip_to(last, holes.get(expected))
+            elif self.replica.revision and last > self.replica.stream.store.last_seq:  # as of an increment, refused now
+                self._skip_to(last, None, "an entry of its log needs a message that is lost")
             expected = index + 1
             try:
                 entry = self._codec.decode(data[MARK.size :])
@@ -168,11 +172,11 @@ class StreamLog(Log[GroupEntry]):
             if 0 < hole.last < hole.first:
                 self._tell(Level.ERROR, f"{_where(hole)}; what the stream holds is complete but for messages there")
 
-    def _skip_to(self, last: Seq, hole: Hole | None) -> None:
+    def _skip_to(self, last: Seq, hole: Hole | None, why: str = "entries of its log are missing") -> None:
         """Go on behind a hole; the sequences in it are lost."""
         first = self.replica.stream.store.last_seq + 1
         self.replica.stream.lose(last)
-        where = "entries of its log are missing" if hole is None else _where(hole)
+        where = why if hole is None else _where(hole)
         what = f"messages {first} to {last} are lost" if first <= last else "no message is lost, but what befell some"
         self._tell(Level.ERROR, f"{where}; {what}")
 

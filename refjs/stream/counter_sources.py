@@ -33,7 +33,7 @@ def count_copy(last: StoredMessage | None, entry: Publish) -> Publish | ApiError
         return table.MESSAGE_INCR_MISSING
     value = counter.value_in(entry.body[entry.header_size :])
     origin = (headers.get(block, _ORIGIN) or b"").decode(errors="replace").split(" ")
-    if value is None or len(origin) <= _SUBJECT_AT:
+    if value is None or len(origin) <= _SUBJECT_AT or (last is not None and last.find_loss() is not None):
         return table.MESSAGE_COUNTER_BROKEN
     sums = {} if last is None else _read(last.headers())
     of_origin = sums.setdefault(origin[0], {})

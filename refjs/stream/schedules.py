@@ -18,7 +18,7 @@ from refjs.stream.expiry import INVALID, NO_TTL, parse_ttl
 from refjs.stream.store import MessageStore
 from refjs.subject.grammar import is_publishable, is_valid_config_subject, is_valid_literal, matches
 from refjs.types.config import StreamConfig
-from refjs.types.message import StoredMessage
+from refjs.types.message import LostMessage, StoredMessage
 from refjs.types.time_text import TimeTextError, format_time, parse_duration, parse_time
 from refjs.types.units import SECOND, Nanos, Seq, Subject
 from refjs.wire.headers import build, get, has, parse, with_headers
@@ -169,9 +169,9 @@ def _names_another(subject: Subject, block: bytes) -> bool:
 
 
 def _is_schedule(store: MessageStore, scheduler: Subject) -> bool:
-    """Tell whether the last message on a subject is a schedule, if there is any."""
+    """Tell whether the last message on a subject is a schedule, if there is any, and it can be read."""
     chain = store.subjects.get(scheduler)
-    return chain is None or bool(get(chain.newest.headers(), _PATTERN))
+    return chain is None or chain.newest.find_loss() is not None or bool(get(chain.newest.headers(), _PATTERN))
 
 
 def rolled_up(entry: Publish, conditions: Conditions) -> Publish:
@@ -205,11 +205,20 @@ def next_text(time: Nanos | None, offset: int) -> bytes:
     return f"{shown}{sign}{minutes // 60:02}:{minutes % 60:02}".encode()
 
 
+def _origin_of(store: MessageStore, schedule: StoredMessage) -> StoredMessage:
+    """Return the message whose content a schedule publishes."""
+    source = store.subjects.get(get(schedule.headers(), _SOURCE) or b"")
+    return schedule if source is None else source.newest
+
+
+def find_loss(store: MessageStore, schedule: StoredMessage) -> LostMessage | None:
+    """Return what the disk has lost of a schedule, or of the message that it would publish."""
+    return schedule.find_loss() or _origin_of(store, schedule).find_loss()
+
+
 def fired(store: MessageStore, schedule: StoredMessage, entry: Fire) -> Publish:
     """Return the message that ``schedule`` lets be stored."""
-    block = schedule.headers()
-    source = store.subjects.get(get(block, _SOURCE) or b"")
-    origin = schedule if source is None else source.newest
+    block, origin = schedule.headers(), _origin_of(store, schedule)
     pairs = [pair for pair in parse(origin.headers()) if not _is_left_out(pair[0])]
     pairs += [(_SCHEDULER, schedule.subject), (_NEXT, entry.following)]
     ttl, rollup = get(block, _TTL), get(block, _ROLLUP)

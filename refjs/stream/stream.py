@@ -280,8 +280,8 @@ class Stream:
         if schedule is None:
             return Removed(0)
         self.schedules.fired[entry.seq] = entry.stamp
-        made = schedules.fired(self.store, schedule, entry)
-        if wanted:
+        if wanted and schedules.find_loss(self.store, schedule) is None:
+            made = schedules.fired(self.store, schedule, entry)
             return self._keep(made, _conditions_of(made))
         if entry.following == schedules.ONCE:
             self._remove(schedule)

@@ -13,9 +13,10 @@ from refjs.engine.engine import Engine
 from refjs.engine.timers import Alarm
 from refjs.stream.cron import Offset
 from refjs.stream.entries import Fire
-from refjs.stream.schedules import ZONE, next_text, pattern_of, target_of, zone_of
+from refjs.stream.schedules import ZONE, find_loss, next_text, pattern_of, target_of, zone_of
+from refjs.stream.store import MessageStore
 from refjs.stream.stream import Stream
-from refjs.types.message import StoredMessage
+from refjs.types.message import LostMessage, StoredMessage
 from refjs.types.units import MILLISECOND, Nanos, Seq, Subject
 from refjs.wire.headers import has, replaced
 
@@ -25,7 +26,10 @@ _PACE: Final = 250 * MILLISECOND
 
 @final
 class Scheduler:
-    """The schedules of one stream; ``propose`` lets one fire at a ``stamp``, ``stored_as`` is its transform."""
+    """The schedules of one stream; ``propose`` lets one fire at a ``stamp``, ``stored_as`` is its transform.
+
+    ``lose`` is told of a message that the disk has lost.
+    """
 
     def __init__(
         self,
@@ -33,7 +37,9 @@ class Scheduler:
         propose: Callable[[Fire], None],
         stamp: Callable[[], Nanos],
         stored_as: Callable[[Subject], Subject],
+        lose: Callable[[LostMessage], None],
     ) -> None:
+        self._lose = lose
         self._engine = engine
         self._propose = propose
         self._stamp = stamp
@@ -75,6 +81,9 @@ class Scheduler:
 
     def _add(self, message: StoredMessage) -> None:
         assert self._stream is not None
+        if message.find_loss() is not None:  # which is told when it is due
+            heappush(self._due, (0, message.seq))
+            return
         block = message.headers()
         pattern, offset = pattern_of(block), self._offset_of(block)
         if pattern is None:
@@ -107,10 +116,15 @@ class Scheduler:
         while stream is not None and self._due and self._due[0][0] <= now:
             _, seq = heappop(self._due)
             if seq in stream.schedules.fired:
-                self._fire(stream.store.must_get(seq))
+                self._fire(stream.store, stream.store.must_get(seq))
         self._wait()
 
-    def _fire(self, schedule: StoredMessage) -> None:
+    def _fire(self, store: MessageStore, schedule: StoredMessage) -> None:
+        loss = find_loss(store, schedule)
+        if loss is not None:
+            self._lose(loss)
+            if loss.seq == schedule.seq or self._stream is None:  # else it publishes the message before, or its own
+                return
         block = schedule.headers()
         pattern, offset = pattern_of(block), self._offset_of(block)
         assert pattern is not None, "only what has a pattern is due"

@@ -100,7 +100,7 @@ class StreamHost(SweptStream):
         self.leading = False
         self.restoring: GroupRestore | None = None
         """What fills the stream before its birth, where this replica leads then."""
-        self._scheduler = Scheduler(engine, self.propose, self.stamp, self.stored_as)
+        self._scheduler = Scheduler(engine, self.propose, self.stamp, self.stored_as, self.lose)
         self._expired_at: Nanos = 0
         self._expiring = False  # that time has passed is proposed, and not yet committed
         self._alarm = Alarm(self._ring)

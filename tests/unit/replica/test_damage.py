@@ -13,6 +13,7 @@ from refjs.testing.virtual import VirtualServer
 from refjs.types.log_line import Level
 from refjs.types.units import SECOND
 from refjs.wire import client as wire
+from refjs.wire import headers
 from refjs.wire.client import ClientParser, MsgReceived
 from tests.support.failing_disk import FailingDisk
 
@@ -217,19 +218,138 @@ def _with_lost_message(**config: object) -> VirtualServer:
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "allow_direct": True, **config})
     for number in range(4):
         request(server, b"s", f"BODY{number}")
+    _write_state(server)
+    _lose(server, disk, b"BODY1")
+    return server
+
+
+def _write_state(server: VirtualServer) -> None:
+    """Let the stream begin a new file, so that no start reads its messages so far."""
     assert server.broker.jetstream is not None
     log = server.broker.jetstream.streams["$G"].hosts["S"].log
     assert isinstance(log, StreamLog)
     log.checkpoint()
     log.write()
-    for name in disk.list("streams/"):
-        data = bytearray(disk.read(name))
-        at = data.find(b"BODY1")
-        if at >= 0:
-            data[at] ^= 1
-            disk.replace(name, bytes(data))
+
+
+def _lose(server: VirtualServer, disk: MemoryDisk, text: bytes) -> None:
+    """Damage the message with that text, and start again."""
+    for name in disk.list("streams/$G/S-"):
+        disk.replace(name, disk.read(name).replace(text, bytes([text[0] ^ 1]) + text[1:]))
     server.restart()
-    return server
+
+
+def _publish(server: VirtualServer, subject: bytes, text: bytes, **asked: str) -> dict[str, object]:
+    """Publish with the headers ``Nats-...``, and return the answer."""
+    client = server.connect()
+    block = headers.build(b"", [(f"Nats-{name.replace('_', '-')}".encode(), asked[name].encode()) for name in asked])
+    client.send(b'CONNECT {"verbose":false,"headers":true}\r\nSUB i 1\r\n' + wire.hpub(subject, block, text, b"i"))
+    (answer,) = [event for event in ClientParser().feed(client.receive()) if isinstance(event, MsgReceived)]
+    found: dict[str, object] = json.loads(answer.payload)
+    return found
+
+
+def _subjects(server: VirtualServer) -> object:
+    state = request(server, b"$JS.API.STREAM.INFO.S", {"subjects_filter": ">"})["state"]
+    assert isinstance(state, dict)
+    return state.get("subjects")
+
+
+@pytest.mark.req("STR-SEQ-004", "STR-SCH-005")
+@pytest.mark.parametrize(
+    ("lost", "left"), [(b"SCHEDULE", {"s.from": 1}), (b"SOURCE", {"s.plan": 1, "s.to": 1})], ids=["schedule", "source"]
+)
+def test_a_schedule_that_needs_a_lost_message_ends_no_server(lost: bytes, left: dict[str, int]) -> None:
+    """The operator is told, and the stream goes on without that message."""
+    disk = MemoryDisk()
+    server = VirtualServer(disk=disk)
+    request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_schedules": True})
+    _publish(server, b"s.from", b"SOURCE")
+    _publish(server, b"s.plan", b"SCHEDULE", Schedule="@every 2s", Schedule_Target="s.to", Schedule_Source="s.from")
+    _write_state(server)
+    _lose(server, disk, lost)
+
+    server.advance(3 * SECOND)
+
+    assert _subjects(server) == left
+    assert len([text for text in _errors(server) if "is lost" in text]) == 1
+
+
+@pytest.mark.req("STR-SEQ-004", "STR-SCH-008")
+def test_a_lost_schedule_can_be_cancelled() -> None:
+    """Before the server has noticed the loss, too."""
+    disk = MemoryDisk()
+    server = VirtualServer(disk=disk)
+    request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_schedules": True})
+    _publish(server, b"s.plan", b"SCHEDULE", Schedule="@every 1h", Schedule_Target="s.to")
+    _write_state(server)
+    _lose(server, disk, b"SCHEDULE")
+
+    assert _publish(server, b"s.end", b"", Schedule_Next="purge", Scheduler="s.plan") == {"stream": "S", "seq": 2}
+    assert _subjects(server) == {"s.end": 1}
+
+
+@pytest.mark.req("STR-SEQ-004", "STR-CTR-001")
+def test_messages_keep_their_sequences_behind_an_increment_of_a_lost_sum() -> None:
+    """When the log is read again the increment is refused, and its sequence is not given to the next message."""
+    disk = MemoryDisk()
+    server = VirtualServer(disk=disk)
+    request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_counter": True})
+    _publish(server, b"s.a", b"", Incr="1", Note="FIRST")
+    _write_state(server)
+    _publish(server, b"s.a", b"", Incr="1")
+    _publish(server, b"s.b", b"", Incr="1")
+    _lose(server, disk, b"FIRST")
+
+    last = request(server, b"$JS.API.STREAM.MSG.GET.S", {"last_by_subj": "s.b"})["message"]
+
+    assert isinstance(last, dict)
+    assert last["seq"] == 3
+    assert any("messages 2 to 2 are lost" in text for text in _errors(server))
+
+
+@pytest.mark.req("STR-SEQ-004", "CON-POS-009")
+def test_a_consumer_counts_right_behind_a_hole_in_the_log() -> None:
+    """Wherever that is: a message may be lost, or that it was delivered."""
+    disk = MemoryDisk()
+    server = VirtualServer(disk=disk)
+    request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
+    request(server, b"$JS.API.CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C"}})
+    for number in range(4):
+        request(server, b"s", f"BODY{number}")
+    _answers(server, *[(b"$JS.API.CONSUMER.MSG.NEXT.S.C", {"batch": 1})] * 3)
+    (name,) = disk.list("streams/")
+
+    for at in range(0, len(disk.read(name)), 7):
+        VirtualServer(disk=_flipped(disk, name, at)).broker.check_invariants()
+
+
+def _flipped(disk: MemoryDisk, name: str, at: int) -> MemoryDisk:
+    """Return a copy of a disk on which one bit is another."""
+    copy, data = disk.fork(), bytearray(disk.read(name))
+    data[at] ^= 1
+    copy.replace(name, bytes(data))
+    return copy
+
+
+@pytest.mark.req("STR-SEQ-004", "STR-CTR-004")
+def test_a_lost_sum_holds_up_what_is_copied_into_it() -> None:
+    """The server goes on, and so does the origin."""
+    disk = MemoryDisk()
+    server = VirtualServer(disk=disk)
+    counter = {"allow_msg_counter": True}
+    request(server, b"$JS.API.STREAM.CREATE.O", {"name": "O", "subjects": ["o"], **counter})
+    request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "sources": [{"name": "O"}], **counter})
+    _publish(server, b"o", b"", Incr="1", Note="FIRST")
+    server.advance(SECOND)
+    _write_state(server)
+    _lose(server, disk, b"FIRST")
+
+    for _ in range(2):
+        assert "error" not in _publish(server, b"o", b"", Incr="1")
+        server.advance(SECOND)
+
+    assert _subjects(server) == {"o": 1}
 
 
 def _answers(server: VirtualServer, *requests: tuple[bytes, object]) -> bytes:
