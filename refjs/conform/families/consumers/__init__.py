@@ -11,6 +11,7 @@ from refjs.conform.families.consumers import (
     depths,
     ephemerals,
     interests,
+    paces,
     positions,
     priorities,
     pulls,
@@ -38,5 +39,6 @@ FAMILIES: Final[tuple[Family, ...]] = (
     priorities.cases,
     resets.cases,
     waits.cases,
+    paces.cases,
     restarts.cases,
 )

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull, told
+from refjs.conform.families.consumers.requests import create_consumer, delete, info, ms, publish, pull, told
 from refjs.conform.families.script import Case, Object, Script
 
 _C: Final = "%S.C"
@@ -131,6 +131,8 @@ def cases() -> Iterator[Case]:
     """Yield what consumers do to a stream of each retention; of two the first one takes two messages, the other all."""
     for number, acked in enumerate(product(range(3), repeat=3)):
         yield _one_of_three_goes(acked, ("memory", "file")[number % 2])
+    yield _one_goes_behind_a_gap()
+    yield from map(_given_up_under_all, range(3))
     for retention, settings in (("interest", _INTERESTS), ("workqueue", _QUEUES)):
         for first, second in settings:
             for scene, act in _SCENES.items():
@@ -142,6 +144,36 @@ def cases() -> Iterator[Case]:
                         kind = f"{retention}/{scene}/{told(first) or 'all'}/{told(second) or 'all'}/{storage}"
                         title = f"What consumers of {retention} retention still need stays: {scene.replace('-', ' ')}."
                         yield script.case(f"consumers/retention/{kind}", title, rule, _KEEPS[retention], "CON-POS-011")
+
+
+def _one_goes_behind_a_gap() -> Case:
+    script = Script()
+    script.create(retention="interest")
+    create_consumer(script)
+    create_consumer(script, {}, "D")
+    publish(script, "aaaa")
+    pull(script, 3)
+    script.ack(_C, 1)
+    script.ack(_C, 2)
+    script.ask("CONSUMER.DELETE.%S.D")
+    script.rest()
+    title = "With a consumer goes what the other one has acknowledged, also above its ack floor."
+    return script.case("consumers/retention/one-goes-behind-a-gap", title, "STR-RET-006")
+
+
+def _given_up_under_all(nth: int) -> Case:
+    script = Script()
+    script.create(retention="interest")
+    create_consumer(script, {"ack_policy": "all", "max_deliver": 1, "ack_wait": ms(200)})
+    publish(script, "aaaaa")
+    pull(script, 3)
+    script.wait(500)
+    script.ack(_C, nth)
+    script.wait(60)
+    info(script)
+    script.look()
+    title = "What a consumer has given up that takes one answer for all stays in an interest stream."
+    return script.case(f"consumers/retention/given-up-under-all/{nth}", title, "CON-ACK-016")
 
 
 def _one_of_three_goes(acked: tuple[int, ...], storage: str) -> Case:

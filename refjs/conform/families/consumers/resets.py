@@ -38,6 +38,7 @@ def cases() -> Iterator[Case]:
     for start in _STARTS:
         for target in _TARGETS:
             yield _reset(start, target)
+    yield _reset_behind_what_was_given_up()
     for first in _TIMES:
         for created in (None, _NEVER, "{@0}", _LATER):
             yield _paused(created, first)
@@ -118,3 +119,17 @@ def _copied(kind: str, start: Object) -> Case:
     info(script)
     name = f"consumers/copies/{kind}/{told(start) or 'all'}"
     return script.case(name, f"A consumer reads a stream with {kind}.", "CON-POS-001", "CON-POS-009", "STR-MIR-001")
+
+
+def _reset_behind_what_was_given_up() -> Case:
+    script = Script()
+    script.create()
+    publish(script, "abab")
+    create_consumer(script, {"max_deliver": 1})
+    pull(script, 3)
+    script.ack("%S.C", 0, "-NAK")
+    info(script)
+    script.ask("CONSUMER.RESET.%S.C")
+    pull(script, 9, no_wait=True)
+    title = "A consumer that is reset begins behind what it has given up, with what is still pending."
+    return script.case("consumers/resets/behind-given-up", title, "CON-RST-001")

@@ -7,8 +7,9 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Script
+from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import STORAGES
+from refjs.types.units import MINUTE
 
 INCREMENTS: Final[Sequence[Sequence[str]]] = (
     ("1", "1", "1"),
@@ -45,6 +46,7 @@ def cases() -> Iterator[Case]:
     for storage in STORAGES:
         yield _removed(storage)
         yield _counted_in_a_batch(storage)
+        yield _summed_up(storage)
         for name in SCHEDULES:
             yield _fire(name, storage)
     for pattern in PATTERNS:
@@ -97,6 +99,24 @@ def _counted_in_a_batch(storage: str) -> Case:
     script.look()
     title = f"An atomic batch adds to the same counter several times, {storage}."
     return script.case(f"streams/counters/batch/{storage}", title, "STR-CTR-001", "STR-BAT-015")
+
+
+def _summed_up(storage: str) -> Case:
+    script = Script()
+    script.create(storage=storage, allow_msg_counter=True)
+    script.publish("%.a", headers={"Nats-Incr": "5"})
+    into_one: Object = {"name": "%S", "subject_transforms": [{"src": "%.*", "dest": "c%.sum"}]}
+    script.create(
+        "%C", storage=storage, subjects=["c%.>"], sources=[into_one], allow_msg_counter=True, duplicate_window=MINUTE
+    )
+    for subject, increment in (("%.b", "7"), ("c%.sum", "100"), ("%.a", "-2"), ("%.b", "1")):
+        script.rest("%C")
+        script.publish(subject, headers={"Nats-Incr": increment})
+    script.rest("%C")
+    for seq in range(1, 6):
+        script.ask("STREAM.MSG.GET.%C", {"seq": seq})
+    title = f"A counter, {storage}, adds up those of an origin, and what clients add."
+    return script.case(f"streams/counters/summed-up/{storage}", title, "STR-CTR-004")
 
 
 def _fire(name: str, storage: str) -> Case:

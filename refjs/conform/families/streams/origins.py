@@ -1,0 +1,102 @@
+"""What a stream may say of its origins, and copies that go by a consumer of one's own, have no room, or begin early."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import product
+from typing import Final
+
+from refjs.conform.families.consumers.requests import create_consumer, ms, publish
+from refjs.conform.families.labels import label
+from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.matching import Json
+from refjs.types.units import MINUTE
+
+_COPY: Final = "%C"
+_KINDS: Final = ("mirror", "sources")
+_OWN: Final[Object] = {"name": "C", "deliver_subject": "d%.c"}
+_REFUSED: Final[Sequence[Object]] = (
+    {"consumer": {"name": "C"}},
+    {"consumer": {"deliver_subject": "d%.c"}},
+    {"consumer": {"name": "a.b", "deliver_subject": "d%.c"}},
+    {"consumer": {"name": "C", "deliver_subject": "d%.*"}},
+    {"consumer": _OWN, "filter_subject": "%.a"},
+    {"consumer": _OWN, "opt_start_seq": 2},
+    {"subject_transforms": [{"src": "%..a", "dest": "c%.a"}]},
+    {"subject_transforms": [{"src": "%.*", "dest": "c%.$2"}]},
+    {"subject_transforms": [{"src": "%.*", "dest": "c%.$1"}, {"src": "%.a", "dest": "d%.a"}]},
+    {"external": {"api": "a..b"}},
+    {"external": {"api": "$JS.API"}},
+    {"external": {"api": "%.API", "deliver": "d%.*"}},
+)
+_SEVERAL: Final[Mapping[str, Sequence[Object]]] = {
+    "twice": ({}, {}),
+    "one-consumer-twice": ({"consumer": _OWN}, {"consumer": {**_OWN, "deliver_subject": "d%.d"}}),
+}
+_CIRCLES: Final[Sequence[Object]] = ({}, {"filter_subject": "%.a"}, {"filter_subject": "c%.a"})
+_RETRIED: Final = 2_500
+"""Ms in which a copy has asked its origin again."""
+
+
+def cases() -> Iterator[Case]:
+    """Yield what is refused, then copies."""
+    for kind, origin in product(_KINDS, _REFUSED):
+        yield _asked(f"{kind}/{_REFUSED.index(origin) + 1}-{label(origin)}", _copying(kind, origin))
+    for name, origins in _SEVERAL.items():
+        yield _asked(f"sources/{name}", {"sources": [{"name": "%S", **each} for each in origins]})
+    yield from map(_circle, _CIRCLES)
+    yield from map(_by_own_consumer, _KINDS)
+    yield _without_room()
+
+
+def _copying(kind: str, origin: Object) -> Object:
+    said: Object = {"name": "%S", **origin}
+    return {"mirror": said} if kind == "mirror" else {"sources": [said], "duplicate_window": MINUTE}
+
+
+def _create(script: Script, config: Mapping[str, Json]) -> None:
+    script.ask(f"STREAM.CREATE.{_COPY}", {"name": _COPY, "storage": "memory", **config})
+
+
+def _asked(name: str, config: Object) -> Case:
+    script = Script()
+    script.create()
+    _create(script, config)
+    title = "A stream is refused whose origins are told wrongly."
+    return script.case(f"copies/refused/{name}", title, "STR-MIR-013", "STR-SRC-014")
+
+
+def _circle(back: Object) -> Case:
+    script = Script()
+    script.create()
+    _create(script, {"subjects": ["c%.>"], **_copying("sources", {"filter_subject": "%.a"})})
+    script.update(sources=[{"name": _COPY, **back}], duplicate_window=MINUTE)
+    title = "Two streams are sources of each other only where no subject goes round."
+    return script.case(f"copies/circle/{label(back)}", title, "STR-SRC-009")
+
+
+def _by_own_consumer(kind: str) -> Case:
+    script = Script()
+    script.create()
+    publish(script, "abab")
+    flowing: Object = {"ack_policy": "flow_control", "flow_control": True, "idle_heartbeat": ms(1_000)}
+    create_consumer(script, {"deliver_subject": "d%.c", "filter_subject": "%.b", **flowing})
+    _create(script, _copying(kind, {"consumer": _OWN}))
+    script.rest(_COPY, _RETRIED)
+    publish(script, "ab")
+    script.rest(_COPY)
+    title = "A copy gets what the consumer delivers that somebody has made for it."
+    return script.case(f"copies/{kind}/by-own-consumer", title, "STR-SRC-014")
+
+
+def _without_room() -> Case:
+    script = Script()
+    script.create()
+    publish(script, "abab")
+    _create(script, {"max_msgs": 2, "discard": "new", **_copying("sources", {})})
+    script.wait(_RETRIED)
+    script.ask(f"STREAM.PURGE.{_COPY}")
+    script.rest(_COPY, 4 * _RETRIED)
+    script.ask(f"STREAM.MSG.GET.{_COPY}", {"seq": 3})
+    title = "A stream with sources that has no room waits, and goes on with the same message."
+    return script.case("copies/sources/without-room", title, "STR-SRC-010")

@@ -1,0 +1,102 @@
+"""Streams with two dozen messages, of which many go at once, or are counted: what a store does in parts when large.
+
+The simulator plays them with thresholds of a few messages (``scripts_small``), too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from itertools import product
+from typing import Final, TypeAlias
+
+from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull
+from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.families.streams.shapes import STORAGES
+from refjs.conform.matching import Json
+
+Change: TypeAlias = Callable[[Script, str], object]
+"""Writes what befalls the stream; the text is its storage."""
+
+_SUBJECTS: Final = "aabacabaaaabcaaabdaaacab"
+_GAPS: Final[Mapping[str, tuple[int, ...]]] = {"whole": (), "gapped": (1, 4, 9, 10, 11, 17, 23)}
+
+
+def _purge(**request: Json) -> Change:
+    return lambda script, _storage: script.ask("STREAM.PURGE.%S", request)
+
+
+def _update(**config: Json) -> Change:
+    return lambda script, storage: script.update(storage=storage, allow_direct=True, **config)
+
+
+_CHANGES: Final[Mapping[str, Change]] = {
+    "nothing": lambda _script, _storage: None,
+    "purge-subject": _purge(filter="%.a"),
+    "purge-subject-below": _purge(filter="%.a", seq=20),
+    "purge-subject-but-three": _purge(filter="%.a", keep=3),
+    "purge-subjects-but-three": _purge(filter="%.*", keep=3),
+    "purge-below": _purge(seq=15),
+    "purge-but-four": _purge(keep=4),
+    "max_msgs": _update(max_msgs=5),
+    "max_bytes": _update(max_bytes=250),
+    "max_msgs_per_subject": _update(max_msgs_per_subject=2),
+}
+_STARTS: Final[Mapping[str, Object]] = {
+    "subject": {"filter_subject": "%.a", "opt_start_seq": 6},
+    "subjects": {"filter_subjects": ["%.b", "%.c"], "opt_start_seq": 5},
+    "rare-subject": {"filter_subject": "%.d", "opt_start_seq": 2},
+    "all": {"opt_start_seq": 8},
+}
+
+
+def cases() -> Iterator[Case]:
+    """Yield each change of each stream, with consumers that begin inside it, and streams that keep what is wanted."""
+    for number, (change, gaps, storage) in enumerate(product(_CHANGES, _GAPS, STORAGES)):
+        starts = list(_STARTS) if change == "nothing" else [list(_STARTS)[number % len(_STARTS)]]
+        yield from (_changed(change, gaps, storage, start) for start in starts)
+    for storage in STORAGES:
+        yield _left_by_a_consumer(storage)
+        yield _turned_to_interest(storage)
+
+
+def _changed(change: str, gaps: str, storage: str, start: str) -> Case:
+    script = Script()
+    script.create(storage=storage, allow_direct=True)
+    publish(script, _SUBJECTS)
+    delete(script, *_GAPS[gaps])
+    _CHANGES[change](script, storage)
+    script.look()
+    create_consumer(script, {"deliver_policy": "by_start_sequence", **_STARTS[start]})
+    publish(script, "ba")
+    pull(script, 6, no_wait=True)
+    info(script)
+    script.ask("DIRECT.GET.%S", {"seq": 3, "batch": 8, "next_by_subj": "%.a"})
+    title = "A stream with many messages loses some at once, and a consumer begins inside of it."
+    return script.case(f"streams/rows/{change}/{gaps}/{storage}/{start}", title, "STR-PRG-002", "CON-POS-009")
+
+
+def _left_by_a_consumer(storage: str) -> Case:
+    script = Script()
+    script.create(storage=storage, retention="interest")
+    create_consumer(script, {"filter_subject": "%.b"}, "D")
+    create_consumer(script)
+    publish(script, _SUBJECTS)
+    script.ask("CONSUMER.DELETE.%S.C")
+    script.rest()
+    info(script, "D")
+    title = "An interest stream lets the many messages go that only a deleted consumer wanted."
+    return script.case(f"streams/rows/consumer-deleted/{storage}", title, "STR-RET-006")
+
+
+def _turned_to_interest(storage: str) -> Case:
+    script = Script()
+    script.create(storage=storage)
+    publish(script, _SUBJECTS)
+    create_consumer(script, {"ack_policy": "all"})
+    pull(script, 15)
+    script.ack("%S.C", 12)
+    script.update(storage=storage, retention="interest")
+    script.rest()
+    info(script)
+    title = "A stream that turns to interest retention lets the many messages go that were acknowledged."
+    return script.case(f"streams/rows/turned-to-interest/{storage}", title, "STR-UPD-008")
