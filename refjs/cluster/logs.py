@@ -294,6 +294,7 @@ class ClusterLogs(Logs):
             prevote=self._options.cautious,
             sticky=self._options.cautious,
             window=self._options.window,
+            snapshot_part=self._options.snapshot_part,
             retain_entries=self._options.retain_entries,
             ready_bytes=0 if name == META else _READY_BYTES,
             prompt_commit=name == META,  # so that a new stream's servers know of it before its first election

@@ -35,5 +35,7 @@ class ClusterOptions:
     """After how many entries a group's log is replaced by a snapshot of the state."""
     retain_entries: int = 256
     """How many entries before a snapshot are kept in memory for followers that lag a little."""
+    snapshot_part: int = 64 * 1024
+    """In parts of how many bytes a snapshot is sent."""
     window: int = 8
     """How many messages with entries may be under way to a follower, which answers when it has synced them."""

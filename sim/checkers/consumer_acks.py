@@ -34,7 +34,7 @@ class _Given(NamedTuple):
 def floors_monotone(evidence: Evidence) -> Verdict:
     """C3: as each server reports it, a consumer's ack floor only grows, and never past an unsettled message."""
     findings: list[str] = []
-    delivered, settled = _first_deliveries(evidence.delivered), _done_with(evidence)
+    delivered, settled = _first_deliveries(evidence), _done_with(evidence)
     stored = {consumer: _due(evidence, consumer) for consumer in {floor.consumer: None for floor in evidence.floors}}
     seen: dict[tuple[str, str], Seq] = {}
     for floor in evidence.floors:
@@ -58,7 +58,7 @@ def at_least_once(evidence: Evidence) -> Verdict:
     """C4: each consumer has received every message that it must be given, and no redelivery is awaited."""
     findings: list[str] = []
     examined = 0
-    first = _first_deliveries(evidence.delivered)
+    first = _first_deliveries(evidence)
     for consumer in evidence.consumers:
         if evidence.may_be_gone(consumer) or not _is_asked(evidence, consumer):
             continue
@@ -102,8 +102,7 @@ def first_answers(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
             first.setdefault(record.consumer, {}).setdefault(record.seq, record.at)
     for consumer, terms in evidence.consumer_terms().items():
         if terms.ack_policy == "all" and consumer in first:
-            delivered = {each.seq for each in evidence.delivered if each.consumer == consumer}
-            first[consumer] = _answered_below(first[consumer], delivered)
+            first[consumer] = _answered_below(first[consumer])
     return first
 
 
@@ -118,14 +117,13 @@ def _done_with(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
     return done
 
 
-def _answered_below(answers: dict[Seq, Nanos], delivered: set[Seq]) -> dict[Seq, Nanos]:
+def _answered_below(answers: dict[Seq, Nanos]) -> dict[Seq, Nanos]:
     """Return the answers with those that they imply, where each is one to all messages before, too."""
     implied: dict[Seq, Nanos] = {}
     earliest = NEVER
-    for seq in sorted(delivered | answers.keys(), reverse=True):
+    for seq in range(max(answers), 0, -1):
         earliest = min(earliest, answers.get(seq, NEVER))
-        if earliest < NEVER:
-            implied[seq] = earliest
+        implied[seq] = earliest
     return implied
 
 
@@ -204,10 +202,15 @@ def _may_be_given_up(evidence: Evidence, consumer: str, missing: list[Seq]) -> b
 
 
 def _is_asked(evidence: Evidence, consumer: str) -> bool:
-    """Tell whether a client may still wait for messages: one whose last pull was filled is at work on that."""
+    """Tell whether a client may still wait for messages: one whose last pull was filled is at work on that.
+
+    Those who help out in an overflow group wait only for more than a few.
+    """
     pulls = {pull.client: pull for pull in evidence.of(Pulled) if pull.consumer == consumer}
     counts = Counter([(each.client, each.pull) for each in evidence.delivered if each.consumer == consumer])
-    return not pulls or any(counts[client, pull.pull] < pull.batch for client, pull in pulls.items())
+    waiting = [counts[client, pull.pull] < pull.batch for client, pull in pulls.items()]
+    terms = evidence.consumer_terms().get(consumer)
+    return all(waiting) or (any(waiting) and (terms is None or terms.priority_policy != "overflow"))
 
 
 def _at_work_behind(evidence: Evidence, interest: Interest) -> Seq:
@@ -250,11 +253,15 @@ def _due(evidence: Evidence, consumer: str) -> list[Seq]:
     return sorted(held)
 
 
-def _first_deliveries(delivered: list[Delivered]) -> dict[str, dict[Seq, Nanos]]:
-    """Return when each consumer first received each sequence."""
+def _first_deliveries(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
+    """Return when each consumer first received each sequence, or answered a later one, which stands for it."""
     first: dict[str, dict[Seq, Nanos]] = {}
-    for record in delivered:
+    for record in evidence.delivered:
         first.setdefault(record.consumer, {}).setdefault(record.seq, record.at)
+    for consumer, terms in evidence.consumer_terms().items():
+        if terms.ack_policy == "all" and consumer in first:
+            for seq, at in first_answers(evidence).get(consumer, {}).items():
+                first[consumer][seq] = min(at, first[consumer].get(seq, NEVER))
     return first
 
 

@@ -111,9 +111,12 @@ def _was_rebuilt(evidence: Evidence) -> bool:
 
 
 def _may_lack_replicas(evidence: Evidence, stream: str) -> bool:
-    """Tell whether a stream may not have got back yet what it had on a server that has left, or was told not to."""
-    is_cancelled = any(each.record.target == stream for each in evidence.asked(Action.CANCEL_MOVE))
-    return _was_rebuilt(evidence) and (is_cancelled or not has_settled(evidence))
+    """Tell whether a stream may not have got back yet what it had on a server that has left, or was told not to.
+
+    It does not go back to a server that it was moved from.
+    """
+    was_told = any(each.record.target == stream for each in evidence.asked(Action.MOVE, Action.CANCEL_MOVE))
+    return _was_rebuilt(evidence) and (was_told or not has_settled(evidence))
 
 
 def _completed(request: Request) -> Nanos:

@@ -25,11 +25,13 @@ R7: Final = "the commit index never moves back, and nothing committed is cut off
 R8: Final = "what is committed is on the disks of a majority"
 R9: Final = "any majority of one membership meets any majority of the next"
 R10: Final = "a snapshot equals the log that it replaces"
-R13: Final = "no server tells the others what its disk may still lose"
+R13: Final = "no server tells what its disk may still lose"
 
 _PROMISES: Final = {
     "vote": "told its vote in term {told}, when its disk had come to term {stored}",
     "log": "told that it has stored its log up to {told}, when its disk had it up to {stored}",
+    "stream": "answered clients when its stream had come to {told}, and its disk to {stored}",
+    "ack": "answered clients when it had heard an acknowledgement at {told}, and its disk the last one at {stored}",
     "fence": "may vote again, for which its disk must have the log up to {told}, and had it up to {stored}",
 }
 
@@ -199,7 +201,8 @@ def snapshots_equal_logs(evidence: Evidence) -> Verdict:
 def promises_kept(evidence: Evidence) -> Verdict:
     """R13: each vote and each accepted entry is on the disk before another server hears of it.
 
-    So is the log of a server that has lost its disk, before it may vote again.
+    So is the log of a server that has lost its disk, before it may vote again, and each message and acknowledgement
+    of a lone server that syncs always, before a client hears anything.
     """
     findings = [
         f"{each.server} in {each.group} at {seconds(each.at)} "

@@ -92,6 +92,8 @@ def no_ghosts(evidence: Evidence) -> Verdict:
         if _retention(evidence, stream) == "limits":
             continue
         interests = _interests(evidence, stream)
+        if any(each.terms.ack_policy == "all" and each.terms.max_deliver > 0 for each, _ in interests):
+            continue  # what such a consumer has given up stays, whatever is answered later (CON-ACK-016)
         known = {publish.seq: publish for publish in publishes if publish.outcome is Outcome.OK}
         for node in evidence.observed.get(stream, []):
             examined += len(known)

@@ -100,8 +100,8 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
     deliveries = by_consumer(evidence)
     for consumer in dict.fromkeys([*deliveries, *asked]):
         counted = [each for each in deliveries.get(consumer, []) if each.pending is not None]
-        if terms.get(consumer, ConsumerTerms()).deliver_policy == "last_per_subject":
-            continue
+        if terms.get(consumer, ConsumerTerms()).deliver_policy == "last_per_subject" or evidence.may_be_gone(consumer):
+            continue  # what is on its way when the stream is deleted counts messages that are forgotten here
         examined += len(counted) + len(asked.get(consumer, []))
         if not counted and consumer not in asked:
             continue

@@ -33,6 +33,9 @@ class Operator(Protocol):
     def operate(self, server: str, *, up: bool) -> None:
         """End a server's process, or start it."""
 
+    def unplug(self, server: str, *, wipe: bool) -> None:
+        """Take a server's power away, and with ``wipe`` its disk."""
+
 
 @final
 @dataclass(frozen=True, slots=True)

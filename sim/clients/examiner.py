@@ -18,6 +18,7 @@ from refjs.conform.run import token_of
 from refjs.conform.vector import Need, Repeat, Request, Step, Vector
 from sim.clients.application import Application
 from sim.clients.link import RunOverError, SimulatedLink
+from sim.clients.scripts import CONFIGURING
 from sim.histories.records import Conversed
 from sim.plans.actions import Converse
 
@@ -25,11 +26,10 @@ _NOT_HERE: Final = frozenset({"PRO-INF-001/1", "CLU-INF-001/1"})
 """What expects other names and IDs of servers than simulated ones have."""
 _ALONE: Final = frozenset({"STR-CRT-007/1", "STR-CFG-016/1", "STR-API-016/1"})
 """What only a server says that belongs to no cluster: that it cannot replicate, and how much it was asked in all."""
-_CONFIGURING: Final = ("$JS.API.STREAM.CREATE.", "$JS.API.STREAM.UPDATE.")
 
 
 @cache
-def _corpus() -> list[Entry]:
+def held_here() -> list[Entry]:
     """Return the vectors that hold for refjs as simulated servers are configured."""
     return [
         entry
@@ -49,7 +49,7 @@ def _step_with(step: Step, config: dict[str, object]) -> Step:
     match step:
         case Repeat():
             return replace(step, steps=[_step_with(each, config) for each in step.steps])
-        case Request(json=dict(asked)) if step.subject.startswith(_CONFIGURING):
+        case Request(json=dict(asked)) if step.subject.startswith(CONFIGURING):
             return replace(step, json=asked | config)
         case _:
             return step
@@ -66,7 +66,7 @@ class Examiner:
 
     def start(self) -> None:
         """Hold all conversations, and note how each went."""
-        for entry in choose(_corpus(), list(self._action.vectors), []):
+        for entry in choose(held_here(), list(self._action.vectors), []):
             if self._suits(entry.vector) and not self._hold(entry):
                 return
 

@@ -89,7 +89,7 @@ class Handler:
         self._app.history.add(Delivered(now, client, self._consumer, place.seq, place.delivery, *told))
         self._free_at = max(now, self._free_at) + self._action.work_ms * MILLISECOND
         self._in_hand[message.reply] = place.seq
-        self._session.later(self._free_at - now, partial(self._answer, message.reply, first=place.delivery == 1))
+        self._session.later(self._free_at - now, partial(self._answer, message.reply, place.delivery))
         self._go_on(message.reply)
         if self._puller.fills() and not self._pushed.subject:
             self._puller.pull_after(self._free_at - now)
@@ -114,13 +114,13 @@ class Handler:
             self._send(reply, self._in_hand[reply], "progress")
             self._go_on(reply)
 
-    def _answer(self, reply: Subject, *, first: bool) -> None:
-        """Answer a message when the work on it is done; what comes again is only done, so that there is an end."""
-        seq = self._in_hand.pop(reply)
+    def _answer(self, reply: Subject, delivery: int) -> None:
+        """Answer a message when the work on it is done; what comes again is soon done, so that there is an end."""
+        seq, first = self._in_hand.pop(reply), delivery == 1
         kind: Reply = "ack"
         if _is_one_in(self._action.ignore_one_in, seq) or (first and _is_one_in(self._action.forget_one_in, seq)):
             return
-        if first and _is_one_in(self._action.nak_one_in, seq):
+        if delivery <= 1 + self._action.nak_again and _is_one_in(self._action.nak_one_in, seq):
             kind = "nak"
         elif first and _is_one_in(self._action.term_one_in, seq):
             kind = "term"

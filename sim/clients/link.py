@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, final
 
 from refjs.conform.link import Arrival, Link
@@ -68,10 +69,15 @@ class SimulatedLink(Link):
         if not isinstance(operation, Stop):
             operator.operate(server, up=True)
 
-    def restart_all(self, takes: Nanos) -> None:
-        """End every server and start it again at once; go on when so much time has passed."""
+    def restart_all(self, takes: Nanos, unplugged: Sequence[str] = (), *, wipe: bool = False) -> None:
+        """End every server and start it again at once; go on when so much time has passed.
+
+        Those ``unplugged`` lose their power, and with ``wipe`` their disks.
+        """
         operator = self._app.operator
         assert operator is not None, "simulated servers can be restarted"
+        for server in unplugged:
+            operator.unplug(server, wipe=wipe)
         for up in (False, True):
             for server in self._app.servers:
                 operator.operate(server, up=up)

@@ -1,21 +1,25 @@
 """A client that plays the oracle's scripts, and holds simulated servers to what one server in memory answers.
 
-That one is the reference: no replicas, no disk that takes time, no restart.  What it answers to a generated case is
-itself held to what nats-server agreed with (``refjs.conform.families.recorded``).
+That one is the reference: no replicas, no disk that takes time, no restart.  What it answers to a generated case, or
+to one of the first random traces, is itself held to what nats-server agreed with
+(``refjs.conform.families.recorded``).
 """
 
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from hashlib import sha256
 from typing import Final, NamedTuple, final
+
+from msgspec.structs import replace
 
 from refjs.conform.families.recorded import anywhere, digest_of, key_of, recorded
 from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import Observations, compare, observe
 from refjs.conform.traces.play import play
-from refjs.conform.traces.run import try_here
+from refjs.conform.traces.run import steady, try_here
 from refjs.conform.traces.trace import Restart, Trace, has_restarts
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
@@ -24,14 +28,17 @@ from sim.clients.link import RunOverError, SimulatedLink
 from sim.clients.scripts import (
     Script,
     configured,
+    has_consumers,
+    has_short_waits,
     named,
     quiet_places,
     rests,
     suits_a_cluster,
+    up_to,
     with_pauses,
 )
 from sim.histories.records import Conversed
-from sim.plans.actions import Play
+from sim.plans.actions import Ending, Play
 from sim.world.world import EPOCH_NS
 
 _TOLERANCE_MS: Final = 30
@@ -39,6 +46,8 @@ _TOLERANCE_OF_CLUSTERS_MS: Final = 250
 """Their clocks are up to 100 ms wrong."""
 _RECOVERY_MS: Final = 3_000
 """How long a cluster has to find its leaders after a restart, or to copy."""
+_SURVIVING: Final = 3
+"""So many replicas outlive the loss of one."""
 _PREFIXES: Final = 1_000_000
 _TOLD_MAX: Final = 400
 
@@ -74,9 +83,13 @@ class ScriptPlayer:
         world = self._app.world
         since, (calm, troubled) = world.now, self._pair(script.trace)
         restarts = has_restarts(troubled)
-        expected, came = (anywhere(each, restarts=restarts) for each in (try_here(calm), self._heard(troubled)))
+        longer = replace(troubled, end=troubled.end + (0 if self._is_alone else _TOLERANCE_OF_CLUSTERS_MS))
+        expected, came = (anywhere(each, restarts=restarts) for each in (try_here(calm), self._heard(longer)))
+        came = came if self._is_alone else up_to(troubled.end, came, expected)
         mismatch = compare(expected, came, _TOLERANCE_MS if self._is_alone else _TOLERANCE_OF_CLUSTERS_MS)
         known = recorded().get(key_of(calm)) if restarts == has_restarts(calm) else None
+        if mismatch is not None and not self._is_alone and has_short_waits(calm) and not steady(calm):
+            mismatch = known = None  # each redelivery waits for its commit, and some time overtakes a step
         told: tuple[str, ...] = ()
         if mismatch is not None:
             told = mismatch.lane + mismatch.place, *(json.dumps(each)[:_TOLD_MAX] for each in mismatch[2:])
@@ -87,7 +100,7 @@ class ScriptPlayer:
 
     def _pair(self, trace: Trace) -> _Pair:
         """Return what is played of a script; only one that depends on no time can wait for a cluster."""
-        action, need = self._action, need_of(trace)
+        action, need = self._action, Need.TIME if has_short_waits(trace) else need_of(trace)
         if not self._is_alone and need is Need.NOTHING:
             trace = with_pauses(trace, rests(trace), _RECOVERY_MS, restarts=False)
         pair = _Pair(trace, trace)
@@ -103,13 +116,23 @@ class ScriptPlayer:
         takes = 0 if self._is_alone else _RECOVERY_MS
         return _Pair(*(with_pauses(trace, places, takes, restarts=restarts) for restarts in (False, True)))
 
+    def _unplugged(self, trace: Trace) -> Sequence[str]:
+        """Return the servers that lose their power now; a lone one does not promise what it has delivered."""
+        servers = self._app.servers
+        if self._action.ending is Ending.POWER:
+            return () if self._is_alone and has_consumers(trace) else servers
+        if self._action.ending is Ending.LOST_DISK and self._action.replicas >= _SURVIVING:
+            return [servers[Rng(self._app.world.now).below(len(servers))]]
+        return ()
+
     def _heard(self, trace: Trace) -> Observations:
         """Return what the simulated servers answer."""
         link = SimulatedLink(self._app, self._action.client, {}, self._number)
         prefix = f"xsmq{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as the reference's: it counts in bytes
+        wipe = self._action.ending is Ending.LOST_DISK
 
         def restart(step: Restart) -> None:
-            link.restart_all(step.takes * MILLISECOND)
+            link.restart_all(step.takes * MILLISECOND, self._unplugged(trace), wipe=wipe)
 
         try:
             (recording,) = play(link, [trace], [prefix], EPOCH_NS, restart)

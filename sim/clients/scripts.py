@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import translate
 from functools import cache
@@ -14,15 +15,18 @@ from msgspec.structs import replace
 from refjs.conform.families import cases
 from refjs.conform.families.script import Case
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations
+from refjs.conform.traces.compare import Observations, without_times
 from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.moments import moved
 from refjs.conform.traces.stream_traces import stream_trace
 from refjs.conform.traces.trace import REST, Request, Restart, Step, Trace, has_restarts
+from sim.plans.actions import RECORDED_TRACES
 from sim.plans.plan import BadPlanError
 
 _RANDOM: Final = re.compile(r"random/(streams|consumers)/(\d{1,18})")
-_CONFIGURING: Final = ("$JS.API.STREAM.CREATE.", "$JS.API.STREAM.UPDATE.")
+_SHORT_WAIT: Final = re.compile(rb'"(ack_wait|backoff|idle_heartbeat|priority_timeout|expires)":\[?\d{1,9}\D|-NAK ')
+_CONSUMING: Final = re.compile(rb'CONSUMER\.|"mirror"|"sources"')
+CONFIGURING: Final = ("$JS.API.STREAM.CREATE.", "$JS.API.STREAM.UPDATE.")
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
 _OVER: Final = re.compile(r"NATS/1\.0 [45]")
 _BATCH: Final = re.compile(r'\A\d{1,9}\Z|(?<="batch":)\d{1,9}')
@@ -57,6 +61,11 @@ def kinds() -> Sequence[Sequence[str]]:
     return list(by_title.values())
 
 
+def akin(name: str) -> Sequence[str]:
+    """Return the names of the cases that have the title of the named one; of any other script, its own."""
+    return next((names for names in kinds() if name in names), [name])
+
+
 def named(pattern: str) -> list[Script]:
     """Return the scripts that a pattern names; raise ``BadPlanError`` where it names none."""
     drawn = _RANDOM.fullmatch(pattern)
@@ -71,16 +80,32 @@ def named(pattern: str) -> list[Script]:
     return found
 
 
+def all_recorded() -> list[Script]:
+    """Return the scripts whose answers are recorded: the generated cases, and the first random traces of each kind."""
+    drawn = [f"random/{kind}/{number}" for kind in ("streams", "consumers") for number in range(RECORDED_TRACES)]
+    return [script for pattern in ("*", *drawn) for script in named(pattern)]
+
+
 def suits_a_cluster(trace: Trace) -> bool:
     """Tell whether a cluster must answer a trace as one server does."""
     return not has_restarts(trace) and _OF_ONE_SERVER.search(msgspec.json.encode(trace)) is None
+
+
+def has_consumers(trace: Trace) -> bool:
+    """Tell whether something is delivered in a trace, to a client or to a stream that copies."""
+    return _CONSUMING.search(msgspec.json.encode(trace)) is not None
+
+
+def has_short_waits(trace: Trace) -> bool:
+    """Tell whether a consumer waits for less than a second, so that much happens in a pause of a trace."""
+    return not has_restarts(trace) and _SHORT_WAIT.search(msgspec.json.encode(trace)) is not None
 
 
 def configured(trace: Trace, config: Mapping[str, Json]) -> Trace:
     """Return a trace whose streams are configured so, whatever it says itself."""
     steps = [
         replace(step, json={**step.json, **config})
-        if isinstance(step, Request) and step.subject.startswith(_CONFIGURING) and isinstance(step.json, dict)
+        if isinstance(step, Request) and step.subject.startswith(CONFIGURING) and isinstance(step.json, dict)
         else step
         for step in trace.steps
     ]
@@ -119,6 +144,24 @@ def _waits(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
             is_full = sum("reply" in each for each in came) >= max(int(batch[0]) if batch else 1, 1)
             is_over = is_full or (bool(came) and _OVER.match(str(came[-1].get("headers"))) is not None)
             yield step.at, int(str(came[-1]["at"])[1:]) if is_over else trace.end
+
+
+def up_to(end: int, heard: Observations, expected: Observations) -> Observations:
+    """Return what was heard until ``end``, and of what came later that which was expected and still missing."""
+    kept: dict[str, list[Json]] = {}
+    for lane, events in heard.items():
+        missing = Counter(map(without_times, expected.get(lane, ())))
+        missing.subtract(without_times(event) for event in events if not _is_after(end, event))
+        for event in events:
+            if not _is_after(end, event) or missing[without_times(event)] > 0:
+                missing[without_times(event)] -= _is_after(end, event)
+                kept.setdefault(lane, []).append(event)
+    return {lane: kept.get(lane, []) for lane in heard if lane in kept or lane in expected}
+
+
+def _is_after(end: int, event: Json) -> bool:
+    at = str(event.get("at"))[1:] if isinstance(event, dict) else ""
+    return at.isdigit() and int(at) > end
 
 
 def with_pauses(trace: Trace, places: Sequence[int], takes: int, *, restarts: bool) -> Trace:

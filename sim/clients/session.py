@@ -75,6 +75,7 @@ class Session:
         "_answered",
         "_connection",
         "_dialer",
+        "_held",
         "_last_inbox",
         "_life",
         "_listening",
@@ -115,10 +116,15 @@ class Session:
         self._connection: Line | None = None
         self._parser = ClientParser()
         self._requests: dict[Subject, Callable[[Answer], None]] = {}
+        self._held: list[bytes] | None = None
         self._last_inbox = 1
         self._life = 0  # how many crashes it has seen
         self._listening = 0  # the sid of the subscription in use, 0 for none
         self._on_message: Callable[[MsgReceived], None] = _ignore
+
+    def keep_apart(self, number: int) -> None:
+        """Have other inboxes than the other sessions of the same client; before it is opened."""
+        self._prefix += b"%d." % number
 
     def open(self) -> None:
         """Connect to the first server, or on failure to the next, for ever."""
@@ -171,6 +177,16 @@ class Session:
         inbox = subject or self._prefix + b"pull.%d" % self._listening
         self._send(wire.sub(inbox, b"%d" % self._listening, queue))
         return inbox
+
+    def hold(self) -> None:
+        """Send nothing before ``flush``: the server then reads it all at once."""
+        self._held = self._held or []
+
+    def flush(self) -> None:
+        """Send what was held, in one piece."""
+        held, self._held = self._held, None
+        if held:
+            self._send(b"".join(held))
 
     def publish(self, subject: Subject, payload: bytes, reply: Subject = b"", headers: bytes = b"") -> None:
         """Publish, where the session is usable; else nothing is sent."""
@@ -268,7 +284,9 @@ class Session:
             done(answer)
 
     def _send(self, data: bytes) -> None:
-        if self._connection is not None and self.usable:
+        if self._held is not None:
+            self._held.append(data)
+        elif self._connection is not None and self.usable:
             self._connection.send(data)
 
 

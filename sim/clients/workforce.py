@@ -22,6 +22,7 @@ from sim.clients.follower import Follower
 from sim.clients.handler import Handler, Pushed
 from sim.clients.inspector import Inspector
 from sim.clients.key_value import KeyValueUser
+from sim.clients.meddler import Meddler
 from sim.clients.puller import Turn
 from sim.clients.sender import Sender
 from sim.clients.writers import Burster, Contender
@@ -44,6 +45,7 @@ from sim.plans.actions import (
     Follow,
     Inspect,
     KeyValue,
+    Meddle,
     PauseConsumer,
     Play,
     Publish,
@@ -55,6 +57,7 @@ from sim.plans.actions import (
     Serving,
     Step,
     Update,
+    UpdateConsumer,
     Work,
     clients_of,
 )
@@ -92,7 +95,7 @@ class Workforce:
         self._awaited = {_added(action) for action in actions} - {""}
         self._waiting: dict[str, list[Callable[[], None]]] = {}
         self._configs: dict[str, dict[str, object]] = {}
-        self._examiners: deque[Examiner | ScriptPlayer | Archivist] = deque()
+        self._examiners: deque[Examiner | ScriptPlayer | Archivist | Meddler] = deque()
 
     def start(self) -> None:
         """Let every action come at its time."""
@@ -128,21 +131,19 @@ class Workforce:
                 self._configs[action.stream] = config
                 self._ask(f"STREAM.CREATE.{action.stream}", config, action.stream)
             case AddConsumer():
-                config = {"durable_name": action.consumer, "ack_policy": "explicit", **action.config}
-                subject = f"CONSUMER.DURABLE.CREATE.{action.stream}.{action.consumer}"
-                self._ask(subject, {"stream_name": action.stream, "config": config}, _added(action))
+                self._ask(*_consumer_request(action, action.config), _added(action))
             case Scale():
                 self._when_there(action.stream, partial(self.scale, action.stream, action.replicas))
             case Ask():
                 self._ask(action.request, action.body, "")
             case Purge() | Update() | DeleteMessages() | RemovePeer():
                 self._when_there(action.stream, partial(self._administer, action))
-            case PauseConsumer() | Delete():
+            case UpdateConsumer() | PauseConsumer() | Delete():
                 needed = f"{action.stream}/{action.consumer}".rstrip("/")
                 self._when_there(needed, partial(self._administer, action))
             case Crash():
                 self._crash(action)
-            case Converse() | Play():
+            case Converse() | Play() | Meddle():
                 self._examine(action)
             case Backup():
                 self._when_there(action.stream, partial(self._examine, action))
@@ -156,6 +157,8 @@ class Workforce:
         number = len(self._clients)
         if isinstance(action, Backup):
             self._examiners.append(Archivist(self._app, action, number))
+        elif isinstance(action, Meddle):
+            self._examiners.append(Meddler(self._app, action, number))
         elif isinstance(action, Play):
             from sim.clients.script_player import ScriptPlayer  # noqa: PLC0415 - few runs need the oracle
 
@@ -219,8 +222,8 @@ class Workforce:
         ]
         return Turn(str(config.get("priority_policy", "")), str(groups[0]), others.index(work))
 
-    def _config_of(self, work: Pull | Work) -> dict[str, object]:
-        """Return how the consumer of a client is configured, as far as the plan says it."""
+    def _config_of(self, work: Pull | Work | UpdateConsumer) -> dict[str, object]:
+        """Return how the consumer of an action is configured, as far as the plan says it."""
         name = f"{work.stream}/{work.consumer}"
         added = (each for each in self._actions if isinstance(each, AddConsumer) and _added(each) == name)
         return next((each.config for each in added), {})
@@ -236,6 +239,9 @@ class Workforce:
                 config = self._configs.setdefault(action.stream, _stream_config(AddStream(0, action.stream)))
                 changed = partial(config.update, action.config)
                 self._order(f"STREAM.UPDATE.{action.stream}", config | action.config, changed)
+            case UpdateConsumer():
+                subject, request = _consumer_request(action, self._config_of(action) | action.config)
+                self._order(subject, request | {"action": "update"})
             case PauseConsumer():
                 until = format_time(self._app.world.now + EPOCH_NS + action.lasting_ms * MILLISECOND)
                 pause: dict[str, object] = {"pause_until": until} if action.lasting_ms else {}
@@ -304,6 +310,13 @@ def _added(action: Action) -> str:
             return f"{action.stream}/{action.consumer}"
         case _:
             return ""
+
+
+def _consumer_request(action: AddConsumer | UpdateConsumer, config: dict[str, object]) -> tuple[str, dict[str, object]]:
+    """Return where a durable consumer is asked for, and with what."""
+    config = {"durable_name": action.consumer, "ack_policy": "explicit", **config}
+    request: dict[str, object] = {"stream_name": action.stream, "config": config}
+    return f"CONSUMER.DURABLE.CREATE.{action.stream}.{action.consumer}", request
 
 
 def _stream_config(action: AddStream) -> dict[str, object]:

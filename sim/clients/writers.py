@@ -113,10 +113,13 @@ class Burster:
             return
         if self._session.usable:
             self._count += 1
+            if self._action.together:
+                self._session.hold()
             if self._action.atomic:
                 self._send_batch()
             else:
                 self._send_each()
+            self._session.flush()
         self._session.later(self._action.every_ms * MILLISECOND, self._burst)
 
     def _send_each(self) -> None:

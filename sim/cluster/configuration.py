@@ -9,7 +9,8 @@ from refjs.engine.events import SecurityChanged
 from refjs.engine.options import BrokerOptions
 from refjs.engine.server_quota import JetStreamBounds
 from refjs.types.units import MILLISECOND
-from sim.world.settings import AccountSettings, ServerSettings, Settings
+from sim.cluster.keys import Keys
+from sim.world.settings import AccountSettings, NewKey, ServerSettings, Settings
 
 OPERATOR: Final = UserConfig("operator", "secret")
 """The user of the system account."""
@@ -23,11 +24,15 @@ class Configuration:
 
     def __init__(self) -> None:
         self.server = ServerSettings()
+        self.keys = Keys()
         self.account: AccountSettings | None = None
         """None where there are neither users nor accounts."""
 
     def change(self, settings: Settings) -> SecurityChanged | None:
         """Take other settings; return what a server that runs is told of them, if anything."""
+        if isinstance(settings, NewKey):
+            self.keys.renew()
+            return None
         if isinstance(settings, ServerSettings):
             self.server = settings
             return None
@@ -48,5 +53,8 @@ class Configuration:
 def _security(account: AccountSettings) -> SecurityConfig:
     size = account.max_bytes or NO_LIMIT
     limits = JetStreamLimits(size, size, account.max_streams or NO_LIMIT, account.max_consumers or NO_LIMIT)
-    accounts = AccountConfig(GLOBAL, jetstream=limits), AccountConfig(SYSTEM, users=(OPERATOR,))
+    accounts = (
+        AccountConfig(GLOBAL, jetstream=limits if account.has_jetstream else None),
+        AccountConfig(SYSTEM, users=(OPERATOR,)),
+    )
     return SecurityConfig(accounts, users=(_CLIENT,), no_auth_user=_CLIENT.name)

@@ -18,6 +18,7 @@ from sim.histories import survey
 from sim.histories.history import History
 from sim.histories.records import Copies, Mark
 from sim.plans.actions import Action
+from sim.world.disk import Fate
 from sim.world.network import Network
 from sim.world.server import Life
 from sim.world.setup import Setup
@@ -187,6 +188,14 @@ class Served(ABC):
         else:
             host.kill()
         self.history.mark(Mark.STARTED if up else Mark.KILLED, server)
+
+    def unplug(self, server: str, *, wipe: bool) -> None:
+        """Take a server's power away, and with ``wipe`` its disk, for a client that asks for it."""
+        host = next(host for host in self.hosts if host.name == server)
+        self.history.mark(Mark.POWER_FAILED, server, detail=f"{host.fail_power(Fate.TORN)} writes lost")
+        if wipe:
+            host.disk.wipe()
+            self.history.mark(Mark.WIPED, server)
 
     @abstractmethod
     def _port(self, server: str) -> Port:

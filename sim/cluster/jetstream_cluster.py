@@ -50,7 +50,7 @@ from sim.cluster.profiles import PROFILES, SAFE, Lapse, Profile
 from sim.cluster.witness import Seen, Witness
 from sim.faults.targets import Reply
 from sim.histories import survey
-from sim.histories.audit import Auditor
+from sim.histories.audit import Auditor, Store
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked
 from sim.plans.actions import Action
@@ -68,6 +68,7 @@ from sim.world.world import NEVER, World
 
 _REPLICAS_MAX: Final = 5
 _CLOCK_ERROR_NS: Final = 100 * MILLISECOND
+_LOOKS: Final = 40
 
 
 @final
@@ -107,6 +108,8 @@ class _Machine(Machine[NodeEvent]):
         """In which revision of its stream the server came to keep each group."""
         self._followed = 0
         """How often the node had seen to its groups when we looked last."""
+        self._audit_in = 0
+        """After so many more looks the disk is read: what a start has left wrong there, a snapshot may soon hide."""
 
     def boot(self, now: Nanos) -> None:
         me = ServerId(self._server.name)
@@ -129,11 +132,14 @@ class _Machine(Machine[NodeEvent]):
             compact_entries=self._cluster.compact_every,
         )
         cluster.retain_entries = self._cluster.retained or cluster.retain_entries
+        cluster.snapshot_part = self._cluster.snapshot_part or cluster.snapshot_part
+        self._audit_in = _LOOKS if self._cluster.as_served and self._server.disk.list("") else 0
         if not self.joins:
             prepare(self._server.disk, META, tuple(self._cluster.names), profile)
         self.port.without_power = False
         self._cluster.greet(self._server.name)
-        self.node = Node(options, cluster, disk=self._server.disk, now=now, seed=self._rng.next64())
+        disk, keys = self._server.disk, self.configuration.keys
+        self.node = Node(options, cluster, disk=disk, now=now, seed=self._rng.next64(), keys=keys)
 
     def step(self, event: NodeEvent, now: Nanos) -> None:
         assert self.node is not None
@@ -209,15 +215,18 @@ class _Machine(Machine[NodeEvent]):
         if self.node is None:
             return
         self.node.check_invariants()
-        jetstream = self.node.broker.jetstream
-        assert jetstream is not None
-        for group in self.node.groups():
-            state = _state_of(jetstream, group.name) if group.health <= ReplicaHealth.FENCED else None
-            if self._server.disk.is_sound and group.health <= ReplicaHealth.FENCED:
-                live = state if isinstance(state, Replica) else None
-                self._cluster.auditor.read_disk(self._server.name, group.name, group.raft, self._server.disk, live)
+        self._read_disk(self.node)
+        for group, state in _states(self.node):
             if state is not None:
                 self._cluster.auditor.look(self._server.name, group.name, group.raft.state.applied, state)
+
+    def _read_disk(self, node: Node) -> None:
+        """Compare each group with what a start would make of the disk."""
+        store = Store(self._server.name, self._server.disk, self.configuration.keys)
+        for group, state in _states(node) if self._server.disk.is_sound else []:
+            self._cluster.auditor.read_disk(
+                store, group.name, group.raft, state if isinstance(state, Replica) else None
+            )
 
     def unseed(self) -> int:
         """Draw once more."""
@@ -235,6 +244,9 @@ class _Machine(Machine[NodeEvent]):
         if has_left:
             self._leave(groups)
         self._look(node, groups)
+        self._audit_in -= 1
+        if self._audit_in == 0 and not self._server.disk.full:
+            self._read_disk(node)
         if cluster.footage is not None:
             self._film(node, cluster.footage)
         if has_left or self._turned != cluster.witness.turned:
@@ -329,6 +341,13 @@ def _state_of(jetstream: JetStream, group: str) -> JetStream | Replica | None:
     return None if host is None else host.replica
 
 
+def _states(node: Node) -> list[tuple[Group, JetStream | Replica | None]]:
+    """Return the groups of a node that are not damaged, each with what applies its log."""
+    jetstream = node.broker.jetstream
+    assert jetstream is not None
+    return [(each, _state_of(jetstream, each.name)) for each in node.groups() if each.health <= ReplicaHealth.FENCED]
+
+
 def _how_far(raft: Raft) -> tuple[int, int]:
     """Return what puts logs into the order in which elections prefer them."""
     return raft.state.memory_log.last_term, raft.last_index
@@ -382,6 +401,7 @@ class JetStreamCluster(Served):
         self.compact_every = setup.snapshot_entries or compact_every
         self.retained = setup.snapshot_entries // 2
         """How many entries before a snapshot are kept for followers that lag a little; 0 for as many as always."""
+        self.snapshot_part = setup.snapshot_part
         self.names = [ServerId(name) for name in setup.server_names]
         """The servers that found the cluster."""
         self.has_grown = False

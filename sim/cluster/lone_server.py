@@ -6,7 +6,7 @@ What it has acknowledged must outlive every power failure, in the middle of whic
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import assert_never, final
+from typing import Final, assert_never, final
 
 from refjs.broker.broker import Broker
 from refjs.engine.announcement import Announcement
@@ -22,6 +22,8 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.types.config import StorageKind
 from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
 from refjs.types.units import Nanos
@@ -29,7 +31,7 @@ from sim.cluster.configuration import Configuration
 from sim.cluster.deployment import Port, Served
 from sim.cluster.profiles import PROFILES
 from sim.histories import survey
-from sim.histories.audit import Auditor
+from sim.histories.audit import Auditor, Promises, Store, promises_of
 from sim.histories.history import History
 from sim.plans.actions import Action
 from sim.world.clock import Clock
@@ -41,30 +43,79 @@ from sim.world.settings import Settings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
+_FIRST_AUDIT: Final = 16
+"""After so many steps since its start the server's disk is read, and again whenever they have doubled."""
+
 
 @final
 class _Machine(Machine[Event]):
     """Runs a broker on the server."""
 
-    def __init__(self, server: Server[Event], rng: Rng, *, sync_always: bool, in_parts: bool) -> None:
+    def __init__(self, server: Server[Event], rng: Rng, auditor: Auditor, *, sync_always: bool, in_parts: bool) -> None:
+        self._auditor = auditor
+        self._lagged = 0
+        self._steps = 0
+        """Since the server started."""
+        self._told: dict[str, Promises] = {}
+        """Where each stream had come to when it was last looked at."""
         self._sync_always = sync_always
         self._in_parts = in_parts
         self.port = Port(server)
         self.configuration = Configuration()
+        self._store = Store(server.name, server.disk, self.configuration.keys)
         self.broker: Broker | None = None
         self._server = server
         self._rng = rng
 
     def boot(self, now: Nanos) -> None:
         self.port.without_power = False
+        self._steps, self._told = 0, {}
         options = self.configuration.options(self._server.name)
         options.sync_always, options.in_parts = self._sync_always, self._in_parts
-        self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._server.disk)
+        self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
 
     def step(self, event: Event, now: Nanos) -> None:
         assert self.broker is not None
-        for effect in self.broker.step(event, now):
+        disk = self._server.disk
+        settled, effects = disk.settled, self.broker.step(event, now)
+        self._steps += 1
+        if self._sync_always and disk.is_sound and not disk.is_lax and not disk.full:
+            self._hold_to_answers(effects, settled)
+        if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
+            self.read_disk()
+        for effect in effects:
             self._perform(effect)
+
+    def read_disk(self) -> None:
+        """Compare each stream in files with what a start would make of them."""
+        if self._server.disk.is_sound and not self._server.disk.full:
+            for host in self._in_files():
+                self._auditor.read_files(self._store, host)
+
+    def _hold_to_answers(self, effects: list[Effect], settled: int) -> None:
+        """Look whether what is new in the streams is durable, where clients hear something and the disk lags.
+
+        That costs much: where more is ``settled`` than before the step, as with each delivery, it is done now and then.
+        """
+        disk = self._server.disk
+        lags = disk.settled < disk.written
+        if lags and not any(isinstance(each, Send) for each in effects):
+            return
+        for host in self._in_files():
+            group, promises = host.assignment.group, promises_of(host.replica)
+            if promises != self._told.get(group):
+                self._told[group] = promises
+                self._lagged += lags
+                if lags and (disk.settled == settled or self._lagged.bit_count() == 1):
+                    self._auditor.read_durable(self._store, host)
+
+    def hosts(self) -> list[StreamHost]:
+        """Return the streams."""
+        jetstream = None if self.broker is None else self.broker.jetstream
+        return [] if jetstream is None else [h for each in jetstream.streams.values() for h in each.hosts.values()]
+
+    def _in_files(self) -> list[StreamHost]:
+        return [host for host in self.hosts() if host.replica.stream.config.storage is StorageKind.FILE]
 
     def next_deadline(self) -> Nanos:
         deadline = None if self.broker is None else self.broker.next_deadline()
@@ -116,7 +167,8 @@ class LoneServer(Served):
         (name,) = setup.server_names
         rng = world.stream(f"server {name}")
         self._server: Server[Event] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, rng.split()))
-        self._machine = _Machine(self._server, rng, sync_always=sync_always, in_parts=in_parts)
+        self._auditor = Auditor(history)
+        self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always, in_parts=in_parts)
         self._server.install(self._machine)
         if setup.profile:
             self.reinstall(name, setup.profile)
@@ -162,13 +214,11 @@ class LoneServer(Served):
         """Record what the server holds and knows at the end, and hold it to its own invariants."""
         self._note_copies()
         survey.observe(self.history, self._living(), lambda _server, _group: 0)
-        auditor = Auditor(self.history)
         for broker in self._living().values():
             broker.check_invariants()
-            assert broker.jetstream is not None
-            for streams in broker.jetstream.streams.values():
-                for host in streams.hosts.values():
-                    auditor.look(self._server.name, host.assignment.group, 0, host.replica)
+        self._machine.read_disk()
+        for host in self._machine.hosts():
+            self._auditor.look(self._server.name, host.assignment.group, 0, host.replica)
 
     def _port(self, server: str) -> Port:
         return self._machine.port

@@ -16,7 +16,7 @@ from refjs.raft.messages import AppendAccepted, Entry, Message, Peers, RequestVo
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from sim.histories.history import History
-from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Voted
+from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
 
 EVERY: Final = 32
 """How many entries lie between two notes that say nothing new."""
@@ -220,6 +220,10 @@ class Witness:
         snapshots = seen.group.snapshots
         if state.snapshot is not None and state.snapshot.index == state.applied:
             snapshots.add(state.applied)
+            known, told = state.members.at(state.applied), state.snapshot.members
+            if known != told and state.memory_log.base_index == state.applied:
+                where = self._history.now, seen.server, seen.name, state.applied
+                self._history.add(Unequal(*where, "members", str(known), str(told)))
         return state.applied in snapshots
 
     def left(self, seen: Seen) -> None:

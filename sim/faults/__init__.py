@@ -29,6 +29,7 @@ from sim.faults.processes import (
     PowerFailure,
     Quota,
     Reconfigure,
+    Rekey,
     RollingRestart,
     SlowProcess,
     Upgrade,
@@ -40,9 +41,9 @@ from sim.world.disk_corruption import FileClass
 __all__ = [
     "LEADER", "BadWeather", "BitFlips", "Bridge", "ClockDrift", "ClockJump", "Clog", "Decommission", "DiskFull", "Fate",
     "Fault", "FileClass", "Grow", "HandOver", "Kill", "LameDuck", "LostDisk", "Millis", "MisdirectedWrites", "Move",
-    "Partition", "Pause", "PowerFailure", "Quota", "Reconfigure", "Replace", "Reshape", "Ring", "RollingRestart",
-    "SlowClient", "SlowDisk", "SlowLinks", "SlowProcess", "StaleRestore", "StepDown", "Swizzle", "Truncation",
-    "Upgrade", "describe", "targets",
+    "Partition", "Pause", "PowerFailure", "Quota", "Reconfigure", "Rekey", "Replace", "Reshape", "Ring",
+    "RollingRestart", "SlowClient", "SlowDisk", "SlowLinks", "SlowProcess", "StaleRestore", "StepDown", "Swizzle",
+    "Truncation", "Upgrade", "describe", "targets",
 ]  # fmt: skip
 
 Fault: TypeAlias = (
@@ -53,6 +54,7 @@ Fault: TypeAlias = (
     | RollingRestart
     | Upgrade
     | Reconfigure
+    | Rekey
     | Quota
     | LameDuck
     | Partition

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import final
 
@@ -12,7 +13,7 @@ from sim.wording import counted, listed
 from sim.world.disk import Fate
 from sim.world.releases import Release
 from sim.world.server import Life
-from sim.world.settings import AccountSettings, ServerSettings
+from sim.world.settings import AccountSettings, NewKey, ServerSettings
 
 
 @final
@@ -246,6 +247,39 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
 
 
 @final
+class Rekey(FaultBase, tag="rekey", frozen=True):
+    """Servers are stopped, and start with a new key for their stores, which they write anew; the key stays.
+
+    With ``writes`` the power fails in that write of their start, and they start once more.
+    """
+
+    targets: Targets = (LEADER,)
+    writes: Millis = 0
+
+    def servers(self) -> tuple[str, ...]:
+        return self.targets
+
+    def words(self) -> str:
+        cut = f", and the power fails in write {self.writes} of the start" if self.writes else ""
+        return f"{listed(self.targets)}: restarted with a new key{cut}"
+
+    def strike(self, arena: Arena) -> Mend:
+        hosts = arena.resolve(self.targets)
+        for host in hosts:
+            arena.kill(host, self)
+            arena.deployment.configure(host.name, NewKey())
+        arena.struck(hosts, "a new key")
+        return partial(self._mend, arena, hosts)
+
+    def _mend(self, arena: Arena, hosts: list[Host]) -> None:
+        for host in hosts if self.writes else ():
+            host.cut_in_write(self.writes - 1, partial(arena.cut_power, host, Fate.TORN, self))
+            arena.bring_back([host], self)
+            host.disk.left = -1
+        arena.bring_back(hosts, self)
+
+
+@final
 class Quota(FaultBase, tag="quota", frozen=True):
     """The account of the clients gets limits, and loses them afterwards; 0 is no limit.
 
@@ -257,6 +291,11 @@ class Quota(FaultBase, tag="quota", frozen=True):
     max_streams: Millis = 0
     max_consumers: Millis = 0
     restart: bool = False
+    off: tuple[str, ...] = ()
+    """The servers on which the account has no JetStream at all meanwhile: its streams sleep there."""
+
+    def servers(self) -> tuple[str, ...]:
+        return self.off
 
     def needs_accounts(self) -> bool:
         return True
@@ -267,13 +306,15 @@ class Quota(FaultBase, tag="quota", frozen=True):
     def _limits_in_words(self) -> str:
         limits = (self.max_bytes, "byte"), (self.max_streams, "stream"), (self.max_consumers, "consumer")
         said = [counted(most, what) for most, what in limits if most]
-        return f"room for {listed(said)}" if said else "no limits"
+        room = f"room for {listed(said)}" if said else "no limits"
+        return f"{room}, and no JetStream on {listed(self.off)}" if self.off else room
 
     def strike(self, arena: Arena) -> Mend:
         limits = AccountSettings(self.max_bytes, self.max_streams, self.max_consumers)
         detail = f"account with {self._limits_in_words()}"
         arena.history.mark(Mark.STRUCK, detail=detail)
-        lift = arena.impose("quota", partial(self._set, arena, limits), partial(self._set, arena, AccountSettings()))
+        change = partial(self._set, arena, limits, self.off)
+        lift = arena.impose("quota", change, partial(self._set, arena, AccountSettings()))
 
         def mend() -> None:
             lift()
@@ -281,12 +322,13 @@ class Quota(FaultBase, tag="quota", frozen=True):
 
         return mend
 
-    def _set(self, arena: Arena, limits: AccountSettings) -> None:
+    def _set(self, arena: Arena, limits: AccountSettings, off: tuple[str, ...] = ()) -> None:
         restarted = list(arena.deployment.hosts) if self.restart else []
         for host in restarted:
             arena.kill(host, self)
+        without = arena.resolve(off)
         for host in arena.deployment.hosts:
-            arena.deployment.configure(host.name, limits)
+            arena.deployment.configure(host.name, replace(limits, has_jetstream=host not in without))
         arena.bring_back(restarted, self)
 
 

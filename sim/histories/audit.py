@@ -8,27 +8,32 @@ Nothing is recorded while all is equal.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias, final
 from zlib import crc32
 
-from refjs.cluster.group_bodies import bodies_of
+from refjs.cluster.group_bodies import GroupBodies, bodies_of, log_of
 from refjs.cluster.logs import META
 from refjs.consumer.consumer import Consumer
 from refjs.jetstream.api.jetstream import JetStream
+from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.durable_state import DiskStore, Recovered
 from refjs.raft.messages import Entry, EntryKind
 from refjs.raft.node import Raft
 from refjs.replica.entries import GroupCodec
 from refjs.replica.metadata_entries import AssignStream, read_assignments
 from refjs.replica.replica import Replica
-from refjs.storage.disk import Disk
+from refjs.replica.stream_files import StreamFiles
+from refjs.storage.cipher import Keyring
 from refjs.storage.memory import MemoryDisk
+from refjs.stream.copied import MIRROR
+from refjs.stream.origins import source_key
 from refjs.stream.stream import Stream
 from refjs.types.records import SequenceInfo
-from refjs.types.units import Nanos
+from refjs.types.units import Nanos, Seq
 from sim.histories.history import History
 from sim.histories.ledger import Ledger
-from sim.histories.records import Settled, Unequal, Unlogged
+from sim.histories.records import Promised, Settled, Unequal, Unlogged
+from sim.world.disk import SimDisk
 
 Facts: TypeAlias = Mapping[str, object]
 """The fields of a state, by name; all can be compared, and none changes any more."""
@@ -37,6 +42,27 @@ EVERY: Final = 16
 """So many entries of a stream's log lie between two looks at what it makes of the consumers."""
 _TEXT_MAX: Final = 200
 _ABSENT: Final = "nothing"
+
+
+class Store(NamedTuple):
+    """What a server starts from."""
+
+    server: str
+    disk: SimDisk
+    keys: Keyring
+
+
+class Promises(NamedTuple):
+    """How far a stream has come, and when one of its consumers last heard an acknowledgement."""
+
+    last_seq: Seq
+    acknowledged: Nanos
+
+
+def promises_of(replica: Replica) -> Promises:
+    """Return what a server that syncs always has on its disk before it answers."""
+    heard = [consumer.ack_floor.last_active for consumer in replica.consumers.values()]
+    return Promises(replica.stream.store.last_seq, max([0, *heard]))
 
 
 @final
@@ -64,12 +90,11 @@ class Auditor:
             self._ledgers[group] = Ledger()
         self._ledgers[group].commit(entries)
 
-    def read_disk(self, server: str, group: str, raft: Raft, disk: Disk, live: Replica | None) -> None:
+    def read_disk(self, store: Store, group: str, raft: Raft, live: Replica | None) -> None:
         """Compare a group's log, ballot and state with those that the server would come to if it started now."""
-        copy, state = MemoryDisk(), raft.state
-        for name in disk.list(f"{group}/"):
-            copy.append(name, disk.read(name))
-        found, log = DiskStore(copy, group, state_elsewhere=group != META).recover(), state.memory_log
+        copy, server, state = _disk_of(store.disk.files(f"{group}/")), store.server, raft.state
+        place = log_of(copy, group, store.keys).settle()
+        found, log = DiskStore(copy, group, place, state_elsewhere=group != META).recover(), state.memory_log
         stored = {entry.index: _facts_of_entry(entry) for entry in found.entries}
         first = log.base_index + 1 if found.snapshot is None else max(log.base_index, found.snapshot.index) + 1
         held = {entry.index: _facts_of_entry(entry) for entry in log.slice(first, log.last_index)}
@@ -78,9 +103,23 @@ class Auditor:
         there["log"] = tuple([(index, facts) for index, facts in stored.items() if index >= first])
         self._compare(server, group, log.last_index, here, "its disk", there)
         if live is not None and here["log"] == there["log"] and not found.damage:
-            replica = _started_anew(copy, group, found, live, state.applied)
+            replica = _started_anew(bodies_of(copy, group, *place), found, live, state.applied)
             whole = _facts_with_bodies(live), "its disk", _facts_with_bodies(replica)
             self._compare(server, group, state.applied, *whole)
+
+    def read_files(self, store: Store, host: StreamHost) -> None:
+        """Compare a stream of a lone server with what the server would come to if it started now."""
+        whole = _facts_with_bodies(host.replica), "its disk", _facts_with_bodies(_opened(store, host, durable=False))
+        self._compare(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
+
+    def read_durable(self, store: Store, host: StreamHost) -> None:
+        """Record where a lone server has answered, and a power failure would take messages or acknowledgements."""
+        told, stored = promises_of(host.replica), promises_of(_opened(store, host, durable=True))
+        who = self._history.now, store.server, host.assignment.group
+        if stored.last_seq < told.last_seq:
+            self._history.add(Promised(*who, "stream", told.last_seq, stored.last_seq))
+        elif stored.acknowledged < told.acknowledged:
+            self._history.add(Promised(*who, "ack", told.acknowledged, stored.acknowledged))
 
     def confirm(self) -> None:
         """Record which acknowledgements servers confirmed, and the log of the stream does not have."""
@@ -116,6 +155,8 @@ class Auditor:
         if looks >= self._due.get(group, 1):
             self._due[group] = 2 * looks
             self.read_back(server, group, index, state)
+            if isinstance(state, Replica) and not state.late_counts.tallies:  # to check would finish the counts
+                state.check_invariants()
 
     def read_back(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
         """Compare a state with what its own snapshot brings back; one whose messages are lost on disk has none."""
@@ -135,9 +176,22 @@ class Auditor:
                 self._history.add(Unequal(self._history.now, server, group, index, field, *told, other))
 
 
-def _started_anew(disk: Disk, group: str, found: Recovered, live: Replica, upto: int) -> Replica:
+def _disk_of(files: Mapping[str, bytes]) -> MemoryDisk:
+    disk = MemoryDisk()
+    for name, data in files.items():
+        disk.append(name, data)
+    return disk
+
+
+def _opened(store: Store, host: StreamHost, *, durable: bool) -> Replica:
+    """Return the replica that a lone server comes to with the files of a stream, or what is ``durable`` of them."""
+    copy, live = _disk_of(store.disk.files(f"streams/{host.assignment.group}", durable=durable)), host.replica
+    return StreamFiles(copy, store.keys, host.assignment).open(live.stream.config, live.profile, set).replica
+
+
+def _started_anew(body_store: GroupBodies, found: Recovered, live: Replica, upto: int) -> Replica:
     """Return the replica that a server comes to with what it has ``found`` on the disk."""
-    body_store, codec = bodies_of(disk, group, f"{group}/log", None), GroupCodec()
+    codec = GroupCodec()
     if found.snapshot is None:
         replica = Replica(live.stream.config, live.stream.created, live.profile, body_store)
     else:
@@ -159,6 +213,9 @@ def facts_of(state: Replica | JetStream) -> Facts:
         return _facts_of_streams(state.assignments())
     facts: dict[str, object] = {"revision": state.revision, "refilling": state.refilling}
     facts |= _facts_of_stream(state.stream)
+    for key in (MIRROR, *map(source_key, state.stream.config.sources or ())):
+        copied = state.positions.find(key)
+        facts[f"place in the origin {key}".strip()] = None if copied is None else (copied.seq, copied.identity)
     for name, consumer in state.consumers.items():
         facts |= {f"{field} of {name}": value for field, value in _facts_of_consumer(consumer).items()}
     return facts
@@ -173,6 +230,7 @@ def _facts_of_stream(stream: Stream) -> Facts:
         "last message ID": stream.last_msg_id,
         "message IDs": tuple([(each, window.find(each, stream.stamp)) for each in window.ages]),
         "duplicate window": window.window,
+        "next expiry": stream.next_deadline(),
         "schedules": tuple(sorted(stream.schedules.fired.items())),
         "sequences": (store.first_seq, store.last_seq),
         "times of the first and last message": (store.first_ts, store.last_ts),

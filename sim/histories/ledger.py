@@ -41,10 +41,12 @@ Difference = tuple[str, object, object]
 class _Delivery:
     """A message that went out and is not answered."""
 
-    __slots__ = ("count", "until")
+    __slots__ = ("count", "is_put_off", "until")
 
     def __init__(self, until: Nanos) -> None:
         self.count = 1
+        self.is_put_off = False
+        """Whether a client has asked for it at ``until``, and not before."""
         self.until: Nanos | None = until
         """When its ack wait is over; None where it is wanted at once, or where nothing can be said."""
 
@@ -65,6 +67,8 @@ class _Account:
             case Deliver() if entry.revision == self._revision:
                 for seq in entry.seqs:
                     self._deliver(seq, entry.stamp)
+            case Acknowledge() | Terminate() if self._config.ack_policy is AckPolicy.ALL:
+                self.unanswered = {seq: known for seq, known in self.unanswered.items() if seq > entry.seq}
             case Acknowledge() | Terminate():
                 self.unanswered.pop(entry.seq, None)
             case AcknowledgeEach():
@@ -72,11 +76,12 @@ class _Account:
                     self.unanswered.pop(seq, None)
             case Extend() if entry.seq in self.unanswered:
                 known = self.unanswered[entry.seq]
-                known.until = entry.stamp + self._wait(known.count)
+                known.until, known.is_put_off = entry.stamp + self._wait(known.count), False
             case Refuse() if entry.seq in self.unanswered:
                 known = self.unanswered[entry.seq]
                 grown = self._wait(known.count) - self._wait(1)
                 known.until = entry.stamp + entry.delay + grown if entry.delay > 0 else None
+                known.is_put_off = entry.delay > 0
             case Reset():
                 self.unanswered.clear()
                 self._revision, self._highest = self._revision + 1, 0
@@ -96,7 +101,7 @@ class _Account:
         known = self.unanswered.get(seq)
         if known is not None:
             known.count += 1
-            known.until = stamp + self._wait(known.count)
+            known.until, known.is_put_off = stamp + self._wait(known.count), False
         elif seq > self._highest:  # else it was answered before it could go out again
             self._highest = seq
             self.unanswered[seq] = _Delivery(stamp + self._wait(1))
@@ -146,7 +151,7 @@ class Ledger:
         may_go = self._removes or any(limit > 0 for limit in limits) or config.allow_rollup_hdrs or config.allow_msg_ttl
         for name, account in self._accounts.items():
             consumer = replica.consumers.get(name)
-            if consumer is None or consumer.config.ack_policy is not AckPolicy.EXPLICIT:
+            if consumer is None or not _is_followed(consumer.config):
                 continue
             there = {seq: known for seq, known in account.unanswered.items() if seq in store}
             if config.retention is not Retention.LIMITS and not may_go and len(there) < len(account.unanswered):
@@ -178,6 +183,11 @@ class Ledger:
                 self._removes = True
 
 
+def _is_followed(config: ConsumerConfig) -> bool:
+    """Tell whether an account says all: no answer to a later message settles one that was given up."""
+    return config.ack_policy is AckPolicy.EXPLICIT or (config.ack_policy is AckPolicy.ALL and config.max_deliver <= 0)
+
+
 def _settled_by(entry: ConsumerEntry) -> Sequence[Seq]:
     if isinstance(entry, AcknowledgeEach):
         return entry.seqs
@@ -196,5 +206,7 @@ def _compared(consumer: Consumer, there: dict[Seq, _Delivery]) -> Iterator[Diffe
         count = consumer.deliveries.get(seq, 1)
         if count != known.count:
             yield f"delivery count of message {seq} of {consumer.name}", count, known.count
+        if known.is_put_off and known.until is not None and seq in due and consumer.stamp < known.until:
+            yield f"time at which message {seq} of {consumer.name} is due", consumer.stamp, known.until
         if known.until is not None and seq in pending and seq not in due and pending[seq].deadline != known.until:
             yield f"ack wait of message {seq} of {consumer.name}", pending[seq].deadline, known.until

@@ -493,16 +493,18 @@ class Voted(msgspec.Struct, frozen=True, tag="voted", omit_defaults=True):
 
 @final
 class Promised(msgspec.Struct, frozen=True, tag="promised", omit_defaults=True):
-    """A server of a Raft group told what its disk did not have yet, so that a loss of power could have taken it back.
+    """A server told what its disk did not have yet, so that a loss of power could have taken it back.
 
     It told its ``vote`` in the term ``told``, or that its ``log`` is stored up to that index, or it ended the ``fence``
-    of a server that has lost its disk, which takes the log up to there.  The disk had come to ``stored``.
+    of a server that has lost its disk, which takes the log up to there.  Or it is alone, syncs always, and answered
+    clients when its ``stream`` had come to that sequence, or it had heard an ``ack`` at that time.
+    The disk had come to ``stored``.
     """
 
     at: Nanos
     server: str
     group: str
-    what: Literal["vote", "log", "fence"]
+    what: Literal["vote", "log", "fence", "stream", "ack"]
     told: int
     stored: int
 

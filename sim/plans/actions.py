@@ -18,6 +18,8 @@ STREAM: Final = "ORDERS"
 CONSUMER: Final = "worker"
 ADMINISTRATOR: Final = "admin"
 """The endpoint of the client that adds and changes streams and consumers."""
+RECORDED_TRACES: Final = 1_000
+"""Of so many random traces of each kind the answers are recorded (``refjs.conform.families.recorded``)."""
 
 Count: TypeAlias = Annotated[int, msgspec.Meta(ge=1)]
 Name: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_-]+$")]
@@ -33,6 +35,17 @@ class Ids(StrEnum):
     """The n-th message has the ID of every other such publisher's n-th: one of them is stored."""
     NONE = "none"
     """No IDs: a publish whose outcome is unknown is not tried again, for that might store it twice."""
+
+
+@unique
+class Ending(StrEnum):
+    """How servers end that a client has restarted."""
+
+    KILL = "kill"
+    POWER = "power"
+    """They lose what they have not synced; a lone server only where the script has no consumers, else it is killed."""
+    LOST_DISK = "lost_disk"
+    """They are killed; where three or more keep the streams, one of them comes back with an empty disk."""
 
 
 class _Action(msgspec.Struct, frozen=True, tag_field="do", forbid_unknown_fields=True):
@@ -158,6 +171,8 @@ class Burst(_Action, tag="burst", frozen=True):
     size: Count = 5
     atomic: bool = False
     stream: Name = STREAM
+    together: bool = False
+    """Whether they leave in one write, so that the server has them in one turn."""
 
 
 @final
@@ -215,6 +230,8 @@ class Work(_Action, tag="work", frozen=True):
     """It takes no notice when a server ends its pull, and waits until that would have expired."""
     stream: Name = STREAM
     consumer: Name = CONSUMER
+    nak_again: Millis = 0
+    """How many more times it gives back what it has given back before."""
 
 
 @final
@@ -246,13 +263,14 @@ class Play(_Action, tag="play", frozen=True):
 
     ``scripts`` names generated cases, as in ``streams/limits/*``, or random traces, as ``random/streams/7`` and
     ``random/consumers/7``.  Their streams get so many ``replicas``.  With ``restarts`` they are stored in files, and
-    all servers are killed up to so many times in each script, where the client waits for nothing.
+    all servers come to that ``ending`` up to so many times in each script, where the client waits for nothing.
     """
 
     client: Name
     scripts: tuple[str, ...]
     replicas: Count = 1
     restarts: Millis = 0
+    ending: Ending = Ending.KILL
 
 
 @final
@@ -264,6 +282,21 @@ class Backup(_Action, tag="backup", frozen=True):
     copy: Name = "COPY"
     consumers: bool = False
     """Its consumers are restored, too; one that pushes sends what ``copy`` holds to the same clients."""
+
+
+@final
+class Meddle(_Action, tag="meddle", frozen=True):
+    """A client asks ``count`` times, on three connections and without waiting, for changes of the streams M1 and M2.
+
+    They are created, scaled, moved and deleted, and so are their consumers; ``wishes`` is what that is drawn from.  At
+    ``try_ms`` those that are left must work.
+    """
+
+    client: Name
+    count: Count
+    try_ms: Millis
+    every_ms: Millis = 100
+    wishes: Annotated[int, msgspec.Meta(ge=0)] = 0
 
 
 @final
@@ -285,6 +318,15 @@ class Update(_Action, tag="update", frozen=True):
 
     config: dict[str, object]
     stream: Name = STREAM
+
+
+@final
+class UpdateConsumer(_Action, tag="update_consumer", frozen=True):
+    """An administrator changes a consumer that the plan has added: ``config`` holds what is to be different."""
+
+    config: dict[str, object]
+    stream: Name = STREAM
+    consumer: Name = CONSUMER
 
 
 @final
@@ -329,7 +371,7 @@ class Step(_Action, tag="step", frozen=True):
     event: str
 
 
-Administration: TypeAlias = Purge | Update | PauseConsumer | Delete | DeleteMessages | RemovePeer
+Administration: TypeAlias = Purge | Update | UpdateConsumer | PauseConsumer | Delete | DeleteMessages | RemovePeer
 """What is asked once: the answer counts, whatever it says."""
 
 Action: TypeAlias = (
@@ -339,6 +381,7 @@ Action: TypeAlias = (
     | Ask
     | Purge
     | Update
+    | UpdateConsumer
     | PauseConsumer
     | Delete
     | DeleteMessages
@@ -355,14 +398,22 @@ Action: TypeAlias = (
     | Converse
     | Play
     | Backup
+    | Meddle
     | Crash
     | Step
 )
 
 Serving: TypeAlias = Publish | Contend | KeyValue | Burst | Send | Pull | Work | Follow | Inspect
 """What a client of its own does, under its name."""
-Examination: TypeAlias = Converse | Play | Backup
+Examination: TypeAlias = Converse | Play | Backup | Meddle
 """What a client asks step by step, when those before it are done."""
+
+
+_ENDINGS: Final = {
+    Ending.KILL: "in each the servers are killed",
+    Ending.POWER: "in each the power fails",
+    Ending.LOST_DISK: "in each the servers are killed and one loses its disk",
+}
 
 
 def usual(
@@ -400,22 +451,30 @@ def describe_action(action: Action) -> str:
             return f"{action.stream} is scaled to {_replicas(action.replicas)}"
         case Ask():
             return f"the servers are asked for {action.request}{_more(action.body)}"
-        case Converse():
-            return f"{action.client} holds {counted(len(action.vectors), 'conversation')} of the conformance corpus"
-        case Play():
-            killing = f", and servers are killed {counted(action.restarts, 'time')} in each" if action.restarts else ""
-            scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
-            return f"{action.client} plays {scripts} with {_replicas(action.replicas)}{killing}"
-        case Backup():
-            return f"{action.client} takes a backup of {action.stream}, and restores it as {action.copy}"
+        case Converse() | Play() | Backup() | Meddle():
+            return f"{action.client} {_describe_examination(action)}"
         case Crash():
             return f"{action.client} crashes, and is back {action.lasting_ms / 1000:g} s later"
         case Step():
             return action.event
-        case Purge() | Update() | PauseConsumer() | Delete() | DeleteMessages() | RemovePeer():
+        case Purge() | Update() | UpdateConsumer() | PauseConsumer() | Delete() | DeleteMessages() | RemovePeer():
             return _describe_administration(action)
         case _:
             return f"{action.client} {_describe_serving(action)}"
+
+
+def _describe_examination(action: Examination) -> str:
+    match action:
+        case Converse():
+            return f"holds {counted(len(action.vectors), 'conversation')} of the conformance corpus"
+        case Play():
+            killing = f", and {_ENDINGS[action.ending]} {counted(action.restarts, 'time')}" if action.restarts else ""
+            scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
+            return f"plays {scripts} with {_replicas(action.replicas)}{killing}"
+        case Backup():
+            return f"takes a backup of {action.stream}, and restores it as {action.copy}"
+        case Meddle():
+            return f"meddles {counted(action.count, 'time')} with streams of its own"
 
 
 def _describe_serving(action: Serving) -> str:
@@ -458,6 +517,8 @@ def _describe_administration(action: Administration) -> str:
             return f"{what} is purged{kept}{before}"
         case Update():
             return f"{action.stream} is changed{_more(action.config)}"
+        case UpdateConsumer():
+            return f"{action.stream}/{action.consumer} is changed{_more(action.config)}"
         case PauseConsumer():
             name = f"{action.stream}/{action.consumer}"
             return f"{name} is paused for {action.lasting_ms / 1000:g} s" if action.lasting_ms else f"{name} is resumed"
@@ -476,8 +537,9 @@ def _manner(work: Work) -> str:
     """Return how a client treats what it is given."""
     slowly = f", {work.work_ms / 1000:g} s on each message" if work.work_ms else ""
     delay = f" for {work.nak_delay_ms / 1000:g} s" if work.nak_delay_ms else ""
+    again = f" {work.nak_again + 1} times" if work.nak_again else ""
     manners = (
-        (work.nak_one_in, f"gives one in {work.nak_one_in} back{delay}"),
+        (work.nak_one_in, f"gives one in {work.nak_one_in} back{again}{delay}"),
         (work.term_one_in, f"terminates one in {work.term_one_in}"),
         (work.forget_one_in, f"forgets one in {work.forget_one_in}"),
         (work.ignore_one_in, f"never answers one in {work.ignore_one_in}"),

@@ -30,10 +30,12 @@ _HEADER: Final = (
 )
 _READING_ORDER: Final = ("scenario", "seed", "setup", "clients", "faults", "heal_ms", "end_ms", "came_to")
 
-_SELDOM: Final = ("step_us", "profile", "quicker", "snapshot_entries", "tags")
+_SELDOM: Final = ("step_us", "profile", "quicker", "snapshot_entries", "snapshot_part", "tags")
 """What a set-up says only where there is something to say."""
 
-_SELDOM_DONE: Final = frozenset({"again_after_ms", "ignore_one_in", "seq", "max_memory", "sync_interval_ms"})
+_SELDOM_DONE: Final = frozenset(
+    {"again_after_ms", "ignore_one_in", "nak_again", "seq", "max_memory", "sync_interval_ms", "together"}
+)
 """What a step says only where it is not 0."""
 
 _CHOICES: Final = {

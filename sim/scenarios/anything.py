@@ -8,24 +8,51 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from refjs.cluster.recovery.single_replica_recovery import PATIENCE
 from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND
 from sim.checkers.catalogue import PROPERTY_IDS
+from sim.clients.meddler import PATIENCE_NS, TAGS
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.lone_server import LoneServer
 from sim.cluster.small_sizes import small_sizes
+from sim.faults import (
+    BitFlips,
+    Fault,
+    Kill,
+    LostDisk,
+    MisdirectedWrites,
+    Quota,
+    Rekey,
+    Replace,
+    StaleRestore,
+    Truncation,
+)
 from sim.histories.history import History
-from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Backup, Converse, Play, Publish, Pull
+from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Backup, Converse, Ending, Meddle, Play, Publish, Pull
 from sim.plans.plan import Plan
-from sim.scenarios.drawing import BEGIN_MS, CALM_MS, add_stream, draw, random_script
-from sim.scenarios.drawn_fields import one, vectors
+from sim.scenarios.drawing import (
+    BEGIN_MS,
+    CALM_MS,
+    SNAPSHOTS,
+    add_stream,
+    calm,
+    draw,
+    random_script,
+    scope_of,
+    with_fault,
+)
+from sim.scenarios.drawn_fields import any_size, drawn, one, some, vectors
+from sim.scenarios.judgement import STANDS
 from sim.scenarios.power_cuts import FORGOTTEN
 from sim.scenarios.scenario import Scenario
 from sim.world.network import Network
-from sim.world.setup import Setup, Weather
+from sim.world.setup import Setup, Weather, server_name
 from sim.world.world import World
 
 _LATER: Final = frozenset({"P12", "L1", "L4"})
 """What is asked of copies, and of longer runs than these."""
+_OF_GROUPS: Final = ("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R9", "R10", "R11", "R12")
 _PASSING_MS: Final = 1_000
 """How long one of the streams is there."""
 _LAST_MS: Final = 90_000
@@ -35,8 +62,18 @@ _NEAR_NS: Final = 50_000
 _CASES: Final = 24
 _TRACES: Final = 3
 """So many cases and random traces one server plays in a run; a cluster fewer."""
+_RESCUED_MS: Final = 20_000
+"""By when a leader has given up that has lost its majority, and the operator could begin."""
+_ROUNDS: Final = 50
+_SETTLED_MS: Final = 8_000
+"""After how long all streams have come to the servers that they were told to."""
 _SCRIPT_MS: Final = 1_500
 _RESTART_MS: Final = 3_000
+_LONGEST_MS: Final = 30_000
+"""How long the longest scripts take; a cluster has no time for them, where waiting costs something."""
+_GIVEN_UP: Final = frozenset({"P8", "R13"})
+"""Nothing expires in a stream that waits for its operator, and the only replica goes on without what it has lost."""
+_DAMAGES: Final[tuple[type[Fault], ...]] = (BitFlips, BitFlips, Truncation, StaleRestore, MisdirectedWrites, LostDisk)
 
 
 def anything() -> Scenario:
@@ -72,7 +109,31 @@ def scripts() -> Scenario:
         partial(_alone_or_not, as_served=True),
         _playing,
         clients=(),
-        properties=("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R9", "R10", "R11", "R12", "M5"),
+        properties=(*_OF_GROUPS, "M5"),
+    )
+
+
+def damage() -> Scenario:
+    """Return the scenario in which files are damaged beyond what the promise covers: much may be lost."""
+    return Scenario(
+        "damage",
+        "Files of any servers are damaged, also the only ones: do they go on, and is nothing made up?",
+        partial(_alone_or_not, as_served=True),
+        _damaging,
+        clients=(),
+        properties=tuple(sorted(STANDS - _GIVEN_UP)),
+    )
+
+
+def meddling() -> Scenario:
+    """Return the scenario in which administrators get in each other's way, amid faults."""
+    return Scenario(
+        "meddling",
+        "Streams are created, scaled, moved and deleted by several at once: do those that are left work?",
+        partial(_alone_or_not, as_served=True),
+        _meddling,
+        clients=(),
+        properties=(*_OF_GROUPS, "R8", "R13", "M5", "M7"),
     )
 
 
@@ -82,6 +143,59 @@ def small(scenario: Scenario) -> Scenario:
     return dataclasses.replace(scenario, name=f"{scenario.name}_small", question=question, within=small_sizes)
 
 
+def with_scripts(plan: Plan, names: tuple[str, ...]) -> Plan:
+    """Return a plan of ``scripts`` that plays others, and has the time for them."""
+    (playing,) = plan.clients or ()
+    assert isinstance(playing, Play)
+    is_alone = plan.setup is not None and plan.setup.servers == 1
+    each_ms = _SCRIPT_MS + (0 if is_alone else _RESTART_MS * playing.restarts)
+    end_ms = 2 * CALM_MS + each_ms * len(names) + (_LONGEST_MS if is_alone else _RESTART_MS)
+    return replace(plan, clients=(replace(playing, scripts=names),), end_ms=end_ms)
+
+
+def one_conversation(vector: str, servers: int) -> Plan:
+    """Return a plan of ``conversations`` in which nothing else goes on."""
+    setup = Setup(servers=servers, quicker=8, snapshot_entries=10)
+    return Plan(1, _LAST_MS, (), (Converse(CALM_MS, "x1", (vector,)),), setup, "conversations", 0)
+
+
+def _meddling(rng: Rng, servers: tuple[str, ...]) -> Plan:
+    """Draw servers with tags, how quickly they are asked, limits for the account, and a few faults."""
+    del servers
+    count, every_ms = one(rng, (1, 3, 3, 4, 4, 5)), one(rng, (3, 20, 100))
+    tags = {server_name(number): some(rng, TAGS) for number in range(1, count + 1)}
+    setup = Setup(count, quicker=8, snapshot_entries=one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0, tags=tags)
+    heal_ms = BEGIN_MS + _ROUNDS * max(every_ms, 20)
+    try_ms = heal_ms + _SETTLED_MS
+    asking = Meddle(BEGIN_MS, "x1", _ROUNDS, try_ms, every_ms, rng.below(1 << 32))
+    plan = Plan(heal_ms, try_ms + PATIENCE_NS // MILLISECOND + CALM_MS, (), (asking,), setup)
+    if rng.below(3) == 0:
+        plan = replace(plan, faults=(drawn(rng, Quota, scope_of(plan)),))
+    for _ in range(rng.below(4)):
+        plan = with_fault(rng, plan)
+    return plan
+
+
+def _damaging(rng: Rng, servers: tuple[str, ...]) -> Plan:
+    """Draw damage when streams hold something, and ends of the same servers before and behind it."""
+    del servers
+    plan = calm(rng)
+    scope = dataclasses.replace(scope_of(plan), from_ms=BEGIN_MS + _PASSING_MS)
+    faults: list[Fault] = []
+    for _ in range(any_size(rng, 4)):
+        lasting = {"lasting_ms": rng.between(50, 500), "target": one(rng, scope.servers)}
+        faults.append(drawn(rng, one(rng, _DAMAGES), scope, **lasting))
+        if rng.below(2):
+            faults.append(drawn(rng, Kill, scope, **lasting))
+    if len(scope.servers) > 1 and rng.below(4) == 0:  # most machines die, and the operator rescues the rest
+        gone = scope.servers[len(scope.servers) // 2 :]
+        faults += [Replace(plan.heal_ms - _PASSING_MS // 2, 500, server, 500) for server in gone]
+        plan = replace(plan, end_ms=plan.end_ms + _RESCUED_MS)
+    if rng.below(4) == 0:
+        faults.append(drawn(rng, Rekey, scope, lasting_ms=50, targets=scope.servers))
+    return replace(plan, faults=tuple(faults), end_ms=plan.end_ms + PATIENCE // MILLISECOND)
+
+
 def _playing(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Draw how many servers there are, how often they are killed, and scripts of as many kinds as may be."""
     from sim.clients.scripts import kinds  # noqa: PLC0415 - it takes seconds to write all cases
@@ -89,12 +203,13 @@ def _playing(rng: Rng, servers: tuple[str, ...]) -> Plan:
     del servers
     count, entries = one(rng, (1, 1, 1, 3)), one(rng, (3, 10))
     setup = Setup(count, _NEAR_NS, Weather(_NEAR_NS // 5), routes_end=True, quicker=8, snapshot_entries=entries)
-    restarts = one(rng, (0, 0, 1, 3)) if count == 1 else rng.below(2)
+    restarts = one(rng, (0, 0, 1, 3)) if count == 1 else rng.below(3)
     names = [one(rng, one(rng, kinds())) for _ in range(_CASES // count)]
     names += [random_script(rng) for _ in range(_TRACES // count)]
-    each_ms = _SCRIPT_MS + (_RESTART_MS * restarts if count > 1 else 0)
-    playing = Play(CALM_MS, "x1", tuple(names), one(rng, (1, count, count)), restarts)
-    return Plan(1, 2 * CALM_MS + each_ms * len(names), (), (playing,), setup)
+    replicas = one(rng, (1, count, count))
+    ending = one(rng, tuple(each for each in Ending if replicas > 1 or each is not Ending.LOST_DISK))
+    playing = Play(CALM_MS, "x1", (), replicas, restarts, ending if restarts else Ending.KILL)
+    return with_scripts(Plan(1, 2, (), (playing,), setup), tuple(names))
 
 
 def _talking(rng: Rng, servers: tuple[str, ...]) -> Plan:

@@ -12,8 +12,9 @@ from msgspec.structs import replace
 
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
-from sim.faults import Fate, Fault, LostDisk, PowerFailure, SlowDisk, Upgrade
+from sim.faults import Fate, Fault, LostDisk, Partition, Pause, PowerFailure, SlowDisk, StepDown, Upgrade
 from sim.plans.actions import (
+    RECORDED_TRACES,
     Action,
     AddConsumer,
     AddStream,
@@ -25,6 +26,7 @@ from sim.plans.actions import (
     Delete,
     Ids,
     Inspect,
+    Meddle,
     Play,
     Publish,
     Pull,
@@ -33,11 +35,22 @@ from sim.plans.actions import (
     Send,
     Step,
     Update,
+    UpdateConsumer,
     Work,
     clients_of,
 )
 from sim.plans.plan import Plan
-from sim.scenarios.drawn_fields import NotDrawnError, Scope, any_size, drawn, one, vectors
+from sim.scenarios.drawn_fields import (
+    ELECTION_MS,
+    NotDrawnError,
+    Scope,
+    any_size,
+    drawn,
+    once_more,
+    one,
+    soon_after,
+    vectors,
+)
 from sim.scenarios.maintenance import can_be_operated, with_operator, with_time
 from sim.scenarios.survivable_faults import damages, survivable
 from sim.world.setup import Setup
@@ -79,7 +92,8 @@ _FEATURES: Final = (
     "streams/ttl*",
 )
 """Conversations about what the clients here do not ask for."""
-_SPECIAL: Final = (AddStream, AddConsumer, Scale, Ask, Update, Delete, Crash, Send, Converse, Play, Backup, Step)
+_CHANGING: Final = (Scale, Ask, Update, UpdateConsumer, Delete)
+_SPECIAL: Final = (AddStream, AddConsumer, *_CHANGING, Crash, Send, Converse, Play, Backup, Meddle, Step)
 """The actions that are drawn here, or, as steps of Raft, not at all; all others are drawn by their fields."""
 _OTHERS: Final = tuple(kind for kind in get_args(Action) if kind not in _SPECIAL)
 _LASTING: Final = ("retention", "storage")
@@ -87,23 +101,30 @@ _LASTING: Final = ("retention", "storage")
 _FAULTS: Final = tuple(kind for kind in get_args(Fault) if kind is not Upgrade)
 
 
-def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
-    """Draw a plan; how many servers there are is drawn, too."""
-    del servers
+def calm(rng: Rng) -> Plan:
+    """Draw the servers and what clients do, and no fault."""
     setup = Setup(
         servers=one(rng, (1, 1, 3, 3, 3, 3, 3, 5)),
         quicker=8,
         snapshot_entries=one(rng, SNAPSHOTS),
+        snapshot_part=one(rng, (0, 512, 4_096)),
         routes_end=rng.below(2) == 0,
     )
     heal_ms = BEGIN_MS + one(rng, (2_000, 4_000, 8_000))
-    clients = _clients(rng, setup, heal_ms)
-    plan = Plan(heal_ms, heal_ms + QUIET_MS, (), clients, setup)
+    return Plan(heal_ms, heal_ms + QUIET_MS, (), _clients(rng, setup, heal_ms), setup)
+
+
+def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
+    """Draw a plan; how many servers there are is drawn, too."""
+    del servers
+    plan = calm(rng)
     if rng.below(4) == 0:
         plan = with_operator(rng, plan, scope_of)
-        heal_ms, clients = plan.heal_ms, plan.clients or ()
+    heal_ms, clients = plan.heal_ms, plan.clients or ()
     for _ in range(any_size(rng, 8) if rng.below(16) else 0):
         plan = with_fault(rng, plan)
+    if (plan.setup or Setup()).servers > 1 and rng.below(3) == 0:
+        plan = _with_changing_leaders(rng, plan)
     if rng.below(6) == 0:
         plan = _with_blackout(rng, plan)
     if rng.below(4) == 0:
@@ -117,8 +138,9 @@ def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
 
 
 def random_script(rng: Rng) -> str:
-    """Draw the name of one of the oracle's random traces."""
-    return f"random/{one(rng, ('streams', 'consumers'))}/{rng.below(1 << 32)}"
+    """Draw the name of one of the oracle's random traces; mostly of those whose answers are recorded."""
+    number = rng.below(RECORDED_TRACES if rng.below(4) else 1 << 32)
+    return f"random/{one(rng, ('streams', 'consumers'))}/{number}"
 
 
 def scope_of(plan: Plan) -> Scope:
@@ -140,11 +162,36 @@ def with_fault(rng: Rng, plan: Plan) -> Plan:
     """Return the plan with one more fault, where one was drawn that the promise covers."""
     for _ in range(3):
         with suppress(NotDrawnError):
-            fault = drawn(rng, one(rng, _FAULTS), scope_of(plan))
+            fault = _next_fault(rng, plan)
             more = with_time(replace(plan, faults=(*plan.faults, fault)))
-            if is_covered(more):
+            if fault.at_ms <= plan.heal_ms and is_covered(more):
                 return more
     return plan
+
+
+def _next_fault(rng: Rng, plan: Plan) -> Fault:
+    """Draw a fault at any time, or just behind another one, or one of those again."""
+    way = rng.below(6) if plan.faults else -1
+    if way == 0:
+        return once_more(rng, plan.faults)
+    timing = {"at_ms": soon_after(rng, plan.faults)} if way in {1, 2} else {}
+    fault: Fault = drawn(rng, one(rng, _FAULTS), scope_of(plan), **timing)
+    return fault
+
+
+def _with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
+    """Return the plan with one leader after the other deposed amid its work, so that each leads more than once.
+
+    They live on, and with them whatever they have not forgotten.
+    """
+    faults, at = list(plan.faults), BEGIN_MS + rng.between(100, 1_000)
+    while at < plan.heal_ms:
+        lasting = rng.between(*ELECTION_MS)
+        cut_off = Partition(at, lasting), Partition(at, lasting, heard=True)
+        ways: tuple[Fault, ...] = (*cut_off, Pause(at, lasting), StepDown(at, 300, 100))
+        faults.append(one(rng, ways))
+        at += faults[-1].lasting_ms + any_size(rng, 500)
+    return replace(plan, faults=tuple(faults))
 
 
 def _with_blackout(rng: Rng, plan: Plan) -> Plan:
@@ -254,6 +301,7 @@ def _two_paces(rng: Rng, servers: int) -> tuple[Action, ...]:
         Work(0, "q1", ignore_one_in=one(rng, (0, 5)), stream=stream, consumer=quick),
         Work(0, "q2", 3, work_ms=50, ignore_one_in=one(rng, (0, 7)), stream=stream, consumer=slow),
         Inspect(0, "i1", 200, stream),
+        *([Delete(BEGIN_MS + 3_000, stream, slow)] if rng.below(2) else []),
     )
 
 
@@ -268,13 +316,16 @@ def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
     actions: tuple[Action, ...] = (*streams, *consumers)
     plan = Plan(heal_ms, heal_ms + 1, (), actions, setup)
     scope = scope_of(plan)
-    names = iter(f"{letter}{number}" for number in range(1, 9) for letter in "pq")
+    names = iter(f"{letter}{number}" for number in range(1, 12) for letter in "pq")
     for stream in streams:
         publisher = publish(rng, scope, next(names), stream.stream, at_ms=0, count=one(rng, (50, 200, 400)))
         actions = (*actions, _again_later(rng, publisher, stream.config))
         if "allow_atomic" in stream.config and rng.below(2):
             burst = drawn(rng, Burst, scope, client=next(names), stream=stream.stream, atomic=True, at_ms=0)
             actions = (*actions, burst)
+        elif rng.below(3) == 0:
+            given = {"client": next(names), "stream": stream.stream, "count": one(rng, (5, 30)), "at_ms": 0}
+            actions = (*actions, drawn(rng, Burst, scope, **given, atomic=False, together=True))
     for consumer in consumers:
         where = {"stream": consumer.stream, "consumer": consumer.consumer, "client": next(names)}
         if consumer.consumer == _PUSHED or rng.below(2):
@@ -282,6 +333,9 @@ def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
             actions = (*actions, _quick(drawn(rng, Work, scope, **where, at_ms=0, ignore_one_in=ignored)))
         else:
             actions = (*actions, drawn(rng, Pull, scope, **where, at_ms=0))
+        if rng.below(4) == 0:
+            at = rng.between(BEGIN_MS, heal_ms)
+            actions = (*actions, UpdateConsumer(at, {"description": "changed"}, consumer.stream, consumer.consumer))
         if "priority_groups" in consumer.config:
             actions = (*actions, drawn(rng, Pull, scope, **where | {"client": next(names)}, at_ms=0))
     if rng.below(2):
@@ -343,7 +397,8 @@ def _flood(rng: Rng) -> tuple[Action, ...]:
         Delete(at, "MANY", "idle") if interest else Purge(at, "MANY", keep=10),
     )
     stream = AddStream(BEGIN_MS, "MANY", 1, config={"retention": kind})
-    return (stream, *keeping, Burst(BEGIN_MS, "m1", 1, 50, size=2_300, stream="MANY"), one(rng, removals))
+    filling = Burst(BEGIN_MS, "m1", 1, 50, size=2_300, stream="MANY", together=True)
+    return (stream, *keeping, filling, one(rng, removals))
 
 
 def _copies(rng: Rng, streams: list[AddStream], servers: int) -> tuple[AddStream, ...]:
@@ -417,6 +472,8 @@ def consumer_config(rng: Rng, stream: AddStream, name: str) -> dict[str, object]
         config["max_ack_pending"] = any_size(rng, 30)
     if stream.config.get("retention") == "workqueue":
         return config
+    if rng.below(5) == 0:
+        config["ack_policy"] = "all"
     if rng.below(4) == 0:
         config["filter_subject"] = f"{stream.stream.lower()}.{one(rng, _TOKENS)}"
     if rng.below(4) == 0:

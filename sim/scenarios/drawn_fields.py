@@ -13,7 +13,10 @@ from typing import Annotated, Final, TypeAlias, TypeVar, final, get_args, get_or
 import msgspec
 
 from refjs.types.rng import Rng
-from sim.faults import LEADER, HandOver
+from sim.faults import LEADER, Fault, HandOver
+
+ELECTION_MS: Final = 600, 2_000
+"""About so long a leader of a quick cluster must be away until another one leads."""
 
 T = TypeVar("T")
 S = TypeVar("S", bound=msgspec.Struct)
@@ -62,6 +65,18 @@ def any_size(rng: Rng, most: int) -> int:
     return 1 + rng.below(min(most, 1 << rng.below(most.bit_length() + 1)))
 
 
+def soon_after(rng: Rng, earlier: Sequence[Fault]) -> int:
+    """Draw a time just behind the beginning or the end of one of the last faults: servers are busy with it then."""
+    before = one(rng, earlier[-3:])
+    return before.at_ms + one(rng, (0, before.lasting_ms, before.lasting_ms)) + any_size(rng, 400) - 1
+
+
+def once_more(rng: Rng, earlier: Sequence[Fault]) -> Fault:
+    """Draw one of the last faults again, just behind its end: what had begun to heal is broken off."""
+    before = one(rng, earlier[-3:])
+    return msgspec.structs.replace(before, at_ms=before.at_ms + before.lasting_ms + any_size(rng, 400))
+
+
 _THEMES: Final = {
     "api": "als",
     "clusters": "acdfilmorst",
@@ -99,7 +114,7 @@ def _targets(rng: Rng, scope: Scope) -> tuple[str, ...]:
 
 _KNOWN: Final[Mapping[str, Draw]] = {
     "at_ms": lambda rng, scope: rng.between(scope.from_ms, scope.until_ms),
-    "lasting_ms": lambda rng, _scope: 50 + any_size(rng, 4_000),
+    "lasting_ms": lambda rng, _scope: one(rng, (50 + any_size(rng, 4_000), rng.between(*ELECTION_MS))),
     "target": _target,
     "targets": _targets,
     "isolated": _targets,
@@ -126,6 +141,7 @@ _KNOWN: Final[Mapping[str, Draw]] = {
     "max_bytes": _upto(50_000, 500),
     "max_streams": _of(0, 0, 1, 2),
     "max_consumers": _of(0, 0, 1, 2),
+    "off": lambda rng, scope: one(rng, ((), (), some(rng, scope.servers))),
     "tags": _of((), (), ("!jetstream",), ("new",)),
     "sync_interval_ms": _of(0, 20, 500),
     "every_ms": _of(5, 20, 20, 50, 50, 200),
@@ -136,6 +152,8 @@ _KNOWN: Final[Mapping[str, Draw]] = {
     "again_one_in": _of(0, 2, 5),
     "progress_ms": _of(0, 0, 100),
     "nak_one_in": _of(0, 2, 7),
+    "nak_delay_ms": _of(0, 2, 100, 600),
+    "nak_again": _of(0, 0, 1, 2),
     "term_one_in": _of(0, 0, 5),
     "forget_one_in": _of(0, 0, 5),
     "ignore_one_in": _of(0),

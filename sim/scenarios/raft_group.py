@@ -38,7 +38,7 @@ from sim.histories.history import History
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
 from sim.scenarios.drawing import is_covered
-from sim.scenarios.drawn_fields import Scope, any_size, drawn, one
+from sim.scenarios.drawn_fields import Scope, any_size, drawn, once_more, one, soon_after
 from sim.scenarios.everything import chaos
 from sim.scenarios.scenario import Scenario
 from sim.world.network import Network
@@ -141,6 +141,8 @@ def _draw(rng: Rng, servers: tuple[str, ...]) -> Plan:
     for _ in range(rng.between(4, _FAULTS_MAX)):
         kind = one(rng, kinds)
         fault: Fault = drawn(rng, kind, scope, **_timing(rng, plan.faults), **_slowness(rng, kind))
+        if plan.faults and rng.below(4) == 0:
+            fault = once_more(rng, plan.faults)
         more = replace(plan, faults=(*plan.faults, fault))
         if fault.at_ms < _HEAL_MS and is_covered(more):
             plan = more
@@ -158,6 +160,5 @@ def _timing(rng: Rng, earlier: tuple[Fault, ...]) -> dict[str, int]:
     """Draw when a fault strikes, and for how long: for a moment, or for a few elections."""
     timing = {"lasting_ms": one(rng, (any_size(rng, _ELECTION_MS), rng.between(_ELECTION_MS, 8 * _ELECTION_MS)))}
     if earlier and rng.below(4):
-        before = one(rng, earlier[-3:])
-        timing["at_ms"] = before.at_ms + one(rng, (0, before.lasting_ms, before.lasting_ms)) + any_size(rng, 400) - 1
+        timing["at_ms"] = soon_after(rng, earlier)
     return timing

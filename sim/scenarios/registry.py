@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from sim.bad_input import BadInputError
-from sim.scenarios.anything import anything, conversations, scripts, small
+from sim.scenarios.anything import anything, conversations, damage, meddling, scripts, small
 from sim.scenarios.cluster import (
     chaos,
     chaos_of_five,
@@ -64,8 +64,11 @@ _ALL: Final = (
     anything(),
     conversations(),
     scripts(),
+    meddling(),
+    damage(),
     small(anything()),
     small(scripts()),
+    small(damage()),
     raft_group(),
     raft_anything(),
     silent_damage(),

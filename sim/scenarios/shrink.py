@@ -16,8 +16,8 @@ from msgspec.structs import replace
 
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Judgement, Kind
-from sim.histories.records import Invoked
-from sim.plans.actions import Action, Burst, Contend, KeyValue, Publish
+from sim.histories.records import Conversed, Invoked
+from sim.plans.actions import Action, Burst, Contend, Converse, KeyValue, Play, Publish
 from sim.plans.plan import BadPlanError, Plan
 from sim.scenarios.scenario import Run
 
@@ -86,7 +86,12 @@ def size(plan: Plan) -> tuple[int, int, int, int]:
     """Return how big a plan is: its faults, its publishes, its client actions, its length (ms)."""
     actions = plan.clients or ()
     lasting = sum(fault.lasting_ms for fault in plan.faults)
-    return len(plan.faults), sum(map(_publishes, actions)), len(actions), plan.end_ms + lasting
+    return (
+        len(plan.faults),
+        sum(map(_publishes, actions)),
+        sum(max(1, len(_talks(a))) for a in actions),
+        plan.end_ms + lasting,
+    )
 
 
 def _publishes(action: Action) -> int:
@@ -98,6 +103,11 @@ def _publishes(action: Action) -> int:
             return action.count * action.size
         case _:
             return 0
+
+
+def _talks(action: Action) -> tuple[str, ...]:
+    """Return the scripts that an action plays, or the conversations that it holds."""
+    return action.scripts if isinstance(action, Play) else action.vectors if isinstance(action, Converse) else ()
 
 
 def shrink(failing: Run, run: Runner, failure: Failure | None = None) -> Iterator[Progress]:
@@ -220,6 +230,20 @@ def _fewer_faults(best: Run, failure: Failure) -> Steps:
         chunk //= 2
 
 
+def _fewer_talks(best: Run, failure: Failure) -> Steps:
+    """Leave only the script or conversation that went wrong; else the first half of them, or the second."""
+    del failure
+    wrong = [(talk.vector,) for talk in best.history.of(Conversed) if talk.place][:1]
+    for index, action in enumerate(best.plan.clients or ()):
+        names = _talks(action)
+        for fewer in (*wrong, names[: len(names) // 2], names[len(names) // 2 :]) if len(names) > 1 else ():
+            less = replace(action, scripts=fewer) if isinstance(action, Play) else replace(action, vectors=fewer)
+            smaller = yield _with(best.plan, index, less)
+            if smaller is not None:
+                best = smaller
+                break
+
+
 def _fewer_publishes(best: Run, failure: Failure) -> Steps:
     """Let one publisher after the other publish less: by nearly all messages, by half of them, and so on."""
     del failure
@@ -301,5 +325,13 @@ def _with(plan: Plan, index: int, action: Action) -> Plan:
     return replace(plan, clients=(*actions[:index], action, *actions[index + 1 :]))
 
 
-_STEPS: Final = (_ended_earlier, _without_unused, _fewer_faults, _shorter, _fewer_publishes, _fewer_actions)
+_STEPS: Final = (
+    _fewer_talks,
+    _ended_earlier,
+    _without_unused,
+    _fewer_faults,
+    _shorter,
+    _fewer_publishes,
+    _fewer_actions,
+)
 """What makes runs short comes first."""

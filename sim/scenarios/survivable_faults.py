@@ -31,7 +31,7 @@ from sim.faults import (
     StaleRestore,
     Truncation,
 )
-from sim.plans.actions import AddStream, Scale, Send
+from sim.plans.actions import AddStream, Meddle, Scale, Send
 from sim.plans.plan import Plan
 from sim.wording import listed
 from sim.world.setup import Setup
@@ -57,6 +57,7 @@ def survivable(plan: Plan, setup: Setup) -> Cover:
     ]
     servers = min([setup.servers, *(len(fault.members) for fault in plan.faults if isinstance(fault, Reshape))])
     replicas = [action.replicas for action in plan.clients or () if isinstance(action, AddStream | Scale | Send)]
+    replicas += [1 for action in plan.clients or () if isinstance(action, Meddle)]
     of_streams = tuple(fault for fault in plan.faults if not _is_about_metadata(fault))
     for faults, members in ((_one_at_a_time(plan.faults), servers), (of_streams, min([servers, *replicas]))):
         damaged, quorum = _damaged(faults, replace(plan, setup=setup).server_names), members // 2 + 1

@@ -50,6 +50,8 @@ class Habits:
 
 VOTES: Final = ("ballot.a", "ballot.b")
 """How the names of the files end that hold a term and a vote."""
+_EDGE: Final = 24
+"""About so many bytes stand before a record's content: its length, its checksum and its number."""
 
 
 @final
@@ -300,6 +302,21 @@ class SimDisk:
         """Return the names that start with ``prefix``, sorted."""
         return sorted(name for name in self._visible if name.startswith(prefix))
 
+    @property
+    def settled(self) -> int:
+        """So many of all that was ``written`` no power failure would take."""
+        return self.written - len(self._unsynced)
+
+    @property
+    def is_lax(self) -> bool:
+        """Whether the software lets a sync return before the writes are durable."""
+        return self._habits.sync_every_ns > 0
+
+    def files(self, prefix: str, *, durable: bool = False) -> dict[str, bytes]:
+        """Return the files whose names start with ``prefix``, or what a power failure would leave of them at worst."""
+        tier = self._durable if durable else self._visible
+        return {name: bytes(file.data()) for name, file in tier.items() if name.startswith(prefix)}
+
     def sync(self, done: Callable[[], None]) -> None:
         """Make durable all that was written so far, then call ``done``, unless the power fails first."""
         delay = self.sync_ns + self._dice.below(self.jitter_ns + 1)
@@ -316,7 +333,7 @@ class SimDisk:
         """Forget what the process that was killed had not handed to the system."""
         if not self._habits.flush_every_ns:
             return
-        kept = max(0, self._flushed - (self.written - len(self._unsynced)))
+        kept = max(0, self._flushed - self.settled)
         self._unsynced[kept:] = [_Done()] * (len(self._unsynced) - kept)
         self._visible = _copy(self._durable)
         for write in self._unsynced:
@@ -374,7 +391,7 @@ class SimDisk:
         """
         bound = [at for at, write in enumerate(self._unsynced, 1) if _is_bound(write, _directory(name))]
         if bound:
-            self._settle(self.written - len(self._unsynced) + bound[-1])
+            self._settle(self.settled + bound[-1])
         for at, write in enumerate(self._unsynced):
             if isinstance(write, _Link) and write.name == name:
                 self._unsynced[at] = _Replace(write.other, before)
@@ -412,15 +429,18 @@ class SimDisk:
 
     def _settle(self, upto: int) -> None:
         """Move to the durable tier every write up to the count ``upto``."""
-        settled = max(0, upto - (self.written - len(self._unsynced)))
+        settled = max(0, upto - self.settled)
         for write in self._unsynced[:settled]:
             _perform(self._durable, write)
         del self._unsynced[:settled]
 
     def _tear(self, write: _Write) -> None:
-        """Let a part of an append reach the platter; every other write is atomic."""
+        """Let a part of an append reach the platter, often its first bytes or all but its last; the rest is atomic."""
         if isinstance(write, _Append) and write.data:
-            _perform(self._durable, _Append(write.name, write.data[: self._dice.below(len(write.data))]))
+            size = len(write.data)
+            few = self._dice.below(min(size, _EDGE))
+            kept = (self._dice.below(size), few, size - 1 - few)[self._dice.below(3)]
+            _perform(self._durable, _Append(write.name, write.data[:kept]))
 
 
 @final

@@ -6,6 +6,7 @@ of the metadata only.  Which file and which place the disk's own randomness draw
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from enum import StrEnum, unique
 from typing import Final, assert_never, final
@@ -18,6 +19,10 @@ CHUNK: Final = 4096
 _LOG: Final = "/log"
 _META: Final = "_meta_/"
 _BODIES: Final = "/shelf/"
+_KEY: Final = re.compile(r"~\w+")
+"""What says in a file's name which key it is encrypted with."""
+_LONE_META: Final = "meta.log"
+_LONE_STREAMS: Final = "streams/"
 
 
 @unique
@@ -94,14 +99,16 @@ def bring_back(disk: SimDisk, pieces: list[Piece]) -> list[str]:
 
 
 def _belongs(name: str, kind: FileClass) -> bool:
+    name = _KEY.sub("", name)
     match kind:
         case FileClass.LOGS:
-            return name.endswith(_LOG) or _BODIES in name
+            return _belongs(name, FileClass.META) or _belongs(name, FileClass.STREAMS)
         case FileClass.VOTES:
             return name.endswith(VOTES)
         case FileClass.META:
-            return name == f"{_META}log"
+            return name in {f"{_META}log", _LONE_META}
         case FileClass.STREAMS:
-            return (name.endswith(_LOG) and not name.startswith(_META)) or _BODIES in name
+            in_group = name.endswith(_LOG) and not name.startswith(_META)
+            return in_group or _BODIES in name or name.startswith(_LONE_STREAMS)
         case _:
             assert_never(kind)

@@ -30,6 +30,12 @@ class AccountSettings:
     """In files, and in memory."""
     max_streams: int = 0
     max_consumers: int = 0
+    has_jetstream: bool = True
 
 
-Settings: TypeAlias = ServerSettings | AccountSettings
+@final
+class NewKey:
+    """Another key encrypts the store from the next start on; the earlier ones are still known."""
+
+
+Settings: TypeAlias = ServerSettings | AccountSettings | NewKey

@@ -47,6 +47,8 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """How many times quicker than usually elections and heartbeats come; 0 leaves it to the scenario."""
     snapshot_entries: Annotated[int, msgspec.Meta(ge=0)] = 0
     """After how many entries a snapshot takes the place of a group's log; 0 leaves it to the scenario."""
+    snapshot_part: Annotated[int, msgspec.Meta(ge=0)] = 0
+    """In parts of how many bytes servers of a cluster send one another a snapshot; 0 for as many as always."""
     tags: dict[str, tuple[str, ...]] = {}
     """By the name of a server, what streams may ask for in their placement."""
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 import sys
 from argparse import ArgumentParser
 
-from refjs.conform.families import cases
 from refjs.conform.families.recorded import FILE, anywhere, digest_of, key_of, recorded
 from refjs.conform.traces.run import play_here
 from refjs.conform.traces.trace import Trace, has_restarts
+from sim.clients.scripts import all_recorded
 
 
 def answers_to(trace: Trace) -> str:
@@ -26,11 +26,11 @@ def main() -> int:
     parser.add_argument("--anew", action="store_true", help="play all cases, which takes three minutes")
     anew: bool = parser.parse_args().anew
     known, digests = recorded(), dict[str, str]()
-    for case in cases():
-        key = key_of(case.trace)
-        digests[key] = answers_to(case.trace) if anew or key not in known else known[key]
+    for name, trace in all_recorded():
+        key = key_of(trace)
+        digests[key] = answers_to(trace) if anew or key not in known else known[key]
         if digests[key] != known.get(key, digests[key]):
-            print(f"other answers: {case.name}")
+            print(f"other answers: {name}")
     FILE.write_text("".join(f"{key} {digest}\n" for key, digest in digests.items()), encoding="ascii")
     return 0
 

@@ -68,3 +68,11 @@ def test_an_interest_stream_keeps_nothing_for_a_consumer_that_is_yet_to_come() -
     assert verdict("C4", *there, early, late, got(2, 11), holds("n1")).ok
     assert breaks(verdict("C4", *there, early, late, got(2, 11), holds("n1", (1, "v1"))), Kind.LIVENESS, "v1")
     assert breaks(verdict("C4", *there, early, late, holds("n1")), Kind.LIVENESS, "v2", "never reached")
+
+
+def test_an_answer_to_all_before_stands_for_deliveries_that_were_lost() -> None:
+    """Only where the consumer takes one answer for all."""
+    seen = *THREE, got(1, 11), got(3, 13), answered(3, 14), END
+
+    assert verdict("C4", *created(CONSUMER, terms=ConsumerTerms(ack_policy="all")), *seen).ok
+    assert breaks(verdict("C4", *created(CONSUMER, terms=ConsumerTerms()), *seen), Kind.LIVENESS, "v2", "never reached")

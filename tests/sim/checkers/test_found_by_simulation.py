@@ -28,10 +28,12 @@ from sim.faults import (
 )
 from sim.histories.history import History
 from sim.histories.records import Logged
+from sim.plans.actions import AddStream, Publish, Scale, Update
 from sim.plans.plan import Plan
 from sim.scenarios.judgement import judge_run
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
+from sim.world.setup import Setup
 from sim.world.world import World
 from tests.support.raft_net import NAMES, Net
 
@@ -192,3 +194,23 @@ def test_a_deposed_leader_may_learn_of_a_commit_when_most_copies_have_gone() -> 
     (verdict,) = judge_run(net.history, ("R8",)).verdicts
     assert verdict.findings == ()
     assert verdict.examined
+
+
+@pytest.mark.req("STR-CFG-022")
+@pytest.mark.parametrize("servers", [1, 3])
+@pytest.mark.parametrize(("born", "later"), [(0, 10), (10, 0)])
+def test_messages_keep_their_sequences_when_first_seq_is_changed(servers: int, born: int, later: int) -> None:
+    """On a replica that comes later, and for a server that reads its log again.
+
+    Found by ``scripts``: such a one began where the configuration of the day said, and numbered all messages anew.
+    """
+    clients = (
+        AddStream(0, replicas=1, config={"first_seq": born}),
+        Publish(0, "p1", 3, 10),
+        Update(3_000, {"first_seq": later}),
+        Scale(4_000, servers),
+    )
+
+    outcome = run(SCENARIOS["anything"], 1, Plan(5_000, 13_000, (), clients, Setup(servers, quicker=8)))
+
+    assert [finding for verdict in outcome.judgement.verdicts for finding in verdict.findings] == []

@@ -11,18 +11,20 @@ from sim.clients.scripts import named, quiet_places
 from sim.histories.records import Conversed, Mark, Marked
 from sim.mutants.reach import swapped
 from sim.mutants.rules import RuleMutant, mutants_of
-from sim.plans.actions import Play
+from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError
 from sim.scenarios.scenario import Run
+from sim.scenarios.shrink import shrink
 from sim.world.setup import Setup
 
 ACKS = "consumers/acks/middle/ack/workqueue/explicit"
 WAITING = "consumers/pulls/batch=3,max_bytes=132/empty"
 
 
-def played(servers: int, *scripts: str, restarts: int = 0) -> Run:
+def played(servers: int, *scripts: str, restarts: int = 0, ending: Ending = Ending.KILL) -> Run:
     setup = Setup(servers, 50_000, routes_end=True, quicker=8, snapshot_entries=3)
-    return run(SCENARIOS["scripts"], 1, Plan(1, 60_000, (), (Play(5_000, "x1", scripts, servers, restarts),), setup))
+    playing = Play(5_000, "x1", scripts, servers, restarts, ending)
+    return run(SCENARIOS["scripts"], 1, Plan(1, 60_000, (), (playing,), setup))
 
 
 def findings(done: Run) -> list[str]:
@@ -45,6 +47,26 @@ def test_servers_that_are_killed_between_requests_answer_as_one_that_is_not(serv
     assert done.judgement.kind == "ok"
     assert len(talks) == 2
     assert len(kills) == 2 * servers * len(talks)
+
+
+@pytest.mark.parametrize(
+    ("ending", "mark", "each"), [(Ending.POWER, Mark.POWER_FAILED, 3), (Ending.LOST_DISK, Mark.WIPED, 1)]
+)
+def test_neither_a_loss_of_power_nor_one_of_a_disk_changes_an_answer(ending: Ending, mark: Mark, each: int) -> None:
+    """All three servers lose their power between two requests, or one of them its disk."""
+    done = played(3, ACKS, restarts=2, ending=ending)
+
+    assert done.judgement.kind == "ok"
+    assert sum(one.mark is mark for one in done.history.of(Marked)) == 2 * each
+
+
+def test_a_plan_is_shrunk_to_the_script_that_goes_wrong() -> None:
+    """Here the one in which something is acknowledged."""
+    scripts = "streams/requests/delete-99/full/memory", ACKS, WAITING
+    with swapped(left_out("refjs.consumer.consumer", "ack_floor.move_on")):
+        *_, last = shrink(played(1, *scripts), lambda plan: run(SCENARIOS["scripts"], plan.seed or 0, plan))
+
+    assert [action.scripts for action in last.best.plan.clients or () if isinstance(action, Play)] == [(ACKS,)]
 
 
 def test_what_only_a_restart_shows_is_found() -> None:

@@ -1,0 +1,242 @@
+"""Administrators who get in each other's way: several connections change the same streams, and wait for no answer.
+
+Whatever is granted or refused of that, no server may fail, and the streams that are left must work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from hashlib import sha256
+from typing import Final, TypeAlias, TypeVar, final
+
+import msgspec
+
+from refjs.account.config import GLOBAL
+from refjs.types.rng import Rng
+from refjs.types.time_text import format_time
+from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.wire.client import MsgReceived
+from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
+from sim.clients.session import Answer, Session, no_responders
+from sim.histories.records import Conversed
+from sim.plans.actions import Meddle
+from sim.world.world import EPOCH_NS
+
+T = TypeVar("T")
+Object: TypeAlias = dict[str, object]
+Request: TypeAlias = tuple[str, Object]
+"""The subject behind ``$JS.API.``, or one to publish to, and the body."""
+
+TAGS: Final = ("east", "west")
+"""What streams ask for in their placement now and then."""
+PATIENCE_NS: Final[Nanos] = 10 * SECOND
+"""How long all streams together may take to work, when they should."""
+_CONNECTIONS: Final = 3
+_STREAMS: Final = ("M1", "M2")
+_CONSUMERS: Final = ("a", "b")
+_API: Final = "$JS.API."
+
+
+@final
+class _Member(msgspec.Struct, frozen=True):
+    current: bool = False
+
+
+@final
+class _Group(msgspec.Struct, frozen=True):
+    replicas: list[_Member] | None = None
+
+
+@final
+class _Config(msgspec.Struct, frozen=True):
+    subjects: list[str] = []
+
+
+@final
+class _Told(msgspec.Struct, frozen=True):
+    """What is read of answers."""
+
+    streams: list[str] | None = None
+    consumers: list[str] | None = None
+    config: _Config = _Config()
+    cluster: _Group = _Group()
+    stream: str = ""
+    error: Object | None = None
+
+
+class _DisappointedError(Exception):
+    """Something else was answered than a working server would; the arguments are what was expected, and what came."""
+
+
+@final
+class _Wishes:
+    """Draws requests."""
+
+    def __init__(self, rng: Rng, servers: Sequence[str], now: Callable[[], Nanos]) -> None:
+        self._rng = rng
+        self._servers = servers
+        self._now = now
+        self._storage = {name: self.one(("file", "file", "memory")) for name in _STREAMS}
+
+    def one(self, choices: Sequence[T]) -> T:
+        return choices[self._rng.below(len(choices))]
+
+    def draw(self, stream: str) -> Request:
+        kinds = self._of_the_stream, self._of_the_stream, self._of_its_places, self._of_a_consumer, self._publish
+        return self.one(kinds)(stream)
+
+    def create(self, stream: str) -> Request:
+        return f"{_API}STREAM.CREATE.{stream}", self._config(stream)
+
+    def _publish(self, stream: str) -> Request:
+        return f"{stream.lower()}.{self.one(_CONSUMERS)}", {"at": self._now()}
+
+    def _config(self, stream: str) -> Object:
+        """Draw a configuration; now and then the subjects are those of the other stream, too."""
+        subjects = [f"{stream.lower()}.*", *self.one(([], [], ["both.*"]))]
+        replicas = self.one([number for number in (1, 2, 3, 3) if number <= len(self._servers)])
+        more: Sequence[Object] = (
+            {},
+            {},
+            {"max_msgs": 3},
+            {"max_bytes": self.one((2_000, 200_000))},
+            {"first_seq": 10},
+            {"retention": "interest"},
+            {"allow_direct": True},
+            {"placement": {"tags": [self.one((*TAGS, f"!{TAGS[0]}", "nowhere"))]}},
+        )
+        usual = {"name": stream, "subjects": subjects, "storage": self._storage[stream], "num_replicas": replicas}
+        return usual | self.one(more)
+
+    def _of_the_stream(self, stream: str) -> Request:
+        update: Request = f"STREAM.UPDATE.{stream}", self._config(stream)
+        requests: Sequence[Request] = (
+            (f"STREAM.CREATE.{stream}", self._config(stream)),
+            *[update] * 4,
+            (f"STREAM.DELETE.{stream}", {}),
+            (f"STREAM.INFO.{stream}", {}),
+            (f"STREAM.PURGE.{stream}", self.one(({}, {"keep": 1}))),
+            (f"STREAM.MSG.DELETE.{stream}", {"seq": self._rng.between(1, 5)}),
+            (f"DIRECT.GET.{stream}", {"last_by_subj": ">"}),
+            (self.one(("STREAM.LIST", "STREAM.NAMES", "INFO")), {}),
+        )
+        subject, body = self.one(requests)
+        return _API + subject, body
+
+    def _of_its_places(self, stream: str) -> Request:
+        server = self.one((*self._servers, "nobody"))
+        requests: Sequence[Request] = (
+            (f"STREAM.LEADER.STEPDOWN.{stream}", self.one(({}, {"placement": {"preferred": server}}))),
+            (f"CONSUMER.LEADER.STEPDOWN.{stream}.{self.one(_CONSUMERS)}", {}),
+            (f"STREAM.PEER.{self.one(('REMOVE', 'EVACUATE'))}.{stream}", {"peer": server}),
+            (f"ACCOUNT.STREAM.MOVE.{GLOBAL}.{stream}", self.one(({}, {"server": server}, {"tags": [TAGS[1]]}))),
+            (self.one((f"ACCOUNT.STREAM.CANCEL_MOVE.{GLOBAL}.{stream}", f"STREAM.CANCEL_MOVE.{stream}")), {}),
+        )
+        subject, body = self.one(requests)
+        return _API + subject, body
+
+    def _of_a_consumer(self, stream: str) -> Request:
+        name = self.one(_CONSUMERS)
+        more: Sequence[Object] = ({}, {"description": "other"}, {"filter_subject": f"{stream.lower()}.{name}"})
+        config: Object = {"durable_name": name, "ack_policy": "explicit", "ack_wait": SECOND} | self.one(more)
+        create: Request = f"DURABLE.CREATE.{stream}.{name}", {"stream_name": stream, "config": config}
+        until = format_time(self._now() + EPOCH_NS + SECOND)
+        requests: Sequence[Request] = (
+            *[create] * 3,
+            (f"DELETE.{stream}.{name}", {}),
+            (f"PAUSE.{stream}.{name}", self.one(({}, {"pause_until": until}))),
+            (f"RESET.{stream}.{name}", self.one(({}, {"seq": 2}))),
+            (f"MSG.NEXT.{stream}.{name}", {"batch": 1, "no_wait": True}),
+            (self.one((f"INFO.{stream}.{name}", f"LIST.{stream}")), {}),
+        )
+        subject, body = self.one(requests)
+        return f"{_API}CONSUMER.{subject}", body
+
+
+@final
+class Meddler:
+    """Asks round after round, and then tries what is left; time passes within ``start``."""
+
+    def __init__(self, app: Application, action: Meddle, number: int) -> None:
+        self._app = app
+        self._action = action
+        self._sessions = [app.session(action.client, lambda: None, number + more) for more in range(_CONNECTIONS)]
+        self._wishes = _Wishes(Rng(action.wishes), app.servers, lambda: app.world.now)
+        self._said = sha256()
+
+    def start(self) -> None:
+        """Meddle, and note what was answered; then note whether all works."""
+        world, action = self._app.world, self._action
+        since = world.now
+        for number, session in enumerate(self._sessions):
+            session.keep_apart(number)
+            session.open()
+        for _ in range(action.count):
+            world.wait(world.now + action.every_ms * MILLISECOND, lambda: False)
+            self._round()
+        world.wait(action.try_ms * MILLISECOND, lambda: False)
+        self._note("meddling", since)
+        self._note("what meddling has left", world.now, *self._disappointment())
+        for session in self._sessions:
+            session.crash()
+
+    def _note(self, what: str, since: Nanos, *wrong: str) -> None:
+        said = self._said.hexdigest()[:16]
+        self._app.history.add(Conversed(self._app.world.now, self._action.client, what, since, said, *wrong))
+
+    def _round(self) -> None:
+        """Ask for a few things about one stream at once, on one connection or on several."""
+        wishes = self._wishes
+        stream, session = wishes.one(_STREAMS), wishes.one(self._sessions)
+        creating = wishes.one(([], [], [wishes.create(stream)]))
+        if wishes.one((True, False)):
+            session.hold()
+        for request in (*creating, *(wishes.draw(stream) for _ in range(wishes.one((1, 2, 4))))):
+            self._send(wishes.one((session, wishes.one(self._sessions))), request, self._hear)
+        session.flush()
+
+    def _send(self, session: Session, request: Request, done: Callable[[Answer], None]) -> None:
+        subject, body = request
+        session.request(subject.encode(), msgspec.json.encode(body) if body else b"", done, timeout_ns=API_TIMEOUT_NS)
+
+    def _hear(self, answer: Answer) -> None:
+        self._said.update(answer.headers + answer.payload if isinstance(answer, MsgReceived) else answer.value.encode())
+
+    def _disappointment(self) -> tuple[str, ...]:
+        """Return what does not work, however long one waits: where, what was expected, and what came."""
+        world = self._app.world
+        until = world.now + PATIENCE_NS
+        while True:
+            try:
+                self._try_all()
+            except _DisappointedError as error:
+                if world.now > until or not world.wait(world.now + RETRY_NS, lambda: False):
+                    return ("the end", *error.args)
+                self._sessions[0].move_on()
+                world.wait(world.now + SECOND, lambda: self._sessions[0].usable)
+            else:
+                return ()
+
+    def _try_all(self) -> None:
+        """Ask each stream that is named for its replicas and its consumers, and publish to each of its subjects."""
+        for stream in self._ask(f"{_API}STREAM.NAMES").streams or ():
+            told = self._ask(f"{_API}STREAM.INFO.{stream}")
+            if not all(member.current for member in told.cluster.replicas or ()):
+                raise _DisappointedError(f"that all replicas of {stream} are current", "that some are not")
+            for pattern in told.config.subjects if stream in _STREAMS else ():
+                stored = self._ask(pattern.replace("*", "last"), {"last": True}).stream
+                if stored != stream:
+                    raise _DisappointedError(f"that {stream} has {pattern} alone", f"an acknowledgement of {stored}")
+            for consumer in self._ask(f"{_API}CONSUMER.NAMES.{stream}").consumers or ():
+                self._ask(f"{_API}CONSUMER.INFO.{stream}.{consumer}")
+
+    def _ask(self, subject: str, body: Object | None = None) -> _Told:
+        heard: list[Answer] = []
+        self._send(self._sessions[0], (subject, body or {}), heard.append)
+        self._app.world.wait(self._app.world.now + API_TIMEOUT_NS, lambda: bool(heard))
+        if not heard or not isinstance(heard[0], MsgReceived) or no_responders(heard[0]):
+            raise _DisappointedError(f"an answer to {subject}", "none")
+        told = msgspec.json.decode(heard[0].payload, type=_Told)
+        if told.error is not None:
+            raise _DisappointedError(f"no error for {subject}", str(told.error))
+        return told

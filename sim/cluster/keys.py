@@ -1,0 +1,50 @@
+"""The keys of a simulated server.  They keep nothing secret, and tell a wrong key or place as real ones do."""
+
+from __future__ import annotations
+
+from hashlib import blake2b, shake_128
+from typing import Final, final
+
+from refjs.storage.cipher import Cipher, WrongKey
+
+_TAG: Final = 16
+
+
+@final
+class Keys:
+    """A keyring (``refjs.storage.cipher.Keyring``) with all keys that a server has had; at first it has none."""
+
+    def __init__(self) -> None:
+        self.current = ""
+        self.former: tuple[str, ...] = ()
+
+    def renew(self) -> None:
+        """Write with a new key from now on."""
+        self.former = (self.current, *self.former)
+        self.current = f"{len(self.former):08x}"
+
+    def cipher(self, key: str, purpose: str) -> Cipher | None:
+        """Return what seals with ``key``; None where that is no key."""
+        return _Cipher(f"{key} {purpose} ".encode()) if key else None
+
+
+@final
+class _Cipher:
+    def __init__(self, key: bytes) -> None:
+        self._key = key
+
+    def seal(self, data: bytes, context: bytes) -> bytes:
+        return self._masked(data, context) + self._tag(data, context)
+
+    def open(self, sealed: bytes, context: bytes) -> bytes:
+        data = self._masked(sealed[:-_TAG], context)
+        if self._tag(data, context) != sealed[-_TAG:]:
+            raise WrongKey("what is stored was written with another key")
+        return data
+
+    def _masked(self, data: bytes, context: bytes) -> bytes:
+        mask = shake_128(self._key + context).digest(len(data))
+        return (int.from_bytes(data) ^ int.from_bytes(mask)).to_bytes(len(data))
+
+    def _tag(self, data: bytes, context: bytes) -> bytes:
+        return blake2b(self._key + context + data, digest_size=_TAG).digest()
