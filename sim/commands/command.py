@@ -123,6 +123,8 @@ def _add_exploration(commands: SubParsers) -> None:
     where = "keep plans there, and go on with those that are there (default: exploration)"
     new.add_argument("--out", type=Path, default=Path("exploration"), metavar="FOLDER", help=where)
     new.add_argument("--jobs", type=_positive, metavar="N", help="how many processes (default: one for each core)")
+    which = "only plans of this scenario; again for more (default: all in which everything is drawn)"
+    new.add_argument("--scenario", action="append", metavar="NAME", help=which)
     new.add_argument("--seed", type=int, help="what the plans are drawn from (default: the time)")
     new.add_argument("--json", action="store_true", help="print a line of JSON for each objection")
     new.set_defaults(sim_run=_later("explore_command", "run_exploration"))

@@ -15,11 +15,14 @@ from rich.console import Console
 from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
+from refjs.types.rng import Rng
+from sim.bad_input import BadInputError
 from sim.checkers.verdict import GRAVITY, Exit, Kind
 from sim.commands.campaign_command import termination_interrupts
 from sim.commands.verdict_table import COLORS
 from sim.exploration.corpus import Corpus
-from sim.exploration.search import Found, explore
+from sim.exploration.search import Found, explore, plans, runnable
+from sim.plans.tour import tour
 from sim.scenarios.shrink import size
 from sim.wording import counted
 
@@ -29,6 +32,10 @@ _MINUTE: Final = 60
 
 def run_exploration(args: Namespace) -> int:
     """Explore until the budget is spent or an interrupt comes; the exit code is that of the worst verdict."""
+    scenarios: list[str] = args.scenario or runnable()
+    for name in scenarios:
+        if name not in runnable():
+            raise BadInputError(f"{name!r} cannot be explored with this core; these can: {', '.join(runnable())}")
     with closing(Corpus(args.out)) as corpus:
         if corpus.kept:
             print(f"{counted(len(corpus.kept), 'plan')} in {args.out} already", file=sys.stderr)
@@ -39,7 +46,8 @@ def run_exploration(args: Namespace) -> int:
             interrupted = False
             try:
                 seed = time_ns() if args.seed is None else args.seed
-                with closing(explore(corpus, seed=seed, jobs=args.jobs)) as runs:
+                drawn = plans(Rng(seed), corpus, scenarios, tour(), is_new=not corpus.kept)
+                with closing(explore(corpus, drawn, jobs=args.jobs)) as runs:
                     for found in runs:
                         journal.add(found, progress.console)
                         progress.update(task, description=journal.summary())

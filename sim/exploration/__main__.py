@@ -1,63 +1,80 @@
-"""``python -m sim.exploration FOLDER``: write the plans of an exploration that taught most to tests/sim/explored.
-
-They are replaced as a whole; the tests run them all, so that together they take no more than ``SECONDS`` of one core.
-"""
+"""``python -m sim.exploration``: explore by the places of the core, and write the tour anew (``sim.plans.tour``)."""
 
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from collections.abc import Iterator
+from contextlib import closing
+from itertools import chain
+from math import inf
 from pathlib import Path
+from time import monotonic, time_ns
 from typing import Final
 
-from msgspec.structs import replace
-
+from refjs.core_build import COMPILED
+from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
-from sim.checkers.verdict import Kind
-from sim.exploration.corpus import Corpus, Kept
+from sim.exploration.changes import SHARES
+from sim.exploration.corpus import Corpus
+from sim.exploration.places import ENOUGH, every_script, places, play_watched, telling
+from sim.exploration.search import explore, plans
+from sim.plans.plan import Plan
+from sim.plans.tour import tour, write_tour
 
-EXPLORED: Final = Path("tests/sim/explored")
-SECONDS: Final = 12.0
+_FOLDER: Final = Path("build/tour")
+_MINUTE: Final = 60
 
 
 def main() -> int:
-    """Choose the plans and write them; those that came to an objection are no part of it."""
-    parser = ArgumentParser(
-        prog="python -m sim.exploration", description="Keep the plans that taught most, for the tests."
-    )
-    parser.add_argument("folder", type=Path, metavar="FOLDER", help="of an exploration that has ended")
-    folder: Path = parser.parse_args().folder
+    """Run the tour and more, and keep what comes by most; return 1 where a judge has objected."""
+    parser = ArgumentParser(prog="python -m sim.exploration", description="Write the tour of the core anew.")
+    parser.add_argument("--minutes", type=float, default=20, metavar="N", help="how long to explore (default 20)")
+    parser.add_argument("--scenario", action="append", choices=SHARES, help="draw only plans of these")
+    where = f"keep runs there, and go on with them; remove it when the core has changed (default {_FOLDER})"
+    parser.add_argument("--out", type=Path, default=_FOLDER, metavar="FOLDER", help=where)
+    parser.add_argument("--scripts", action="store_true", help="first try every conversation and recorded script")
+    args = parser.parse_args()
     try:
-        corpus = Corpus(folder)
+        if COMPILED:
+            raise BadInputError("probes need the core in Python")  # noqa: TRY301 - one way to tell
+        corpus = Corpus(args.out, enough=ENOUGH)
     except BadInputError as error:
         print(f"sim.exploration: {error}")
         return 2
-    corpus.close()
-    EXPLORED.mkdir(exist_ok=True)
-    for old in EXPLORED.glob("*.yaml"):
-        old.unlink()
-    left = SECONDS
-    chosen: list[Kept] = []
-    for kept in sorted(filter(_is_borne, corpus.kept), key=_worth, reverse=True):
-        if kept.cpu_seconds <= left:
-            left -= kept.cpu_seconds
-            chosen.append(kept)
-    for number, kept in enumerate(chosen, 1):
-        plan = replace(kept.plan, came_to=None)
-        (EXPLORED / f"{number:02}.yaml").write_text(plan.dump(), encoding="utf-8")
-    print(
-        f"{len(chosen)} of {len(corpus.kept)} plans, the first to reach {sum(len(kept.new) for kept in chosen)} things"
-    )
-    return 0
+    with closing(corpus):
+        rng = Rng(time_ns())
+        first = [*([] if corpus.kept else tour()), *(every_script(rng) if args.scripts else [])]
+        drawn = plans(rng, corpus, args.scenario or list(SHARES), tour(), is_new=False)
+        objections = _explore(corpus, first, drawn, args.minutes, args.out)
+    chosen = telling(corpus.kept)
+    write_tour(chosen)
+    missed = [place for place in places() if not corpus.times[place.name]]
+    (args.out / "missed.txt").write_text("".join(f"{place.name}: {place.before}\n" for place in missed))
+    come_by = f"{len(places()) - len(missed):,} of {len(places()):,} places"
+    print(f"{len(chosen)} plans come by {come_by}; the others are in {args.out / 'missed.txt'}")
+    return int(objections > 0)
 
 
-def _is_borne(kept: Kept) -> bool:
-    came_to = kept.plan.came_to
-    return came_to is not None and came_to.verdict == Kind.OK
-
-
-def _worth(kept: Kept) -> float:
-    return len(kept.new) / (0.1 + kept.cpu_seconds)
+def _explore(corpus: Corpus, first: list[Plan], drawn: Iterator[Plan], minutes: float, folder: Path) -> int:
+    """Run the ``first`` plans, and explore for so long afterwards; return to how many kinds of runs judges object."""
+    until, objections = inf, 0
+    runs = explore(corpus, chain(first, drawn), playing=play_watched, shrinks=False)
+    with closing(runs):
+        for number, found in enumerate(runs):
+            if number == len(first):
+                until = monotonic() + minutes * _MINUTE
+            if found.is_new_failure:
+                objections += 1
+                path = folder / f"{found.plan.scenario}-{found.plan.seed}.yaml"
+                path.write_text(found.plan.dump(), encoding="utf-8")
+                print(f"{path}: {', '.join(found.violated)}: {found.finding}", flush=True)
+            if monotonic() > until:
+                break
+    return objections
 
 
 if __name__ == "__main__":
-    raise SystemExit(main())
+    try:
+        raise SystemExit(main())
+    except KeyboardInterrupt:
+        raise SystemExit("sim.exploration: interrupted; the tour is as it was, and the same command goes on") from None

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
 from refjs.types.rng import Rng
-from sim.plans.actions import Action, AddConsumer, AddStream
+from sim.faults import Fault
+from sim.plans.actions import Action, AddConsumer, AddStream, Play
 from sim.plans.plan import BadPlanError, Plan, check
+from sim.scenarios.anything import with_scripts
 from sim.scenarios.drawing import (
     SNAPSHOTS,
     consumer_config,
@@ -21,12 +23,60 @@ from sim.scenarios.drawing import (
     with_action,
     with_fault,
 )
-from sim.scenarios.drawn_fields import NotDrawnError, one, redrawn
+from sim.scenarios.drawn_fields import NotDrawnError, any_size, one, redrawn
+from sim.scenarios.registry import scenario_named
+from sim.scenarios.scenario import draw_plan
 from sim.world.setup import Setup
 
 Change: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
 """Makes of a plan, and another one, a third."""
+ANYTHING: Final = "anything"
+SHARES: Final = {
+    ANYTHING: 8,
+    "anything_small": 3,
+    "raft_anything": 8,
+    "scripts": 40,
+    "scripts_small": 25,
+    "conversations": 1,
+    "meddling": 4,
+    "damage": 2,
+    "damage_small": 2,
+    "replacement": 1,
+}
+"""The scenarios that are explored, and how many plans each gets: a script takes a twentieth of the time."""
 _ATTEMPTS: Final = 10
+_SHIFT_MS: Final = 50
+
+
+def fresh(rng: Rng, scenarios: Sequence[str]) -> Plan:
+    """Draw a plan of one of the ``scenarios``, each as often as ``SHARES`` says; of scripts it plays one."""
+    name = one(rng, [name for name in scenarios for _ in range(SHARES[name])])
+    plan = draw_plan(scenario_named(name), rng.below(1 << 32))
+    playing = _playing(plan)
+    return plan if playing is None else with_scripts(plan, (one(rng, playing.scripts),))
+
+
+def varied(rng: Rng, plan: Plan, other: Plan) -> Plan:
+    """Return a plan of the same scenario that is near to ``plan``."""
+    playing = _playing(plan)
+    if playing is not None:
+        from sim.clients.scripts import akin  # noqa: PLC0415 - it takes seconds to write all cases
+
+        names = playing.scripts if rng.below(2) else (one(rng, akin(playing.scripts[0])),)
+        return with_scripts(fresh(rng, [plan.scenario]), names)
+    if plan.scenario.startswith(ANYTHING):
+        return changed(rng, plan, other if other.scenario.startswith(ANYTHING) else plan)
+    plan = replace(plan, seed=rng.below(1 << 32), came_to=None)
+    return replace(plan, faults=tuple(_shifted(rng, fault, plan.heal_ms) for fault in plan.faults))
+
+
+def _playing(plan: Plan) -> Play | None:
+    return next((action for action in plan.clients or () if isinstance(action, Play)), None)
+
+
+def _shifted(rng: Rng, fault: Fault, heal_ms: int) -> Fault:
+    """Return a fault that may come a moment later."""
+    return replace(fault, at_ms=min(fault.at_ms + any_size(rng, _SHIFT_MS) - 1, heal_ms))
 
 
 def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:

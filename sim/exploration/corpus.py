@@ -39,12 +39,17 @@ class Kept(msgspec.Struct, frozen=True):
 class Corpus:
     """What is known of an exploration; without a folder it is forgotten."""
 
-    def __init__(self, folder: Path | None = None) -> None:
-        """Read what is there; raise ``BadCorpusError`` where it is something else, or another process writes there."""
+    def __init__(self, folder: Path | None = None, *, enough: int = 1) -> None:
+        """Read what is there; raise ``BadCorpusError`` where it is something else, or another process writes there.
+
+        What fewer than ``enough`` runs have reached counts as new.
+        """
+        self._enough = enough
+        self.scenarios: dict[str, list[Kept]] = {}
+        """What is kept, by its scenario."""
         self.kept: list[Kept] = []
         self.times: Counter[str] = Counter()
         """How many runs reached what."""
-        self._first: dict[str, Kept] = {}
         self._file = None
         if folder is None:
             return
@@ -61,6 +66,7 @@ class Corpus:
         try:
             for line in whole.splitlines():
                 self._take(msgspec.json.decode(line, type=Kept))
+                self.times.update(self.kept[-1].new)
         except msgspec.MsgspecError as error:
             self.close()
             raise BadCorpusError(f"{path} does not hold an exploration: {error}") from error
@@ -69,7 +75,7 @@ class Corpus:
     def add(self, plan: Plan, reached: Iterable[str], cpu_seconds: float) -> int:
         """Count what a run has reached, and keep its plan where some of it is new; return how much is."""
         reached = list(reached)
-        new = tuple(sorted(what for what in reached if what not in self.times))
+        new = tuple(sorted(what for what in reached if self.times[what] < self._enough))
         self.times.update(reached)
         if new:
             kept = Kept(plan, new, round(cpu_seconds, 3))
@@ -84,14 +90,11 @@ class Corpus:
         if self._file is not None:
             self._file.close()
 
-    def choose(self, rng: Rng) -> Plan:
-        """Return one of the plans, rather one that reached what few others did."""
-        candidates = [one(rng, self.kept) for _ in range(_CANDIDATES)]
-        rarest = min((what for kept in candidates for what in kept.new), key=lambda what: (self.times[what], what))
-        return self._first[rarest].plan
+    def choose(self, rng: Rng, scenario: str) -> Plan:
+        """Return one of the plans of a scenario, rather one that reached what few others did."""
+        candidates = [one(rng, self.scenarios[scenario]) for _ in range(_CANDIDATES)]
+        return min(candidates, key=lambda kept: min((self.times[what] for what in kept.new), default=0)).plan
 
     def _take(self, kept: Kept) -> None:
         self.kept.append(kept)
-        for what in kept.new:
-            self._first.setdefault(what, kept)
-            self.times[what] = max(self.times[what], 1)
+        self.scenarios.setdefault(kept.plan.scenario, []).append(kept)

@@ -3,34 +3,36 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from dataclasses import replace as replace_record
 from multiprocessing import get_context
 from os import cpu_count
 from time import process_time
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 from msgspec.structs import replace
 
+from refjs.core_build import COMPILED
 from refjs.types.rng import Rng
 from sim.checkers.verdict import Kind
-from sim.exploration.changes import changed
+from sim.exploration.changes import ANYTHING, SHARES, fresh, varied
 from sim.exploration.corpus import Corpus
 from sim.exploration.reach import Reach
 from sim.plans.plan import CameTo, Plan
 from sim.scenarios.campaign import begin_process, interrupts_held, interrupts_ignored
-from sim.scenarios.drawing import draw
+from sim.scenarios.drawn_fields import one
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, clear_away, complete, run
 from sim.scenarios.shrink import shrink
 
-SCENARIO: Final = "anything"
 PATIENCE_SECONDS: Final = 60.0
 """How long one processor may take to make a plan small."""
-_FRESH_ONE_IN: Final = 3
-"""How many plans are drawn anew, and not made of others."""
+_WAYS: Final = 3
+"""So many ways a plan may come about: of one of the tour, of one that was kept, or anew."""
+_AHEAD: Final = 4
+"""So many plans wait for each process."""
 _DETAILS: Final = re.compile(r"\b[a-z]+\d+\S*|[\d.,]+")
 
 
@@ -66,15 +68,11 @@ class Found(msgspec.Struct, frozen=True):
         return f"{self.violated[:1]}: {_DETAILS.sub('', self.finding)[:60]}"
 
 
-_Task: TypeAlias = "Future[bytes]"
-_Work: TypeAlias = Callable[[bytes], bytes]
-
-
 def play(plan: Plan) -> Found:
     """Run a plan, and see what it reaches."""
     clear_away()
     reach = Reach()
-    scenario = scenario_named(plan.scenario or SCENARIO)
+    scenario = scenario_named(plan.scenario or ANYTHING)
     outcome = run(replace_record(scenario, deploy=reach.watching(scenario.deploy)), plan.seed or 0, plan)
     return _found(outcome, reach.reached(outcome.history))
 
@@ -90,38 +88,58 @@ def smallest(plan: Plan) -> Found:
     return msgspec.structs.replace(_found(best, frozenset()), is_smallest=True)
 
 
-def explore(corpus: Corpus, *, seed: int, jobs: int | None = None) -> Generator[Found, None, None]:
-    """Yield each run as it ends, and each failure of a new kind once more when it is small; without an end.
+def runnable() -> list[str]:
+    """Return the scenarios that can be explored with this core: a compiled one has no small sizes."""
+    return [name for name in SHARES if not (COMPILED and name.endswith("_small"))]
+
+
+def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], tour: Sequence[Plan], *, is_new: bool) -> Iterator[Plan]:
+    """Yield the plans to run, without an end; an exploration that ``is_new`` begins with those of the ``tour``."""
+    known = [plan for plan in tour if plan.scenario in scenarios]
+    yield from known if is_new else ()
+    while True:
+        plan = fresh(rng, scenarios)
+        like = [each for each in known if each.scenario == plan.scenario]
+        way = rng.below(_WAYS)
+        if way == 0 and like:
+            plan = varied(rng, one(rng, like), one(rng, like))
+        elif way == 1 and plan.scenario in corpus.scenarios:
+            plan = varied(rng, corpus.choose(rng, plan.scenario), corpus.choose(rng, plan.scenario))
+        yield plan
+
+
+def explore(
+    corpus: Corpus,
+    drawn: Iterator[Plan],
+    *,
+    jobs: int | None = None,
+    playing: Callable[[Plan], Found] = play,
+    shrinks: bool = True,
+) -> Generator[Found, None, None]:
+    """Yield each run as it ends, and, where it ``shrinks``, each failure of a new kind once more when it is small.
 
     Closing the generator ends it.  ``jobs`` None is a process for each core.
     """
-    rng = Rng(seed)
     known: set[str] = set()
     pool = ProcessPoolExecutor(jobs, mp_context=get_context("spawn"), initializer=begin_process)
     try:
         with interrupts_held():
-            tasks = {_submitted(pool, _play_encoded, _next_plan(rng, corpus)) for _ in range(2 * _processes(jobs))}
+            tasks = {_submitted(pool, playing, next(drawn)) for _ in range(_AHEAD * _processes(jobs))}
         while True:
             done, tasks = wait(tasks, return_when=FIRST_COMPLETED)
             for task in done:
                 found = msgspec.json.decode(task.result(), type=Found)
                 if not found.is_smallest:
                     found = replace(found, new=corpus.add(found.plan, found.reached, found.cpu_seconds))
-                    tasks.add(_submitted(pool, _play_encoded, _next_plan(rng, corpus)))
+                    tasks.add(_submitted(pool, playing, next(drawn)))
                     if found.failed and found.signature not in known:
                         known.add(found.signature)
                         found = replace(found, is_new_failure=True)
-                        tasks.add(_submitted(pool, _smallest_encoded, found.plan))
+                        tasks.update([_submitted(pool, smallest, found.plan)] if shrinks else [])
                 yield found
     finally:
         with interrupts_ignored():
             pool.shutdown(cancel_futures=True)
-
-
-def _next_plan(rng: Rng, corpus: Corpus) -> Plan:
-    if not corpus.kept or rng.below(_FRESH_ONE_IN) == 0:
-        return replace(draw(rng), scenario=SCENARIO, seed=rng.below(1 << 32))
-    return changed(rng, corpus.choose(rng), corpus.choose(rng))
 
 
 def _again(plan: Plan) -> Run:
@@ -141,13 +159,9 @@ def _processes(jobs: int | None) -> int:
     return jobs or cpu_count() or 1
 
 
-def _submitted(pool: ProcessPoolExecutor, work: _Work, plan: Plan) -> _Task:
-    return pool.submit(work, msgspec.json.encode(plan))
+def _submitted(pool: ProcessPoolExecutor, work: Callable[[Plan], Found], plan: Plan) -> Future[bytes]:
+    return pool.submit(_encoded, work, msgspec.json.encode(plan))
 
 
-def _play_encoded(plan: bytes) -> bytes:
-    return msgspec.json.encode(play(msgspec.json.decode(plan, type=Plan)))
-
-
-def _smallest_encoded(plan: bytes) -> bytes:
-    return msgspec.json.encode(smallest(msgspec.json.decode(plan, type=Plan)))
+def _encoded(work: Callable[[Plan], Found], plan: bytes) -> bytes:
+    return msgspec.json.encode(work(msgspec.json.decode(plan, type=Plan)))

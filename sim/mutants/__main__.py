@@ -12,11 +12,15 @@ from typing import Final
 
 import msgspec
 
+from sim.bad_input import BadInputError
 from sim.mutants import reach
 from sim.mutants.catalogue import MUTANTS
 from sim.mutants.search import SEEDS, Hunt, hunt
 from sim.mutants.seeding import CompiledCoreError
 from sim.mutants.table import table
+from sim.plans.tour import tour
+from sim.scenarios.registry import scenario_named
+from sim.scenarios.scenario import draw_plan
 
 _RESULTS: Final = Path("build/sensitivity.jsonl")
 _PAGE: Final = Path("docs/sensitivity.md")
@@ -80,9 +84,12 @@ def _count(args: Namespace) -> int:
     counted = {row.name for row in known}
     survey = reach.Survey([fault for fault in faults if fault.name not in counted], tries=args.tries, anywhere=args.any)
     try:
-        for seed, scenario in product(range(args.seeds), scenarios):
-            survey.add(scenario, seed)
-    except CompiledCoreError as error:
+        for plan in tour() if reach.TOUR in scenarios else ():
+            survey.add(plan, reach.TOUR)
+        for seed, name in product(range(args.seeds), scenarios):
+            if name != reach.TOUR:
+                survey.add(draw_plan(scenario_named(name), seed))
+    except (CompiledCoreError, BadInputError) as error:
         print(f"sim.mutants: {error}")
         return 2
     except KeyboardInterrupt:

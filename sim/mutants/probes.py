@@ -9,15 +9,16 @@ from __future__ import annotations
 import ast
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from functools import cache
 from importlib import import_module
 from types import CodeType
-from typing import Final, TypeVar, final
+from typing import Final, TypeAlias, TypeVar, final
 
 from sim.mutants.rules import RuleMutant, path_of
 from sim.mutants.seeding import code_of, running
 
 T = TypeVar("T")
+_Places: TypeAlias = dict[tuple[int, str], list[tuple[int, RuleMutant]]]
+"""By their line and what they change, the faults of a module with their numbers."""
 
 _NAME: Final = "_probes_"
 """What the probes are called in a module of the core."""
@@ -28,25 +29,34 @@ class Probes:
     """The probes of some faults, which are known by their number among these."""
 
     def __init__(self, mutants: Sequence[RuleMutant]) -> None:
-        self._mutants = tuple(mutants)
+        self._names = [mutant.name for mutant in mutants]
         self._passed: set[int] = set()
         self._left: dict[int, list[object]] = {}
+        self.note = self._passed.add
+        """Notes that a fault's place is come by."""
+        places: dict[str, _Places] = {}
+        for number, mutant in enumerate(mutants):
+            places.setdefault(mutant.module, {}).setdefault((mutant.line, mutant.before), []).append((number, mutant))
+        modules = {module: _probed(module, here) for module, here in places.items()}
+        self._codes = {(each.module, each.function): code_of(modules[each.module], each.function) for each in mutants}
 
     @contextmanager
     def watching(self) -> Iterator[set[str]]:
-        """Put the probes in; afterwards the set has the names of the faults that were come by."""
+        """Put the probes in; afterwards the set has the names of the faults that were come by, and not taken."""
         names: set[str] = set()
         self._passed.clear()
         with ExitStack() as stack:
-            for module, function in dict.fromkeys((each.module, each.function) for each in self._mutants):
+            for (module, function), code in self._codes.items():
                 vars(import_module(module))[_NAME] = self
-                stack.enter_context(running(module, function, code_of(_probed(module, self._mutants), function)))
+                stack.enter_context(running(module, function, code))
             yield names
-        names.update(self._mutants[number].name for number in self._passed)
+        names.update(self.take())
 
-    def note(self, number: int) -> None:
-        """Note that a fault's place is come by."""
-        self._passed.add(number)
+    def take(self) -> set[str]:
+        """Return the names of the faults that were come by since the last time."""
+        names = {self._names[number] for number in self._passed}
+        self._passed.clear()
+        return names
 
     def left(self, number: int, value: T) -> T:
         """Keep the left side of a comparison, whose right side may call the same function."""
@@ -60,14 +70,9 @@ class Probes:
         return value
 
 
-@cache
-def _probed(module: str, mutants: tuple[RuleMutant, ...]) -> CodeType:
-    """Return a module's code with a probe for each of its ``mutants``."""
+def _probed(module: str, places: _Places) -> CodeType:
+    """Return a module's code with a probe for each of its faults."""
     path = path_of(module)
-    places: dict[tuple[int, str], list[tuple[int, RuleMutant]]] = {}
-    for number, mutant in enumerate(mutants):
-        if mutant.module == module:
-            places.setdefault((mutant.line, mutant.before), []).append((number, mutant))
     tree = ast.parse(path.read_text())
     _Prober(places).generic_visit(tree)
     return compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
@@ -77,7 +82,7 @@ def _probed(module: str, mutants: tuple[RuleMutant, ...]) -> CodeType:
 class _Prober(ast.NodeTransformer):
     """Puts probes into a module."""
 
-    def __init__(self, places: dict[tuple[int, str], list[tuple[int, RuleMutant]]]) -> None:
+    def __init__(self, places: _Places) -> None:
         self._places = places
         self._lines = {line for line, _ in places}
 

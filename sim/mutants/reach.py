@@ -25,8 +25,9 @@ from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.mutants.probes import Probes
 from sim.mutants.rules import RuleMutant, mutants_of, path_of
 from sim.mutants.seeding import Mutant, code_of, planted, running
+from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import Scenario, clear_away, draw_plan, run
+from sim.scenarios.scenario import Scenario, clear_away, run
 
 Fault: TypeAlias = Mutant | RuleMutant
 
@@ -37,16 +38,17 @@ ELSEWHERE: Final = frozenset(
         "cluster.founding",
         "cluster.frames",
         "cluster.hello",
-        "storage.cipher",
-        "storage.encrypted_log",
     }
 )
 """Those of their modules that no simulated server runs.
 
-Routes have neither frames nor greetings, which servers found a cluster is given, and no disk is encrypted.
+Routes have neither frames nor greetings, and which servers found a cluster is given.
 """
-SCENARIOS: Final = ("scripts", "anything", "raft_anything", "scripts_small", "anything_small", "conversations")
-"""Those that draw what servers are asked for, and those that draw what befalls them."""
+TOUR: Final = "tour"
+"""Stands for the plans of ``sim.plans.tour`` where a scenario is named."""
+SCENARIOS: Final = (TOUR, "scripts", "anything", "raft_anything", "scripts_small", "anything_small", "conversations")
+"""The tour, those that draw what servers are asked for, and those that draw what befalls them."""
+_OF_MODELS: Final = frozenset({"fork", "fingerprint"})
 _ALONE: Final = 1
 """In so many runs a fault by rule is tried alone: most are found in the first one that comes by."""
 _ENDLESS: Final = "never ends"
@@ -82,14 +84,21 @@ class _Run(msgspec.Struct, frozen=True):
 class _Trial(NamedTuple):
     """A run, and how it goes with the sound core."""
 
-    scenario: str
-    seed: int
+    plan: Plan
+    column: str
+    """Under which name it is counted: that of its scenario, or ``TOUR``."""
     sound: _Run
+
+
+def faults_of(modules: Sequence[str]) -> list[RuleMutant]:
+    """Return all faults that rules make of the modules, but for those in what only the explorer of the models calls."""
+    everything = (mutant for module in modules for mutant in mutants_of(module))
+    return [mutant for mutant in everything if mutant.function.rpartition(".")[2] not in _OF_MODELS]
 
 
 def sampled(modules: Sequence[str], most: int, seed: int = 1) -> list[RuleMutant]:
     """Draw at most so many faults of the modules; the same, as long as the code stays the same."""
-    everything = [mutant for module in modules for mutant in mutants_of(module)]
+    everything = faults_of(modules)
     rng = Rng(seed)
     while len(everything) > most:
         everything[rng.below(len(everything))] = everything[-1]
@@ -119,6 +128,7 @@ class Survey:
         self._tries = tries
         self._anywhere = anywhere
         self._probes = Probes([fault for fault in faults if isinstance(fault, RuleMutant)])
+        self._runs = 0
         self._tried = Counter[tuple[str, str]]()
         self._rows: dict[tuple[str, str], Reached] = {}
         self._reached: set[tuple[str, str]] = set()
@@ -129,14 +139,16 @@ class Survey:
         """What has been counted so far."""
         return list(self._rows.values())
 
-    def add(self, scenario: str, seed: int) -> None:
-        """Count one more run of a scenario."""
+    def add(self, plan: Plan, scenario: str = "") -> None:
+        """Count one more run, for the plan's own ``scenario`` or under another name."""
+        scenario = scenario or plan.scenario
+        self._runs += 1
         left = [fault for fault in self._faults if self._key(fault, scenario) not in self._objected]
         if not left:
             return
         with self._probes.watching() as passed:
-            sound = _played(scenario_named(scenario), seed)
-        trial = _Trial(scenario, seed, sound)
+            sound = _played(scenario_named(plan.scenario), plan)
+        trial = _Trial(plan, scenario, sound)
         shared: dict[bool, dict[tuple[str, str], RuleMutant]] = {False: {}, True: {}}
         for fault in left:
             self._count(fault, scenario, runs=1)
@@ -148,7 +160,7 @@ class Survey:
                 self._try([fault], trial)
             elif isinstance(fault, RuleMutant):
                 pool, place = shared[key in self._reached], (fault.module, fault.function)
-                if place not in pool or seed % 2:  # a function has one fault at a time
+                if place not in pool or self._runs % 2:  # a function has one fault at a time
                     pool[place] = fault
         for pool in shared.values():
             self._try(list(pool.values()), trial)
@@ -158,9 +170,9 @@ class Survey:
             return
         faulty = _faulty(faults, trial)
         differs, new = faulty.fingerprint != trial.sound.fingerprint, faulty.violated - trial.sound.violated
-        key = self._key(faults[0], trial.scenario)
+        key = self._key(faults[0], trial.column)
         if len(faults) == 1:
-            self._count(faults[0], trial.scenario, differ=differs, by=tuple(sorted(new)))
+            self._count(faults[0], trial.column, differ=differs, by=tuple(sorted(new)))
             self._reached.update([key] if differs else [])
             self._objected.update([key] if new else [])
         elif new or (differs and key not in self._reached):
@@ -205,21 +217,21 @@ def _summary(scenario: str, rows: Sequence[Reached]) -> str:
 
 
 def _faulty(faults: Sequence[Fault], trial: _Trial) -> _Run:
-    scenario, patience = scenario_named(trial.scenario), _SHORTEST + _PATIENCE * trial.sound.seconds
+    scenario, patience = scenario_named(trial.plan.scenario), _SHORTEST + _PATIENCE * trial.sound.seconds
     with ExitStack() as stack:
         for fault in faults:
             stack.enter_context(planted(fault) if isinstance(fault, Mutant) else swapped(fault))
             if isinstance(fault, Mutant) and fault.rules is not None:
                 scenario = replace(scenario, deploy=partial(JetStreamCluster, rules=fault.rules))
         with suppress(_EndlessError), _timer(patience):
-            return _played(scenario, trial.seed)
+            return _played(scenario, trial.plan)
     return _Run("", frozenset({_ENDLESS}), patience)
 
 
-def _played(scenario: Scenario, seed: int) -> _Run:
+def _played(scenario: Scenario, plan: Plan) -> _Run:
     clear_away()
     began = process_time()
-    outcome = run(scenario, seed, draw_plan(scenario, seed))
+    outcome = run(scenario, plan.seed or 0, plan)
     violated = frozenset(verdict.property_id for verdict in outcome.judgement.verdicts if not verdict.ok)
     return _Run(outcome.history.fingerprint(), violated, process_time() - began)
 

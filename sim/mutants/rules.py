@@ -17,13 +17,14 @@ import ast
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from importlib.abc import MetaPathFinder
 from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import find_spec, spec_from_file_location
+from itertools import accumulate
 from pathlib import Path
 from types import CodeType, ModuleType
-from typing import Final, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 Function: TypeAlias = ast.FunctionDef | ast.AsyncFunctionDef
 Change: TypeAlias = tuple[str, ast.stmt | ast.expr, ast.stmt | ast.expr]
@@ -49,6 +50,15 @@ _FOR_PEOPLE: Final = frozenset({"__repr__", "__str__", "check_invariants"})
 """Functions that write messages, or hold nothing but assertions."""
 
 
+class Edit(NamedTuple):
+    """A module's text, and what stands between two of its bytes instead."""
+
+    sound: bytes
+    begin: int
+    end: int
+    put: bytes
+
+
 @final
 @dataclass(frozen=True, slots=True)
 class RuleMutant:
@@ -65,8 +75,13 @@ class RuleMutant:
     rule: str
     before: str
     after: str
-    source: str
-    """The whole module, with the same number of lines as the sound one."""
+    edit: Edit = field(repr=False, compare=False)
+
+    @property
+    def source(self) -> str:
+        """The whole module, with the same number of lines as the sound one."""
+        sound, begin, end, put = self.edit
+        return (sound[:begin] + put + sound[end:]).decode()
 
     @property
     def story(self) -> str:
@@ -89,14 +104,15 @@ def mutants_in(module: str, source: str) -> list[RuleMutant]:
         seen[name] += 1
         return f"{name} ({seen[name]})" if seen[name] > 1 else name
 
-    mutants, lines = [], source.splitlines()
+    mutants, lines, sound = [], source.splitlines(), source.encode()
+    starts = [0, *accumulate(map(len, sound.splitlines(keepends=True)))]
     for function, rule, old, new in found:
         before, after, line = ast.unparse(old), ast.unparse(new), old.lineno
         if before != after:
             name = numbered(f"{module}:{function}:{line}:{rule}")
             identity = numbered(f"{module}:{function}: {lines[line - 1].strip()}: {before} -> {after}")
-            changed = _replaced(source, old, new)
-            mutants.append(RuleMutant(name, identity, module, function, line, rule, before, after, changed))
+            edit = _edit(sound, starts, old, after)
+            mutants.append(RuleMutant(name, identity, module, function, line, rule, before, after, edit))
     return sorted(mutants, key=lambda mutant: mutant.line)
 
 
@@ -232,13 +248,10 @@ def _negated(test: ast.expr) -> ast.expr:
             return ast.UnaryOp(ast.Not(), test)
 
 
-def _replaced(source: str, old: ast.stmt | ast.expr, new: ast.stmt | ast.expr) -> str:
-    """Return ``source`` with ``new`` where ``old`` stands; lines that it does not need are left empty."""
+def _edit(sound: bytes, starts: Sequence[int], old: ast.stmt | ast.expr, text: str) -> Edit:
+    """Return what puts ``text`` where ``old`` stands; lines, which begin at ``starts``, that it spares stay empty."""
     assert old.end_lineno is not None
     assert old.end_col_offset is not None
-    lines = source.encode().splitlines(keepends=True)
-    begin = sum(map(len, lines[: old.lineno - 1])) + old.col_offset
-    end = sum(map(len, lines[: old.end_lineno - 1])) + old.end_col_offset
-    text, empty = ast.unparse(new), "\n" * (old.end_lineno - old.lineno)
-    put = f"({text}{empty})" if isinstance(new, ast.expr) else text + empty
-    return (b"".join(lines)[:begin] + put.encode() + b"".join(lines)[end:]).decode()
+    begin, end = starts[old.lineno - 1] + old.col_offset, starts[old.end_lineno - 1] + old.end_col_offset
+    empty = "\n" * (old.end_lineno - old.lineno)
+    return Edit(sound, begin, end, (f"({text}{empty})" if isinstance(old, ast.expr) else text + empty).encode())

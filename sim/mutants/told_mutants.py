@@ -5,18 +5,25 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.consumer.consumer import Consumer
-from refjs.consumer.entries import Extend, PutBack, Refuse
+from refjs.consumer.entries import Extend, PassTime, PutBack, Refuse
 from refjs.jetstream.api import stream_api
+from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.stream.entries import Configure, Outcome
+from refjs.replica.outcomes import ConsumerGone
+from refjs.replica.replica import Replica
+from refjs.stream.entries import Configure, Outcome, Purge
 from refjs.stream.store import MessageStore
 from refjs.stream.stream import Stream
 from refjs.types.message import StoredMessage
-from refjs.types.units import Nanos, Seq, Subject
+from refjs.types.units import SECOND, Nanos, Seq, Subject
 from sim.mutants.seeding import Function, Mutant
 from sim.mutants.triggers import clocks_ahead
+from sim.plans.actions import AddConsumer, AddStream, Publish, Work
+from sim.plans.plan import Plan
 
 _DAILY: Final = "daily_work"
+_ANYTHING: Final = "anything"
+_FORGETS: Final = Work(0, "w1", forget_one_in=2)
 
 
 def _by_its_clock(_stamp: Function) -> Function:
@@ -79,6 +86,38 @@ def _forgets_limits(configure: Function) -> Function:
         outcome: Outcome = configure(stream, entry)
         stream.config = kept
         return outcome
+
+    return faulty
+
+
+def _keeps_one_more(purge: Function) -> Function:
+    def faulty(stream: Stream, entry: Purge) -> Outcome:
+        keep = entry.keep + (entry.keep > 0)
+        outcome: Outcome = purge(stream, Purge(entry.subject, entry.seq, keep, entry.stamp, entry.start))
+        return outcome
+
+    return faulty
+
+
+def _only_says_so(_delete: Function) -> Function:
+    def faulty(replica: Replica, name: str) -> ConsumerGone:
+        return ConsumerGone(found=name in replica.consumers)
+
+    return faulty
+
+
+def _twice(answer: Function) -> Function:
+    def faulty(request: ApiRequest, *said: bytes) -> None:
+        answer(request, *said)
+        answer(request, *said)
+
+    return faulty
+
+
+def _never_due(_pass_time: Function) -> Function:
+    def faulty(consumer: Consumer, entry: PassTime, _applied: object) -> None:
+        for seq in consumer.pending.expired(entry.stamp):
+            consumer.pending.restart(seq, entry.stamp + consumer.ack_wait(1))
 
     return faulty
 
@@ -148,6 +187,40 @@ MUTANTS: Final = (
         "_configure",
         _forgets_limits,
         scenario=_DAILY,
+    ),
+    Mutant(
+        "a purge keeps one too many",
+        "asked to keep the last messages, it keeps another one",
+        Stream,
+        "_purge",
+        _keeps_one_more,
+        scenario="scripts",
+    ),
+    Mutant(
+        "a consumer is deleted in words only",
+        "its deletion is confirmed, and it goes on",
+        Replica,
+        "_delete_consumer",
+        _only_says_so,
+        scenario=_ANYTHING,
+    ),
+    Mutant(
+        "a request is answered twice",
+        "each answer of the API comes again",
+        ApiRequest,
+        "answer",
+        _twice,
+        scenario=_ANYTHING,
+    ),
+    Mutant(
+        "an ack wait begins anew when it is over",
+        "pulls run out while a message is due again",
+        Consumer,
+        "_pass_time",
+        _never_due,
+        scenario=_ANYTHING,
+        clients=(AddStream(0, replicas=1), AddConsumer(0, config={"ack_wait": SECOND}), Publish(0, "p1", 3), _FORGETS),
+        troubles=lambda _rng, _servers: Plan(1, 30_000),
     ),
 )
 """In the order of the table."""

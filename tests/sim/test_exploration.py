@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -10,22 +10,25 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.types.rng import Rng
-from sim.checkers.verdict import Kind
-from sim.exploration.changes import changed
-from sim.exploration.corpus import BadCorpusError, Corpus
-from sim.exploration.search import SCENARIO, play
+from sim.exploration.changes import ANYTHING, SHARES, changed
+from sim.exploration.corpus import BadCorpusError, Corpus, Kept
+from sim.exploration.places import telling
+from sim.exploration.search import plans, play, runnable
 from sim.faults import Fate, PowerFailure
-from sim.plans.plan import Plan, check, load_plan, parse_plan
+from sim.plans.plan import Plan, check, parse_plan
+from sim.plans.tour import tour, write_tour
 from sim.scenarios.drawing import draw, is_covered
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import draw_plan, run
 
-KEPT: Final = sorted(Path(__file__).parent.glob("explored/*.yaml"))
-"""Plans that together reach most of what explorations have reached."""
+TOUR: Final = [plan for plan in tour() if plan.scenario in runnable()]
+PIECE: Final = 20
+FIRST: Final = 4 * PIECE
+"""So many plans of the tour are no slow tests."""
 
 
 def drawn(seed: int) -> Plan:
-    return draw_plan(SCENARIOS[SCENARIO], seed)
+    return draw_plan(SCENARIOS[ANYTHING], seed)
 
 
 def test_drawn_plans_are_plans_that_the_promise_covers() -> None:
@@ -65,7 +68,7 @@ def test_a_run_is_the_same_whether_its_reach_is_watched_or_not() -> None:
     found = play(plan)
 
     assert found.plan.came_to is not None
-    assert found.plan.came_to.history == run(SCENARIOS[SCENARIO], 5).history.fingerprint()
+    assert found.plan.came_to.history == run(SCENARIOS[ANYTHING], 5).history.fingerprint()
     assert any("Publish > " in what for what in found.reached)
 
 
@@ -98,9 +101,50 @@ def test_the_command_explores_and_goes_on(tmp_path: Path, capsys: pytest.Capture
     assert "already" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("path", KEPT, ids=lambda path: path.stem)
-def test_what_explorations_have_kept_is_borne(path: Path) -> None:
-    """No judge objects to any of the plans that once reached something new."""
-    found = play(load_plan(path))
+def test_a_scenario_that_cannot_be_explored_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """One sentence names those that can."""
+    assert main(["sim", "explore", "--scenario", "chaos", "--out", str(tmp_path)]) == 2
+    assert "'chaos' cannot be explored with this core; these can: anything," in capsys.readouterr().err
 
-    assert (found.kind, found.finding) in {(Kind.OK, ""), (Kind.ALLOWED_LOSS, found.finding)}, os.fspath(path)
+
+def test_a_new_exploration_begins_with_the_tour_and_goes_on_with_plans_of_every_scenario() -> None:
+    """All of them can be run; one that goes on does not take the tour again."""
+    corpus, first = Corpus(), tour()[:30]
+    corpus.add(drawn(1), ["something"], 0.1)
+
+    new = list(islice(plans(Rng(1), corpus, list(SHARES), first, is_new=True), 600))
+
+    assert new[:30] == first
+    assert next(plans(Rng(1), corpus, list(SHARES), first, is_new=False)) != first[0]
+    assert {plan.scenario for plan in new[30:]} == SHARES.keys()
+    for plan in new:
+        check(plan)
+
+
+def test_the_tour_has_what_brings_most_first_and_nothing_that_brings_nothing() -> None:
+    """Two plans come by each place, where there are two; a slow one has to bring more."""
+    runs = [("ab", 1.0), ("abc", 0.1), ("a", 0.1), ("ab", 0.1), ("d", 9.0)]
+
+    chosen = telling([Kept(drawn(seed), tuple(places), seconds) for seed, (places, seconds) in enumerate(runs)])
+
+    assert [plan.seed for plan in chosen] == [1, 3, 4]
+
+
+def test_plans_come_back_from_a_tour_as_they_were(tmp_path: Path) -> None:
+    """Though what has its default is not written."""
+    written = [drawn(seed) for seed in range(40)]
+
+    write_tour(written, tmp_path / "tour.jsonl")
+
+    assert [plan.dump() for plan in tour(tmp_path / "tour.jsonl")] == [plan.dump() for plan in written]
+
+
+@pytest.mark.parametrize(
+    "begin", [pytest.param(at, marks=[pytest.mark.slow] if at >= FIRST else []) for at in range(0, len(TOUR), PIECE)]
+)
+def test_the_tour_is_borne(begin: int) -> None:
+    """No judge objects to any of the plans that together come by most of the core."""
+    for plan in TOUR[begin : begin + PIECE]:
+        found = play(plan)
+
+        assert not found.failed, f"{found.finding}\n{plan.dump()}"

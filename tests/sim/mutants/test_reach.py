@@ -10,7 +10,9 @@ from refjs.stream.duplicate_window import DuplicateWindow
 from sim.mutants.catalogue import MUTANTS
 from sim.mutants.probes import Probes
 from sim.mutants.reach import Fault, Reached, Survey, sampled, swapped, table
-from sim.mutants.rules import RuleMutant, mutants_of, path_of
+from sim.mutants.rules import Edit, RuleMutant, mutants_of, path_of
+from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.scenario import draw_plan
 
 SCENARIO = "power_cuts"
 
@@ -22,7 +24,7 @@ def mutant(module: str, before: str) -> RuleMutant:
 def surveyed(faults: list[Fault], seeds: range) -> list[Reached]:
     survey = Survey(faults, tries=len(seeds))
     for seed in seeds:
-        survey.add(SCENARIO, seed)
+        survey.add(draw_plan(SCENARIOS[SCENARIO], seed))
     return survey.rows
 
 
@@ -68,7 +70,7 @@ def test_of_faults_that_share_a_run_only_the_one_at_fault_is_objected_to(monkeyp
     """What a judge says of a run with several faults is laid to the one that does it alone."""
     monkeypatch.setattr("sim.mutants.reach._ALONE", 0)
     module = "refjs.stream.duplicate_window"
-    harmless = replace(mutant(module, "self.ages.append(msg_id)"), source=path_of(module).read_text())
+    harmless = replace(mutant(module, "self.ages.append(msg_id)"), edit=Edit(path_of(module).read_bytes(), 0, 0, b""))
     grave = next(each for each in mutants_of("refjs.stream.store") if each.before.startswith("self.bytes += "))
 
     rows = surveyed([grave, harmless], range(1, 2))
