@@ -42,6 +42,7 @@ _PREDICATES: Final = (
     (r"(room for|memory for|the tags?|a sync every|the same configuration).*", r"has \g<0>"),
     (r"all the room it had", r"has \g<0> again"),
     (r"writes go astray", "has its writes go astray"),
+    (r"a new key", "is restarted with a new key"),
     (r"lame duck", "retires as a lame duck"),
     (r"becomes (.*)", r"is replaced by a server of the release \1"),
     (r"clock set by (.*)", r"has its clock set by \1"),

@@ -86,7 +86,11 @@ def test_what_a_client_has_alone_is_stored_on_disks_too() -> None:
     assert not survivable(Plan(10, 20, lost, (*clients, Send(0, "s2", 1, replicas=1))), Setup()).survivable
 
 
-@pytest.mark.parametrize("name", [name for name in SCENARIOS if name != "silent_damage"])
+BEYOND = {"silent_damage", "damage", "damage_small"}
+"""The scenarios that go beyond the promise on purpose."""
+
+
+@pytest.mark.parametrize("name", [name for name in SCENARIOS if name not in BEYOND])
 def test_scenarios_draw_what_is_covered(name: str) -> None:
     """No scenario draws a plan under which a loss would be allowed: each loss is then a fault of the servers."""
     scenario = SCENARIOS[name]

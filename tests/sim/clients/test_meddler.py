@@ -46,7 +46,8 @@ def test_what_meddling_has_left_works() -> None:
 def test_streams_that_share_a_subject_are_objected_to(monkeypatch: pytest.MonkeyPatch) -> None:
     """Where no server looks whether subjects overlap, some meddler ends with two streams that have the same."""
     monkeypatch.setattr(AccountStreams, "overlaps", lambda *_arguments: False)
-    plans = (Plan(1, 30_000, (), (Meddle(0, "x1", 50, 10_000, 20, wishes),), Setup(1)) for wishes in range(40))
+    alone = Setup(1, quicker=8)
+    plans = (Plan(1, 30_000, (), (Meddle(0, "x1", 50, 10_000, 20, wishes),), alone) for wishes in range(100))
 
     assert any("alone" in finding for plan in plans for finding in findings(run(SCENARIOS["meddling"], 1, plan)))
 

@@ -61,9 +61,9 @@ def test_neither_a_loss_of_power_nor_one_of_a_disk_changes_an_answer(ending: End
 
 
 def test_a_plan_is_shrunk_to_the_script_that_goes_wrong() -> None:
-    """Here the one in which something is acknowledged."""
-    scripts = "streams/requests/delete-99/full/memory", ACKS, WAITING
-    with swapped(left_out("refjs.consumer.consumer", "ack_floor.move_on")):
+    """Here the first, for all of them count bytes."""
+    scripts = ACKS, "streams/requests/delete-99/full/memory", WAITING
+    with swapped(left_out("refjs.stream.store", "self.bytes += ")):
         *_, last = shrink(played(1, *scripts), lambda plan: run(SCENARIOS["scripts"], plan.seed or 0, plan))
 
     assert [action.scripts for action in last.best.plan.clients or () if isinstance(action, Play)] == [(ACKS,)]

@@ -70,7 +70,8 @@ def test_of_faults_that_share_a_run_only_the_one_at_fault_is_objected_to(monkeyp
     """What a judge says of a run with several faults is laid to the one that does it alone."""
     monkeypatch.setattr("sim.mutants.reach._ALONE", 0)
     module = "refjs.stream.duplicate_window"
-    harmless = replace(mutant(module, "self.ages.append(msg_id)"), edit=Edit(path_of(module).read_bytes(), 0, 0, b""))
+    nothing = Edit(path_of(module).read_bytes(), 0, 0, b"")
+    harmless = replace(mutant(module, "self.ages.append(msg_id)"), identity="harmless", edit=nothing)
     grave = next(each for each in mutants_of("refjs.stream.store") if each.before.startswith("self.bytes += "))
 
     rows = surveyed([grave, harmless], range(1, 2))
