@@ -6,12 +6,13 @@ import pytest
 
 from refjs.conform.families import cases
 from refjs.conform.families.recorded import key_of, recorded
+from sim.clients.scripts import all_recorded
 from tests.tools.recorded_answers import answers_to
 
 
 def test_each_case_is_recorded_and_nothing_else() -> None:
-    """A new or changed case has its answers written down with it."""
-    assert {key_of(case.trace) for case in cases()} == recorded().keys()
+    """A new or changed case, or one of the first random traces, has its answers written down with it."""
+    assert {key_of(script.trace) for script in all_recorded()} == recorded().keys()
 
 
 @pytest.mark.parametrize("every", [20, pytest.param(1, marks=pytest.mark.slow)])
