@@ -47,10 +47,10 @@ EXAMPLES: Final = {
 OFFERS: Final = {
     "": ("models", "oracle"),
     "server": ("models", "oracle", "serve", "install-nats-server"),
-    "sim": ("models", "oracle", "sim"),
-    "campaign": ("models", "oracle", "sim"),
+    "sim": ("models", "oracle", "sim", "conform"),
+    "campaign": ("models", "oracle", "sim", "conform"),
     "conform": ("models", "oracle", "conform"),
-    "notebooks": ("models", "oracle", "sim"),
+    "notebooks": ("models", "oracle", "sim", "conform"),
     "demo": ("models", "oracle", "serve", "install-nats-server", "sim", "conform", "demo"),
     "dev": ("models", "oracle", "serve", "install-nats-server", "sim", "conform", "demo"),
 }
@@ -236,6 +236,8 @@ def test_an_environment(extra: str, wheel: Path, place: Path) -> None:
     assert told.endswith("\ncore compiled\n")
     for name in COMMANDS:
         check_command(environment, name, extra)
+    if extra == "sim":  # scripts are loaded only when one is played
+        environment.succeed("refjs", "sim", "explore", "--scenario", "scripts", "--runs", "2", "--jobs", "1")
     if extra == "campaign":
         environment.succeed("refjs", "sim", "campaign", "raft_group", "--seeds", "1", "--out", "runs.parquet")
         refused = environment.run("refjs", "sim", "campaign", "raft_group", "--scheduler", "nonsense")
