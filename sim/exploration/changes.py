@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from refjs.types.rng import Rng
 from sim.faults import Fault
-from sim.plans.actions import Action, AddConsumer, AddStream, Play
+from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Play
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.anything import with_scripts
 from sim.scenarios.drawing import (
@@ -87,12 +87,20 @@ def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
     for _ in range(_ATTEMPTS):
         new = replace(plan, seed=rng.below(1 << 32))
         for _ in range(rng.between(0, 3)):
-            new = one(rng, _CHANGES)(rng, new, other)
+            new = _with_allowed_batches(one(rng, _CHANGES)(rng, new, other))
         with suppress(BadPlanError):
             check(new)
             if is_covered(new):
                 return new
     return replace(draw(rng), scenario=plan.scenario, seed=rng.below(1 << 32))
+
+
+def _with_allowed_batches(plan: Plan) -> Plan:
+    """Return the plan with plain bursts in the place of atomic batches that their stream would refuse."""
+    actions = plan.clients or ()
+    allowed = {each.stream for each in actions if isinstance(each, AddStream) and "allow_atomic" in each.config}
+    plain = [replace(a, atomic=False) if isinstance(a, Burst) and a.stream not in allowed else a for a in actions]
+    return replace(plan, clients=tuple(plain))
 
 
 def _one_fault_more(rng: Rng, plan: Plan, other: Plan) -> Plan:

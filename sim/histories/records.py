@@ -15,6 +15,8 @@ from refjs.types.units import MINUTE, SECOND, Nanos, Seq
 
 CONNECTION_BROKE: Final = "the connection broke"
 """The error of an operation whose answer may have been lost with the connection."""
+RESCUED: Final = "rescued with a quorum of"
+"""How the ``detail`` of a mark begins where the operator lets fewer than most servers decide about the metadata."""
 
 
 @unique

@@ -15,11 +15,13 @@ from sim.exploration.corpus import BadCorpusError, Corpus, Kept
 from sim.exploration.places import telling
 from sim.exploration.search import plans, play, runnable
 from sim.faults import Fate, PowerFailure
+from sim.plans.actions import AddStream, Burst
 from sim.plans.plan import Plan, check, parse_plan
 from sim.plans.tour import tour, write_tour
 from sim.scenarios.drawing import draw, is_covered
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import draw_plan, run
+from sim.world.setup import Setup
 
 TOUR: Final = [plan for plan in tour() if plan.scenario in runnable()]
 PIECE: Final = 20
@@ -49,6 +51,17 @@ def test_changed_plans_are_such_plans_too() -> None:
 
         check(plan)
         assert is_covered(plan)
+
+
+def test_a_changed_plan_sends_atomic_batches_only_where_they_are_allowed() -> None:
+    """Else they are refused for ever, which a judge would hold against the cluster."""
+    stream = AddStream(0, "S1", config={"allow_atomic": True})
+    plan = Plan(10_000, 40_000, clients=(stream, Burst(0, "b1", 5, atomic=True, stream="S1")), setup=Setup())
+    for seed in range(200):
+        actions = changed(Rng(seed), plan, plan).clients or ()
+
+        allowed = {each.stream for each in actions if isinstance(each, AddStream) and "allow_atomic" in each.config}
+        assert {each.stream for each in actions if isinstance(each, Burst) and each.atomic} <= allowed
 
 
 def test_the_drawing_varies_everything() -> None:

@@ -9,6 +9,7 @@ from sim.checkers.catalogue import PROPERTY_IDS, judge
 from sim.checkers.verdict import Exit, Kind, Verdict
 from sim.histories.records import (
     CONNECTION_BROKE,
+    RESCUED,
     Action,
     Completed,
     Copies,
@@ -457,6 +458,20 @@ class TestMembers:
 
         assert verdict("R9", counted).ok
         assert breaks(verdict("R9", counted[0], counted[2]), Kind.SAFETY, "g counted n1, n2, n3 at", "both may decide")
+
+    def test_a_rescue_leaves_the_old_majority_behind(self) -> None:
+        """That is what the operator asks for, once, and of the metadata alone."""
+
+        def counted(group: str, index: int, *voters: str) -> Logged:
+            return Logged(10 * index, "n1", group, index, 2, 7, committed=True, voters=voters, durable=voters)
+
+        def changed(group: str, rescued_at: int) -> Verdict:
+            rescue = Marked(rescued_at, Mark.STRUCK, detail=f"{RESCUED} 1")
+            return verdict("R9", counted(group, 1, "n1", "n2", "n3"), rescue, counted(group, 2, "n1", "n4"))
+
+        assert changed(META, rescued_at=15).ok
+        assert not changed(META, rescued_at=25).ok
+        assert not changed("g", rescued_at=15).ok
 
 
 class TestPlacement:
