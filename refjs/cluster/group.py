@@ -109,6 +109,11 @@ class Group:
             return ReplicaHealth.FENCED
         return self.state_health
 
+    def gives_back(self) -> bool:
+        """Tell whether the next turn is to go on with freeing the disk."""
+        body_store = self.body_store
+        return body_store is not None and body_store.gives_back and self.health <= ReplicaHealth.FENCED
+
     def lose(self, damage: ReplicaHealth) -> bool:
         """Note that the state is ``INCOMPLETE`` or ``BROKEN`` from now on; tell whether it had everything before."""
         was_whole = not self.state_health

@@ -33,6 +33,8 @@ _MOVED: Final = 256
 """So many pages of the index, or messages, are written before others have their turn."""
 _PARTS_MAX: Final = 64
 """After so many parts the rest is written at once: a log may not wait for ever."""
+WASTE_MAX: Final = 32 << 20
+"""So many bytes may be unused: as many are while messages come and go at one pace."""
 
 
 def is_index(state: bytes) -> bool:
@@ -56,6 +58,9 @@ class GroupBodies(BodyStore):
     def __init__(self, disk: Disk, directory: str, cipher: Cipher | None) -> None:
         self.is_unused = False
         """Whether the log begins with all messages still."""
+        self.gives_back = False
+        """Whether so much is unused that a state is written for that alone; ``_to_empty`` are emptied before."""
+        self._to_empty: list[int] = []
         self._saved: Seq = 0
         """Up to here the messages are no more in the log."""
         self._parts = 0
@@ -64,14 +69,14 @@ class GroupBodies(BodyStore):
         self._emptied_to: Seq = 0
         """The segment that is being emptied ahead, and the first message that may be left in it; 0 where none is."""
         self._disk = disk
-        self._segments = Segments(disk, directory, cipher)
-        self._body_store = StreamBodies(self._segments)
+        self.segments = Segments(disk, directory, cipher)
+        self._body_store = StreamBodies(self.segments)
 
     # -- states -------------------------------------------------------------------------------------------------
 
     def clear(self) -> None:
         """Begin with nothing."""
-        self._segments.resume(None)
+        self.segments.resume(None)
         self._saved = 0
 
     def restore(self, state: bytes, profile: Profile) -> Replica:
@@ -85,7 +90,7 @@ class GroupBodies(BodyStore):
         if version != _VERSION:  # nothing was changed yet
             raise DiskError(f"the log of a stream begins with a state of version {version}, known: {_VERSION}")
         replica = Replica.from_index(reader.blob(), profile, self)
-        self._segments.resume(reader)
+        self.segments.resume(reader)
         self._saved = replica.stream.store.last_seq
         return replica
 
@@ -98,63 +103,85 @@ class GroupBodies(BodyStore):
         self._parts += 1
         if store.save_index(_PAGES):
             return True
-        self._sparse = self._sparse or self._segments.usage.sparse()
+        self._sparse = self._sparse or self.segments.usage.sparse()
         self._emptied_to = store.empty_segment(self._sparse, self._emptied_to, _MOVED) if self._sparse else 0
         return self._emptied_to > 0
 
     def save(self, replica: Replica) -> bytes:
         """Return the state of ``replica`` without its messages, which are durable; the log is to begin with it."""
         self._begin()
-        sparse = self._sparse if self._parts else self._segments.usage.sparse()
+        sparse = self._sparse if self._parts else self.segments.usage.sparse()
         if sparse and (self._emptied_to or not self._parts):
             replica.stream.store.empty_segment(sparse, self._emptied_to)
         self._parts = self._sparse = self._emptied_to = 0
         index = replica.index()
-        self._segments.roll(b"")
+        self.segments.roll(b"")
         self._disk.sync_now()
         self.is_unused = False
         self._saved = replica.stream.store.last_seq
         writer = Writer()
         writer.u64(_VERSION)
         writer.blob(index)
-        self._segments.usage.write(writer)
+        self.segments.usage.write(writer)
         return _INDEX_MARK + writer.done()
+
+    def has_waste(self) -> bool:
+        """Tell whether there is work to be done so that space is given back."""
+        if not self.gives_back and self.segments.usage.is_wasteful(WASTE_MAX):
+            self.gives_back, self._to_empty = True, self.segments.usage.all_sparse()
+        return self.gives_back
+
+    def empty_sparse(self, replica: Replica) -> bool:
+        """Do a part of that work; tell whether there was one, or else it is time to ``save`` and ``give_back``."""
+        if not self._emptied_to:
+            if not self._to_empty or self.segments.size > WASTE_MAX:
+                return False
+            self._sparse = self._to_empty.pop()
+        self._parts = max(self._parts, 1)
+        self._emptied_to = replica.stream.store.empty_segment(self._sparse, self._emptied_to, _MOVED)
+        return True
+
+    def give_back(self) -> None:
+        """Remove what the last state does not need; there is none before it any more."""
+        self.segments.remove_copies()
+        self.segments.usage.put_up_with_waste()
+        self.gives_back = bool(self._to_empty)
 
     def clean(self) -> None:
         """Remove what neither the last state needs nor the one before it."""
-        self._segments.clean()
+        self.segments.clean()
 
     def check(self) -> str:
         """Read all that is in use; return what is wrong with it, if anything."""
-        return self._segments.check()
+        return self.segments.check()
 
     def may_have_copies(self, seqs: list[Seq]) -> bool:
         """Tell whether removed messages may be in the log, or in segments that are to go: then ``save`` comes first."""
-        return max(seqs) > self._saved or self._emptied_to > 0 or self._segments.usage.has_unused()
+        return max(seqs) > self._saved or self._emptied_to > 0 or self.segments.usage.has_unused()
 
     def erase(self, places: list[int]) -> None:
         """Overwrite what was put down before ``save``, and remove at once all of which nothing is in use."""
         for place in places:
             self._body_store.erase(place)
-        self._segments.remove_copies()
+        self.segments.remove_copies()
 
     # -- messages -----------------------------------------------------------------------------------------------
 
     def _begin(self) -> None:
-        if not self._segments.number:
+        if not self.segments.number:
             self.clear()
 
     def put(self, data: bytes, origin: int = 0) -> int:
         self._begin()
         place = self._body_store.put(data)
-        if self._segments.gathered > _GATHERED_MAX:
-            self._segments.flush()
+        if self.segments.gathered > _GATHERED_MAX:
+            self.segments.flush()
         return place
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
         self._begin()
         places = self._body_store.put_all(pieces)
-        self._segments.flush()
+        self.segments.flush()
         return places
 
     def read(self, place: int) -> bytes:

@@ -13,6 +13,7 @@ from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import META, ClusterLogs
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.jetstream.api.jetstream import JetStream
+from refjs.raft.durable_state import NO_PAST
 from refjs.storage.body_store import LostBodyError
 from refjs.types.message import LostMessage
 
@@ -31,7 +32,8 @@ class GroupCompaction:
         Most turns only send or store something: then there is nothing to do here.
         """
         leads = group.raft.leads() and group.state_health is not ReplicaHealth.BROKEN
-        if not group.has_news and not group.raft.state.snapshot_wanted and leads == group.was_leading:
+        has_work = group.has_news or group.raft.state.snapshot_wanted or group.gives_back()
+        if not has_work and leads == group.was_leading:
             return
         group.was_leading = leads
         try:
@@ -53,6 +55,8 @@ class GroupCompaction:
         is_wanted = group.raft.state.snapshot_wanted and group.health is not ReplicaHealth.INCOMPLETE
         if is_wanted or group.is_long(self._entries_max):
             self._shorten(group, jetstream, is_wanted=is_wanted)
+        if group.body_store is not None and group.body_store.has_waste():
+            self._give_back(group, group.body_store, jetstream)
 
     def _follow_with_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
         """Apply no entry to something that is lost here: the others come to another result."""
@@ -87,6 +91,16 @@ class GroupCompaction:
         if whole is not None:
             group.raft.offer(whole)
             group.touch()
+
+    def _give_back(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
+        """Do a part of what frees the disk of removed messages, for which no later entries may come."""
+        host, raft = jetstream.host_of(group.name), group.raft
+        if host is None or group.health > ReplicaHealth.FENCED:
+            body_store.gives_back = False
+        elif not body_store.empty_sparse(host.replica) and not body_store.prepare(host.replica):
+            raft.compact(raft.state.applied, body_store.save(host.replica), NO_PAST, anew=True)
+            if not raft.halted:
+                body_store.give_back()
 
     def _erase(self, group: Group, jetstream: JetStream) -> None:
         """Remove erased messages from all files: the body store, the log, and what the log was before."""

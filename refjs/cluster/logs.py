@@ -53,7 +53,7 @@ GROUPS_MAX: Final = 1_000
 
 _READY_BYTES: Final = 1 << 18
 """How much of a stream's log is applied in a turn, at least: as much as a turn can bring."""
-_LEFT: Final = "left.d/"
+LEFT: Final = "left.d/"
 """Where it is noted which groups this server has left; no account's files are there, for the dot."""
 
 
@@ -122,7 +122,7 @@ class ClusterLogs(Logs):
     def _use_keys(self) -> None:
         """Write everything anew that is not under the current key, so that the others are needed once only."""
         try:
-            names = [name for name in self._disk.list("") if not name.startswith(_LEFT)]
+            names = [name for name in self._disk.list("") if not name.startswith(LEFT)]
             groups = {name.rpartition("/")[0] for name in names if "/log" in name}
         except (NotAllowed, Unreadable):  # a stream is hidden: each other log is seen to when it is opened
             groups = {META}
@@ -363,7 +363,7 @@ class ClusterLogs(Logs):
 
     def forget_left(self) -> None:
         """Forget which groups we left: the metadata on the disk do not lead back to the time before that any more."""
-        for name in self._disk.list(_LEFT):
+        for name in self._disk.list(LEFT):
             self._disk.remove(name)
 
     def _revision(self, name: str) -> int:
@@ -436,7 +436,7 @@ def _since(assignment: AssignStream) -> str:
 
 def _left(assignment: AssignStream) -> str:
     """Return the file that holds the revision in which this server left a group, as long as it may read that again."""
-    return f"{_LEFT}{assignment.group}"
+    return f"{LEFT}{assignment.group}"
 
 
 def _servers(names: list[str]) -> list[ServerId]:

@@ -324,8 +324,6 @@ class Node:
         if group.wanted and group.raft.leads():
             self._reshape(group)
         messages, sync = group.ready()
-        if group.raft.lags():
-            self._lagging.append(group)
         if messages:
             effects += [SendPeer(m.target, GroupMessage(group.name, m)) for m in messages]
         if sync:
@@ -335,6 +333,8 @@ class Node:
                 self._compaction.follow(group, self.broker.jetstream)
             except DiskError as error:  # half applied, and applied anew after a restart
                 self._logs.fault = str(error)
+        if group.raft.lags() or (group.gives_back() and not self._logs.fault):
+            self._lagging.append(group)
         if group.wanted and group.has_news and group.raft.leads():
             group.touch()  # the log may have come to the revision that names its members
         led_before = group.led_since

@@ -190,6 +190,7 @@ class LocalLogs(Logs):
             return ClosedLog(fault_of(error), hidden=hidden), Replica(config, assignment.stamp, profile)
         self._lines += log.lines
         log.touched = self._touched
+        log.go_on()
         self._streams[assignment.group] = log
         if log.is_new and assignment.group in self._known and assignment.group not in self._unborn:
             self._emptied[assignment.group] = assignment.label

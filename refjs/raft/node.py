@@ -331,15 +331,16 @@ class Raft:
         )
         state.snapshot_wanted = False
 
-    def compact(self, index: int, data: bytes, past_max: int = 0) -> None:
+    def compact(self, index: int, data: bytes, past_max: int = 0, *, anew: bool = False) -> None:
         """Put ``data``, the state machine after ``index``, in the place of the entries up to there.
 
         For followers that lag these stay on the disk for a while, if they take no more than ``past_max`` bytes.
+        A snapshot after the same index is written again only ``anew``.
         """
         state = self.state
         assert index <= state.applied, "a snapshot holds what was applied"
         is_newer = index > (state.snapshot.index if state.snapshot else 0)
-        if self.halted or not (is_newer or state.snapshot_wanted):
+        if self.halted or not (is_newer or anew or state.snapshot_wanted):
             return
         snapshot = Snapshot(index, state.memory_log.term_at(index), state.members.at(index), data)
         try:

@@ -25,23 +25,23 @@ class StreamBodies(BodyStore):
     """The body store of a stream whose log is ``segments``: most messages are in an entry of the log and stay there."""
 
     def __init__(self, segments: Segments) -> None:
-        self._segments = segments
+        self.segments = segments
         self._codec = GroupCodec()
 
     def put(self, data: bytes, origin: int = 0) -> int:
-        place = self._segments.put(MARK.pack(origin) + data)
+        place = self.segments.put(MARK.pack(origin) + data)
         self.claim(place, len(data))
         return place
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
-        places = self._segments.put_all(pieces, _NO_ORIGIN)
+        places = self.segments.put_all(pieces, _NO_ORIGIN)
         if places:  # all in one segment
             self.claim(places[0], sum(map(len, pieces)) + _OVERHEAD * (len(pieces) - 1))
         return places
 
     def read(self, place: int) -> bytes:
         try:
-            index, data = self._segments.read(place)
+            index, data = self.segments.read(place)
             if index == 0:
                 return data[MARK.size :]
             entry = self._codec.decode(data[MARK.size :])
@@ -54,21 +54,21 @@ class StreamBodies(BodyStore):
         return entry.body
 
     def claim(self, place: int, size: int) -> None:
-        self._segments.usage.claim(place, size + _OVERHEAD)
+        self.segments.usage.claim(place, size + _OVERHEAD)
 
     def release(self, place: int, size: int) -> None:
-        self._segments.usage.release(place, size + _OVERHEAD)
+        self.segments.usage.release(place, size + _OVERHEAD)
 
     def release_all(self) -> None:
-        self._segments.usage.release_all()
+        self.segments.usage.release_all()
 
     def erase(self, place: int) -> None:
         """Overwrite what was put at ``place``, and what it was made from; nothing happens where it is lost already."""
         try:
-            index, data = self._segments.read(place)
+            index, data = self.segments.read(place)
         except (LostBodyError, WrongKey):
             return
         origin: int = MARK.unpack_from(data)[0] if index == 0 else 0
-        self._segments.erase(place)
+        self.segments.erase(place)
         if origin:
-            self._segments.erase(origin)
+            self.segments.erase(origin)

@@ -2,7 +2,7 @@
 
 What is proposed is committed at once and written at the end of the turn (``flush``), before any answer leaves.  Now
 and then a new segment begins with the state so far, so that a restart reads little, and what is not needed any more is
-given back to the disk.
+given back to the disk.  Where much is not needed at once, that does not wait for more entries to come.
 
 Before each entry stands the stream's last sequence.  So a hole in the log does not move what follows: the sequences
 that were in it are lost, are never given to others, and the operator is told which (docs/decisions/0020).
@@ -32,7 +32,7 @@ from refjs.types.message import StoredMessage
 from refjs.types.profile import Profile
 from refjs.types.units import Nanos, Seq
 
-_SEGMENT_MIN: Final = 3 << 20
+SEGMENT_MIN: Final = 3 << 20
 """What a restart reads again is less than this, or a part of what it reads anyway; below it, syncs would be many."""
 _PAGES: Final = 8
 """How many pages of the index are written in a turn."""
@@ -42,6 +42,9 @@ _MOVED_MAX: Final = 256
 """How many messages are moved in a turn: as many as may have to be for those that it stores, within these bounds."""
 _PREFACES: Final = 4
 """A segment grows to as many times the size of its preface, so that writing states costs little."""
+_WASTED: Final = 3
+"""So many whole segments may be unused: as many are while messages come and go at one pace."""
+_STATES_KEPT: Final = 2
 
 
 @final
@@ -76,6 +79,9 @@ class StreamLog(Log[GroupEntry]):
         self._postponed = 0
         self._has_moved = False
         """Whether messages are elsewhere than the newest preface says, which has the older segments still."""
+        self._to_empty: list[int] = []
+        self._states_due = 0
+        """Which segments are still to be emptied, and how many states to be written then, until the waste is gone."""
 
     # -- opening ------------------------------------------------------------------------------------------------
 
@@ -210,10 +216,13 @@ class StreamLog(Log[GroupEntry]):
         self._committed.append((index, entry))
         if not self.has_promised and not (isinstance(entry, ForConsumer) and isinstance(entry.entry, Deliver)):
             self.has_promised = True
+        self._touch()
+        return index
+
+    def _touch(self) -> None:
         if not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
-        return index
 
     def _append_row(self, messages: list[Publish]) -> int:
         """Append an entry for each of ``messages``, so that each has a place; return the index of the last one."""
@@ -258,14 +267,43 @@ class StreamLog(Log[GroupEntry]):
         if self._erased:
             self._overwrite()
         is_emptied, self.replica.is_emptied = self.replica.is_emptied, False
-        if self._segments.size < max(_SEGMENT_MIN, _PREFACES * self._preface_size) and not is_emptied:
-            return False
-        if not is_emptied and self._postpones():
-            return False
-        self.checkpoint()
+        size_max = self._size_max() * (2 if self._states_due else 1)  # what is moved is not to be sparse again
+        is_due = is_emptied or (self._segments.size >= size_max and not self._postpones())
+        if is_due:
+            self.checkpoint()
         if is_emptied:
             self._leave(newest)
+        if not self._has_waste():
+            return is_due
+        self._give_back()
         return True
+
+    def _size_max(self) -> int:
+        return max(SEGMENT_MIN, _PREFACES * self._preface_size)
+
+    def _has_waste(self) -> bool:
+        """Tell whether there is work to be done so that space is given back."""
+        usage = self._segments.usage
+        if not self._states_due and usage.is_wasteful(_WASTED * self._size_max()):
+            self._to_empty, self._states_due = usage.all_sparse(), _STATES_KEPT
+        return self._states_due > 0
+
+    def _give_back(self) -> None:
+        """Do a part of that work; the next one follows the sync (``clean``)."""
+        if not self._sparse and self._to_empty:
+            self._sparse, self._emptied_to = self._to_empty.pop(), 0
+        if self._sparse:
+            self._empty(_MOVED_MAX)
+            self.write()
+        elif not self._postpones():
+            self.checkpoint()
+            self._states_due -= 1
+            self._segments.usage.put_up_with_waste()
+
+    def go_on(self) -> None:
+        """Ask to be flushed where space is to be given back."""
+        if self._has_waste():
+            self._touch()
 
     def _postpones(self) -> bool:
         """Write some of the index before the state, where much of it has changed, and tell whether that has time."""
@@ -299,7 +337,7 @@ class StreamLog(Log[GroupEntry]):
 
     def checkpoint(self) -> None:
         """Begin a new segment with the state so far."""
-        if not self._sparse:
+        if not self._sparse and not self._states_due:
             self._sparse, self._emptied_to = self._segments.usage.sparse(), 0
         self._has_moved = False
         preface = self.replica.index()
@@ -321,6 +359,7 @@ class StreamLog(Log[GroupEntry]):
         """Remove unneeded segments, all or those ``among``; what was written when they died is durable."""
         if not self._ended:
             self._segments.clean(among)
+            self.go_on()
 
     def end(self) -> None:
         """Keep nothing any more: the stream was deleted."""

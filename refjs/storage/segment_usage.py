@@ -9,6 +9,9 @@ from refjs.storage.codec import Reader, Writer
 
 _SPARSE: Final = 2
 """A segment of which less than one part in so many is in use is worth being emptied."""
+_WASTED: Final = 4
+"""Unused bytes are worth work of their own where they are one part in so many of those in use."""
+_UNKNOWN: Final = 1 << 60
 
 
 @final
@@ -27,6 +30,9 @@ class _Use:
     def is_dead(self) -> bool:
         return self.size > 0 and self.used == 0 and not self.is_kept
 
+    def is_sparse(self) -> bool:
+        return 0 < self.used * _SPARSE < self.size and not self.is_kept
+
 
 @final
 class SegmentUsage:
@@ -35,6 +41,8 @@ class SegmentUsage:
     def __init__(self) -> None:
         self._uses: dict[int, _Use] = {}
         self._dead: list[int] = []
+        self._released = 0
+        """How many bytes have become unused since the waste was last summed up."""
 
     def __contains__(self, number: int) -> bool:
         return number in self._uses
@@ -52,11 +60,13 @@ class SegmentUsage:
         use = self._uses.get(place >> SEGMENT_SHIFT)
         if use is not None:
             use.used -= size
+            self._released += size
 
     def release_all(self) -> None:
         """Note that nothing is in use any more."""
         for use in self._uses.values():
             use.used = 0
+        self._released = _UNKNOWN
 
     def keep(self, number: int) -> None:
         """Never let a segment go: it is damaged."""
@@ -67,6 +77,7 @@ class SegmentUsage:
         """Note that a segment is written to its end; find those that can go."""
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].size = size
+        self._released += size - self._uses[number].used
         for known, use in list(self._uses.items()):
             if use.is_dead() and use.was_dead:
                 self._dead.append(known)
@@ -105,9 +116,33 @@ class SegmentUsage:
     def sparse(self) -> int:
         """Return a segment that is worth being emptied, or 0."""
         for number, use in self._uses.items():
-            if 0 < use.used * _SPARSE < use.size and not use.is_kept:
+            if use.is_sparse():
                 return number
         return 0
+
+    def all_sparse(self) -> list[int]:
+        """Return the segments that are worth being emptied."""
+        return [number for number, use in self._uses.items() if use.is_sparse()]
+
+    def is_wasteful(self, least: int) -> bool:
+        """Tell whether dead and sparse segments take more than ``least`` bytes for nothing, and much beside the rest.
+
+        That is summed up only when half as much has become unused since the last time, so that it costs little to ask.
+        """
+        if 2 * self._released < least:
+            return False
+        self._released = 0
+        uses = self._uses.values()
+        waste = sum([use.size - use.used for use in uses if use.is_dead() or use.is_sparse()])
+        return waste > max(least, sum([use.used for use in uses]) // _WASTED)
+
+    def put_up_with_waste(self) -> None:
+        """Note that what could be given back was: what is left, as what cannot be read, is no reason to try again."""
+        self._released = 0
+
+    def used(self) -> dict[int, int]:
+        """Return how many bytes are in use of each segment that is needed, or may be."""
+        return {number: use.used for number, use in self._uses.items()}
 
     def write(self, writer: Writer) -> None:
         """Append the counts."""
@@ -117,7 +152,7 @@ class SegmentUsage:
 
     def read(self, reader: Reader) -> None:
         """Take up what ``write`` wrote."""
-        self._uses = {}
+        self._uses, self._released = {}, _UNKNOWN
         for _ in range(reader.count()):
             number, size, used, is_kept, was_dead = reader.u64s()
             use = self._uses[number] = _Use()

@@ -221,14 +221,11 @@ class MessageIndex:
                 if chain:
                     yield seq, chain
 
-    def last(self) -> Seq:
-        """Return the last sequence that has a row, or 0."""
-        for number in reversed(self._pages):
-            rows = self._rows(number, self._pages[number])
-            for at in range(len(rows) - _ROW_SIZE, -1, -_ROW_SIZE):
-                if _chain_at(rows, at):
-                    return number * ROWS + at // _ROW_SIZE
-        return 0
+    def places(self) -> list[tuple[int, int]]:
+        """Return where the bodies and the pages are in the body store, each with its size."""
+        bodies = [(row.place, row.size) for _, row in self.all()]  # first: pages may be written while others are read
+        pages = [(place, page.size) for page in self._pages.values() for place in (page.place, page.twin)]
+        return [each for each in bodies + pages if each[0]]
 
     def around(self, segment: int, start: Seq = 0) -> list[int]:
         """Return the pages from that of ``start`` on which may have bodies in ``segment``."""

@@ -571,11 +571,9 @@ class MessageStore(Home):
         """Return the oldest message."""
         return self.get(self.first_seq)
 
-    def last(self) -> StoredMessage | None:
-        """Return the newest message."""
-        if self._young:
-            return self._young[next(reversed(self._young))]
-        return None if self._pages is None or self._pages.count == 0 else self.get(self._pages.last())
+    def places(self) -> list[tuple[int, int]]:
+        """Return all that is in use of the body store: where it is, and its size."""
+        return [] if self._pages is None else self._pages.places()
 
     def messages(self) -> Iterator[StoredMessage]:
         """Yield the messages, oldest first."""
@@ -751,6 +749,7 @@ class MessageStore(Home):
         assert not messages or messages[0].seq == self.first_seq
         assert messages or self.first_seq == self.last_seq + 1 or self.last_seq == 0
         assert sum(chain.count for _, chain in self.subjects.items_matching(b">")) == len(messages)
+        assert self._pages is None or self.is_crowded or len(self._young) <= _YOUNG_MAX
 
 
 _Chain: TypeAlias = tuple[Subject, int, int, Seq, Seq]

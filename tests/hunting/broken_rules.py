@@ -44,7 +44,7 @@ BROKEN: Final = (
     Broken(STREAM, "if wanted.expected_last_seq not in (ABSENT, self.store.last_seq):", "if wanted.expected_last_seq not in (ABSENT, 0, self.store.last_seq):"),
     Broken(STREAM, "wanted.expected_last_msg_id != self.last_msg_id:", "self.last_msg_id and wanted.expected_last_msg_id != self.last_msg_id:"),
     Broken(STREAM, "if not self.config.allow_rollup_hdrs or self.config.deny_purge:", "if not self.config.allow_rollup_hdrs and self.config.deny_purge:"),
-    Broken(STREAM, "message = last_matching(self.store, pattern)\n        return 0", "message = self.store.last()\n        return 0"),
+    Broken(STREAM, "message = last_matching(self.store, pattern)\n        return 0", "message = self.store.get(self.store.last_seq)\n        return 0"),
     Broken(STREAM, "self._remember(conditions, self.store.last_seq + 1, entry.stamp)\n            return self.skip", "return self.skip"),
     Broken(STREAM, 'self.last_msg_id = b"" if conditions is None else conditions.msg_id', "self.last_msg_id = self.last_msg_id if conditions is None else conditions.msg_id"),
     Broken(STREAM, 'self.store.older_than(message) if scope == b"sub" else self.store.first()', "self.store.older_than(message)"),

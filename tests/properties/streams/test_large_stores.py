@@ -122,8 +122,8 @@ class Stores:
         assert store.bytes == sum(
             stored_size(self.kind, kept.subject, kept.header_size, kept.body) for kept in held.values()
         )
-        found = store.first(), store.last()
-        assert [message and message.seq for message in found] == ([seqs[0], seqs[-1]] if seqs else [None, None])
+        first = store.first()
+        assert (first and first.seq) == (seqs[0] if seqs else None)
         assert len(store.subjects) == len({kept.subject for kept in held.values()})
         store.check_invariants()
         for seq in self.rng.sample(seqs, min(5, len(seqs))):

@@ -1,0 +1,111 @@
+"""The disk is given back when messages are gone, also where nothing is published afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+import pytest
+
+from refjs.engine.events import DiskSynced, Received, SyncDisk
+from refjs.storage.disk import Disk
+from refjs.storage.memory import MemoryDisk
+from refjs.testing.virtual import VirtualServer
+from refjs.types.units import MILLISECOND, MINUTE, SECOND
+from refjs.wire import client as wire
+from refjs.wire.parser import Parser
+from tests.support.cluster_net import cluster
+from tests.support.virtual_api import ask, connect
+
+pytestmark = pytest.mark.req("STR-LIM-013")
+
+MIB: Final = 1 << 20
+SIZE: Final = MIB // 4
+COUNT: Final = 320
+ONE_IN: Final = 10
+CONFIG: Final = {"name": "S", "subjects": ["s.*"]}
+LOSSES: Final[dict[str, tuple[str, object, int]]] = {
+    "too old": ("STREAM.UPDATE.S", CONFIG | {"max_age": 10 * SECOND, "duplicate_window": SECOND}, 0),
+    "too many": ("STREAM.UPDATE.S", CONFIG | {"max_msgs": 1}, 1),
+    "purged": ("STREAM.PURGE.S", None, 0),
+    "purged here and there": ("STREAM.PURGE.S", {"filter": "s.usual"}, COUNT // ONE_IN),
+}
+"""What is asked for, and how many messages are left then."""
+
+
+def fill(publish: Callable[[str, bytes], object]) -> None:
+    for number in range(COUNT):
+        publish("s.usual" if number % ONE_IN else "s.rare", bytes([number % 256]) * SIZE)
+
+
+def taken(disk: Disk) -> int:
+    return sum(len(disk.read(name)) for name in disk.list(""))
+
+
+def bodies(server: VirtualServer) -> dict[int, bytes]:
+    assert server.broker.jetstream is not None
+    (streams,) = server.broker.jetstream.streams.values()
+    return {message.seq: message.body for message in streams.hosts["S"].replica.stream.store.messages()}
+
+
+def filled(disk: Disk) -> VirtualServer:
+    server = VirtualServer(disk=disk)
+    client = connect(server)
+    ask(client, "STREAM.CREATE.S", CONFIG)
+    fill(lambda subject, body: client.send(wire.pub(subject.encode(), body)))
+    assert taken(disk) > COUNT * SIZE
+    return server
+
+
+@pytest.mark.parametrize("how", LOSSES)
+def test_a_lone_server_gives_the_disk_back(how: str) -> None:
+    """And what is left is whole, after a restart too."""
+    endpoint, body, left = LOSSES[how]
+    server = filled(disk := MemoryDisk())
+    before = bodies(server)
+    ask(connect(server), endpoint, body)
+    server.advance(MINUTE)
+
+    assert taken(disk) < left * SIZE + 8 * MIB
+    server.restart()
+    assert len(bodies(server)) == left
+    assert bodies(server).items() <= before.items()
+
+
+def test_a_server_that_ends_meanwhile_goes_on_after_its_start() -> None:
+    """Each part of the work waits for a sync; after whichever the server ends, nothing is lost, and nothing stays."""
+    server = filled(disk := MemoryDisk())
+    rare = {seq: body for seq, body in bodies(server).items() if seq % ONE_IN == 1}
+    purge = Parser().feed(wire.pub(b"$JS.API.STREAM.PURGE.S", b'{"filter":"s.usual"}', b"in"))
+    effects, parts = server.broker.step(Received(connect(server).conn, purge), server.now), 0
+    while syncs := [effect for effect in effects if isinstance(effect, SyncDisk)]:
+        parts += 1
+        if parts.bit_count() == 1:
+            started = VirtualServer(disk=(copy := disk.fork()), now=server.now)
+            connect(started)
+            assert bodies(started) == rare
+            assert taken(copy) < len(rare) * SIZE + 16 * MIB
+        effects = server.broker.step(DiskSynced(syncs[0].ticket), server.now)
+    assert parts > 16
+
+
+@pytest.mark.parametrize("how", LOSSES)
+def test_replicas_give_the_disk_back(how: str) -> None:
+    """And what is left is whole, after a restart too."""
+    endpoint, body, left = LOSSES[how]
+    net = cluster(size=2, in_parts=True)
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", CONFIG | {"num_replicas": 2})
+    fill(lambda subject, body: (client.pub(subject, body), net.run(10 * MILLISECOND)))
+    assert all(taken(disk) > COUNT * SIZE for disk in net.disks.values())
+    client.api(endpoint, body | {"num_replicas": 2} if isinstance(body, dict) and "name" in body else body)
+    net.run(20 * SECOND)
+
+    assert all(taken(disk) < left * SIZE + 20 * MIB for disk in net.disks.values())
+    digests = net.digests("S")
+    for name in net.names:
+        net.restart(name)
+    net.elect("/S-")
+    net.run(SECOND)
+    assert net.digests("S") == digests
+    assert net.connect("n2").api("STREAM.INFO.S")["state"]["messages"] == left
