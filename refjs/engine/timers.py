@@ -14,8 +14,8 @@ from refjs.types.units import Nanos
 
 FAR: Final[Nanos] = (1 << 62) - 1
 """In 2116: what is due then or later is not due at all."""
-_DROPPED_MAX: Final = 8
-"""How many dropped alarms may keep their places in the heap, however short it is."""
+_SHORT: Final = 16
+"""A heap that is no longer is never swept."""
 
 
 @final
@@ -47,8 +47,8 @@ class Timers:
         self._is_sure = True
         """Whether something is due just then: asked more often than deadlines change."""
         self._count = 0
-        self._dropped = 0
-        """How many alarms were dropped since the heap was last swept."""
+        self._longest = _SHORT
+        """How long the heap may grow before it is swept again."""
 
     def set(self, alarm: Alarm, deadline: Nanos | None) -> None:
         """Give ``alarm`` the deadline ``deadline``, or none; one that was dropped stays so."""
@@ -69,11 +69,15 @@ class Timers:
         alarm.deadline = None
         alarm.ring = _wake_nobody
         alarm.dropped = True
-        self._dropped += 1
-        if self._dropped > _DROPPED_MAX and self._dropped * 2 > len(self._heap):
-            self._heap = [entry for entry in self._heap if not entry[2].dropped]
-            heapify(self._heap)
-            self._dropped = 0
+
+    def _sweep(self) -> None:
+        """Give up the places of alarms without a deadline: far ones never come first, and hold whom they wake."""
+        for _, _, alarm in self._heap:
+            if alarm.deadline is None:
+                alarm.place = 0
+        self._heap = [entry for entry in self._heap if entry[1] == entry[2].place]
+        heapify(self._heap)
+        self._longest = max(_SHORT, 2 * len(self._heap))
 
     def _doubt(self, alarm: Alarm) -> None:
         """Look anew for what is due next where that may have been ``alarm``."""
@@ -81,6 +85,8 @@ class Timers:
             self._is_sure = False
 
     def _place(self, alarm: Alarm, deadline: Nanos) -> None:
+        if len(self._heap) >= self._longest:
+            self._sweep()
         alarm.place = alarm.order
         alarm.place_at = deadline
         heappush(self._heap, (deadline, alarm.order, alarm))

@@ -59,6 +59,28 @@ def test_nothing_is_kept_of_what_was_dropped() -> None:
     assert kept.woken == [2 * MINUTE]
 
 
+def test_little_is_kept_of_alarms_without_a_deadline() -> None:
+    """A deleted consumer's far deadline never comes to the front, and may not keep the consumer in memory."""
+    timers, rung = Timers(), list[Nanos]()
+    again = Alarm(rung.append)
+    timers.set(Alarm(rung.append), SECOND)
+    timers.set(again, MINUTE)
+    timers.set(again, None)
+    owners: list[weakref.ref[Sleeper]] = []
+    for _ in range(1_000):
+        sleeper = Sleeper()
+        owners.append(weakref.ref(sleeper))
+        alarm = Alarm(sleeper.ring)
+        timers.set(alarm, MINUTE)
+        timers.set(alarm, None)
+    gc.collect()
+    assert sum(owner() is not None for owner in owners) < 20
+    timers.set(again, 2 * MINUTE)
+    timers.ring(SECOND)
+    timers.ring(2 * MINUTE)
+    assert rung == [SECOND, 2 * MINUTE]
+
+
 def test_a_dropped_alarm_cannot_be_set_again() -> None:
     """Nothing comes of it, also where the heap is swept afterwards: the others ring in their time."""
     timers, rung = Timers(), list[Nanos]()
