@@ -17,7 +17,7 @@ from refjs.errors.table import ApiError
 from refjs.types.config import StorageKind, StreamConfig
 
 if TYPE_CHECKING:
-    from refjs.stream.store import MessageStore
+    from refjs.stream.stream import Stream
     from refjs.types.records import AccountLimitsInfo
 
 _OVERHEAD_MAX: Final = 256
@@ -29,17 +29,17 @@ _NO_TIER: Final = JetStreamLimits(0, 0, 0, 0, 0, 0, 0)
 
 @final
 class AccountQuota:
-    """The limits of one account within those of the ``server``; of its streams, ``stores`` are those kept here."""
+    """The limits of one account within those of the ``server``; of its streams, some are ``kept`` here."""
 
     def __init__(
         self,
         account: Account,
-        stores: Callable[[], Iterable[MessageStore]],
+        kept: Callable[[], Iterable[Stream]],
         configs: dict[str, StreamConfig],
         server: ServerQuota,
     ) -> None:
         self._account = account
-        self._stores = stores
+        self._kept = kept
         self._configs = configs
         self._server = server
         self.bounds_bytes = False
@@ -63,8 +63,9 @@ class AccountQuota:
     def refresh(self) -> None:
         """Follow the account's configuration."""
         self._tiers = dict(self._account.config.jetstream_tiers)
-        limits = self._limits
-        bounded = limits.max_memory > NO_LIMIT or limits.max_storage > NO_LIMIT
+        bounded = any(
+            max(each.max_memory, each.max_storage) > NO_LIMIT for each in self._tiers.values() or [self._limits]
+        )
         self.bounds_bytes = bounded or self._server.bounds_bytes
         self.is_watched = self.bounds_bytes or self._server.is_bounded
 
@@ -123,22 +124,32 @@ class AccountQuota:
 
     def used(self, storage: StorageKind) -> int:
         """Return how many bytes are stored."""
-        return sum(store.bytes for store in self._stores() if store.storage is storage)
+        return sum(stream.store.bytes for stream in self._kept() if stream.store.storage is storage)
 
     # -- messages -------------------------------------------------------------------------------------------------
 
-    def exceeded_by(self, storage: StorageKind, size: int) -> bool:
-        """Tell whether a message of ``size`` bytes would be more than the account may keep."""
-        limit = _bytes(self._limits, storage)
-        return NO_LIMIT < limit < size + self.used(storage)
+    def exceeded_by(self, config: StreamConfig, size: int) -> bool:
+        """Tell whether ``size`` bytes more in a stream of ``config`` are more than the account may keep (STR-ACC-002).
+
+        Each replica counts, but in a tier, whose limit is for one of them.
+        """
+        limit = _bytes(self._limits_of(config.num_replicas), config.storage)
+        if limit == NO_LIMIT:
+            return False
+        alike = [stream for stream in self._kept() if stream.store.storage is config.storage]
+        if self._tiers:
+            used = size + sum(each.store.bytes for each in alike if each.config.num_replicas == config.num_replicas)
+        else:
+            used = size * config.num_replicas + sum(each.store.bytes * each.config.num_replicas for each in alike)
+        return used > limit
 
     def is_due(self, size: int) -> bool:
         """Tell whether there is anything to ask before a message with a body of ``size`` bytes is stored."""
         return self._server.is_due(size + _OVERHEAD_MAX) or self.bounds_bytes
 
-    def has_room(self, storage: StorageKind, size: int) -> bool:
+    def has_room(self, config: StreamConfig, size: int) -> bool:
         """Tell whether ``size`` bytes more are no more than account and server may keep."""
-        return not self.exceeded_by(storage, size) and self._server.has_room(storage, size)
+        return not self.exceeded_by(config, size) and self._server.has_room(config.storage, size)
 
     def exhausts_server(self, storage: StorageKind, size: int) -> bool:
         """Tell whether all accounts together store more than they may, before a message of ``size`` bytes."""

@@ -49,11 +49,11 @@ class AccountApi:
 
 
 def _count(info: AccountInfo, config: StreamConfig, usage: AccountUsage) -> None:
-    """Add what a stream stores and reserves."""
+    """Add what all replicas of a stream store, and what one reserves."""
     info.consumers += usage.consumers
     if config.storage is StorageKind.MEMORY:
-        info.memory += usage.size
+        info.memory += usage.size * config.num_replicas
         info.reserved_memory += max(config.max_bytes, 0)
     else:
-        info.storage += usage.size
+        info.storage += usage.size * config.num_replicas
         info.reserved_storage += max(config.max_bytes, 0)

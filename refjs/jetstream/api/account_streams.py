@@ -19,7 +19,7 @@ from refjs.types.rng import Rng
 
 if TYPE_CHECKING:
     from refjs.jetstream.streams.stream_host import StreamHost
-    from refjs.stream.store import MessageStore
+    from refjs.stream.stream import Stream
 
 _LEGIBLE_MAX: Final = 100
 
@@ -38,7 +38,7 @@ class AccountStreams:
         """Streams of which a change is proposed here and not agreed yet, and the updates that wait for that."""
         self._captured: Interest[str] = Interest()
         self.hosts: dict[str, StreamHost] = {}
-        self.quota = AccountQuota(account, self._stores, self.configs, server)
+        self.quota = AccountQuota(account, self._kept, self.configs, server)
         self.offline: dict[str, str] = {}
         """Why streams are not served that are kept here (STR-CFG-038)."""
         self.offline_consumers: dict[tuple[str, str], str] = {}
@@ -124,9 +124,9 @@ class AccountStreams:
         ]
         return [name, *mirrors] if mirrors else []
 
-    def _stores(self) -> list[MessageStore]:
-        """Return what is stored here, but for what a restore counts itself."""
-        return [host.replica.stream.store for host in self.hosts.values() if host.restoring is None]
+    def _kept(self) -> list[Stream]:
+        """Return the streams that are kept here, but for those that a restore counts itself."""
+        return [host.replica.stream for host in self.hosts.values() if host.restoring is None]
 
     def consumers(self) -> int:
         """Return how many consumers the account has on this server."""

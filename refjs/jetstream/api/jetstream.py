@@ -380,7 +380,7 @@ class JetStream(AccountWatcher):
 
             host = StreamHost(self._engine, streams.account, assignment, config, streams.quota)
         else:
-            host.assignment = assignment
+            host.assignment, host.quota = assignment, streams.quota
             self._engine.logs.follow(assignment)  # it may have moved on while its account had no JetStream
         streams.hosts[assignment.name] = host
         self._groups[assignment.group] = host

@@ -148,7 +148,7 @@ class Restore:
             self._open += 1
             self._restore_target.take(part, self._kept)
             part = self._backup.take_part(self._engine.now)
-        if not self._quota.has_room(self._config.storage, self._backup.bytes):
+        if not self._quota.has_room(self._config, self._backup.bytes):
             in_memory = self._config.storage is StorageKind.MEMORY
             self._refused = table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
             self._backup = BackupReader(self._config, self._engine.profile)

@@ -94,7 +94,7 @@ class StreamHost(SweptStream):
         self.account = account
         self.assignment = assignment
         self.name = config.name
-        self._quota = quota
+        self.quota = quota
         self.advisories = Advisories(engine, account, config.name)
         self.consumers: dict[str, ConsumerHost] = {}
         self.leading = False
@@ -148,7 +148,7 @@ class StreamHost(SweptStream):
             self.replica.late_counts.are_allowed = False
             self.replica.late_counts.finish(self.replica.stream.store)
             self.leading = True
-            self.restoring = begin_restore(self.engine, self.account, self._quota, self)
+            self.restoring = begin_restore(self.engine, self.account, self.quota, self)
             if self.restoring is None:
                 self._start_serving()
 
@@ -273,7 +273,7 @@ class StreamHost(SweptStream):
     def receive(self, message: Message) -> bool:
         """Store a published message (STR-PUB-001); plain ones that arrive in a row are proposed together."""
         router, reply = self.engine.router, message.reply
-        is_due = self._quota.is_watched and self._quota.is_due(len(message.body))
+        is_due = self.quota.is_watched and self.quota.is_due(len(message.body))
         is_plain = not (
             message.header_size
             or is_due
@@ -340,15 +340,15 @@ class StreamHost(SweptStream):
 
     def _too_much(self, messages: list[Publish]) -> ApiError | None:
         """Return why messages are together more than the account, or the server, may keep."""
-        storage = self.replica.stream.config.storage
-        size = sum(stored_size(storage, each.subject, each.header_size, each.body) for each in messages)
-        return why_no_room(self.engine, self.account, self._quota, storage, size)
+        config = self.replica.stream.config
+        size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
+        return why_no_room(self.engine, self.account, self.quota, config, size)
 
     def stored_as(self, subject: Subject) -> Subject:
         return subject if self._mapping is None else self._mapping.stored_as(subject)
 
     def why_not_copied(self, message: Publish) -> ApiError | None:
-        due, stream = self._quota.is_watched and self._quota.is_due(len(message.body)), self.replica.stream
+        due, stream = self.quota.is_watched and self.quota.is_due(len(message.body)), self.replica.stream
         over = due and self._too_much([message])
         return over or copying.refusal(stream, message, mirrored=stream.config.mirror is not None)
 
@@ -565,7 +565,7 @@ class StreamHost(SweptStream):
 
     def _commit_batch(self, batch_id: bytes, messages: list[Publish], reply: Subject) -> None:
         """Propose a batch as one entry, and answer once it is decided (STR-BAT-003); its time is that of the commit."""
-        refused = self._too_much(messages) if self._quota.bounds_bytes else None
+        refused = self._too_much(messages) if self.quota.bounds_bytes else None
         if refused is not None:
             if reply:
                 self._acks.refuse(reply, refused)
@@ -728,15 +728,15 @@ def as_stored(block: bytes) -> bytes:
 
 
 def why_no_room(
-    engine: Engine, account: Account, quota: AccountQuota, storage: StorageKind, size: int
+    engine: Engine, account: Account, quota: AccountQuota, config: StreamConfig, size: int
 ) -> ApiError | None:
     """Return why a message of ``size`` is more than may be kept, and tell the operator as well (CFG-JS-007)."""
-    kind = "memory" if storage is StorageKind.MEMORY else "file"
-    if quota.exhausts_server(storage, size):
+    kind = "memory" if config.storage is StorageKind.MEMORY else "file"
+    if quota.exhausts_server(config.storage, size):
         text = f"JetStream {kind} resource limits exceeded for server"
         engine.tell_seldom(Level.ERROR, text, "resource limits of the server")
         return table.INSUFFICIENT_RESOURCES
-    if not quota.exceeded_by(storage, size):
+    if not quota.exceeded_by(config, size):
         return None
     engine.tell_seldom(Level.WARN, f'JetStream {kind} resource limits exceeded for account: "{account.name}"')
     return table.ACCOUNT_RESOURCES_EXCEEDED

@@ -13,7 +13,7 @@ from refjs.types.plain import encode_config
 from refjs.types.units import SECOND
 from tests.conftest import CORE_IS_COMPILED
 from tests.support.call_counts import count_calls
-from tests.support.cluster_net import LATENCY, cluster
+from tests.support.cluster_net import LATENCY, Client, cluster
 
 TRAVEL = 4 * LATENCY
 SECURITY = SecurityConfig(
@@ -141,3 +141,33 @@ def _cost_asleep(number: int) -> float:
 def test_streams_that_are_not_served_cost_little() -> None:
     """To note a stream of an account without JetStream takes no more among many than among few."""
     assert _cost_asleep(1000) < 2 * _cost_asleep(100)
+
+
+def _stored(client: Client, subject: str) -> int:
+    """Return how many messages that count 100 bytes each are stored before one is refused."""
+    return next(number for number in range(100) if "error" in client.store(subject, bytes(69)))
+
+
+@pytest.mark.req("STR-ACC-002")
+def test_every_replica_counts_for_the_account() -> None:
+    """In what it is told of itself, and against its limit."""
+    account = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=1_000))
+    client = cluster(security=SecurityConfig((account,))).connect("n1", "a")
+    client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
+    client.api("STREAM.CREATE.M", {"name": "M", "storage": "memory", "max_bytes": 500, "num_replicas": 3})
+
+    assert _stored(client, "s") == 3
+    told = client.api("INFO")
+    assert (told["storage"], told["reserved_memory"]) == (900, 500)
+
+
+@pytest.mark.req("STR-ACC-002")
+def test_a_stream_is_held_to_the_limit_of_its_tier() -> None:
+    """That is for one replica, and streams of other tiers take nothing of it."""
+    tiers = ("R1", JetStreamLimits(max_storage=200)), ("R3", JetStreamLimits(max_storage=500))
+    account = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(), jetstream_tiers=tiers)
+    client = cluster(security=SecurityConfig((account,))).connect("n1", "a")
+    for name, replicas in (("s", 3), ("t", 1)):
+        client.api(f"STREAM.CREATE.{name}", {"name": name, "num_replicas": replicas})
+
+    assert (_stored(client, "s"), _stored(client, "t")) == (5, 2)

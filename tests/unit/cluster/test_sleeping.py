@@ -98,3 +98,19 @@ def test_a_healthy_server_leads_beside_a_sleeping_and_a_damaged_one() -> None:
     net.run(30 * SECOND)
     assert net.leader(STREAM) == "n3"
     assert client.store("s")["seq"] == 1
+
+
+@pytest.mark.req("STR-ACC-002", "CFG-RLD-002")
+@pytest.mark.parametrize("meanwhile", [security(jetstream=False), SecurityConfig()], ids=["no JetStream", "no account"])
+def test_a_stream_that_has_slept_is_held_to_the_limits_of_now(meanwhile: SecurityConfig) -> None:
+    """Not to those that its account had before."""
+    net = cluster(size=1, security=security(jetstream=True))
+    net.connect("n1", "a").api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
+    limited = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=150))
+    for config in (meanwhile, SecurityConfig((limited,))):
+        net.step("n1", SecurityChanged(config))
+        net.run(SECOND)
+    client = net.connect("n1", "a")
+
+    assert client.store("s", bytes(69))["seq"] == 1
+    assert client.store("s", bytes(69))["error"]["err_code"] == 10002
