@@ -37,6 +37,7 @@ from sim.checkers.raft_logs import (
     votes_once,
 )
 from sim.checkers.retention import interest_keeps, no_ghosts, queue_keeps
+from sim.checkers.space import space_given_back
 from sim.checkers.stale_reads import reads_recent
 from sim.checkers.stream_limits import counts_add_up, limits_hold, removals_stand
 from sim.checkers.told_counts import consumer_counts_true, stream_counts_true, times_rise
@@ -62,6 +63,7 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "P13": times_rise,
     "P14": stream_counts_true,
     "P15": reads_recent,
+    "P16": space_given_back,
     "C1": in_stream_order,
     "C2": counted_exactly,
     "C3": floors_monotone,

@@ -7,12 +7,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.cluster.logs import META
 from refjs.types.units import SECOND, Nanos
 from sim.checkers.evidence import Evidence
 from sim.checkers.uptimes import Lives
 from sim.checkers.verdict import Verdict, conclude, seconds
-from sim.histories.records import RESCUED, CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
+from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
 
 _LATE_NS: Final[Nanos] = 5 * SECOND
 """How long a leader may still count on the answer of a server whose disk was lost since."""
@@ -168,18 +167,19 @@ def majorities_meet(evidence: Evidence) -> Verdict:
     """R9: from one membership by which a leader counts to the next, no two majorities are disjoint.
 
     The next is that in the order of the log: a leader that was overtaken may count last what it was told long ago.
-    A rescue of the metadata is the operator's word that the old majority is gone.
+    Members of which most are gone for good decide nothing any more; the operator lets the rest go on.
     """
-    rescues = [mark.at for mark in evidence.marks if mark.detail.startswith(RESCUED)]
+    gone = {mark.server: mark.at for mark in evidence.marks if mark.mark is Mark.GONE}
     findings: list[str] = []
     before: dict[str, Logged] = {}
     told = [log for log in evidence.of(Logged) if log.voters]
     for log in sorted(told, key=lambda log: (log.term, log.index)):
         known = before.get(log.group, log)
         before[log.group] = log
-        if log.voters != known.voters and not (log.group == META and any(known.at <= at <= log.at for at in rescues)):
+        if log.voters != known.voters:
+            left = [voter for voter in known.voters if gone.get(voter, log.at) >= log.at]
             majorities = len(log.voters) // 2 + len(known.voters) // 2 + 2
-            if majorities <= len({*log.voters, *known.voters}):
+            if majorities <= len({*log.voters, *known.voters}) and 2 * len(left) > len(known.voters):
                 findings.append(
                     f"{log.group} counted {', '.join(log.voters)} at {seconds(log.at)}, "
                     f"after {', '.join(known.voters)}: both may decide alone"

@@ -32,6 +32,7 @@ WITHOUT_EVIDENCE: Final[Mapping[str, str]] = {
     "P13": "no delivery was recorded with the time at which its message was stored",
     "P14": _NOT_ASKED,
     "P15": "no last message of a subject was read, or which server led was not recorded",
+    "P16": "no server's disk and memory were looked through",
     "C1": _NO_DELIVERY,
     "C2": _NO_DELIVERY,
     "C3": "no server reported an ack floor",

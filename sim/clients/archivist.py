@@ -2,23 +2,28 @@
 
 from __future__ import annotations
 
-from functools import partial
 from hashlib import sha256
 from typing import Final, final
 
 import msgspec
 from msgspec.structs import replace
 
-from refjs.types.units import SECOND, Nanos, Seq, Subject
+from refjs.errors import table
+from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
 from refjs.wire.client import MsgReceived
-from sim.clients.application import API_TIMEOUT_NS, Application
-from sim.clients.session import Answer, NoAnswer, no_responders
+from sim.clients.application import Application
+from sim.clients.asking import Asker, DisappointedError, Object, RunOverError, error_code, read
 from sim.histories.records import Conversed
 from sim.plans.actions import Backup
+from sim.world.s2_blocks import compressed
 
 _PATIENCE_NS: Final[Nanos] = 10 * SECOND
 _CHUNK: Final = 1_024
 """The smallest that servers send, so that there are several."""
+_FIRST_BLOCK: Final = 10
+"""Where it begins, behind the mark of the format."""
+_CLEARED_NS: Final[Nanos] = 100 * MILLISECOND
 
 
 @final
@@ -40,11 +45,6 @@ class _Told(msgspec.Struct, frozen=True):
     config: dict[str, object] = {}
     state: _State = _State()
     deliver_subject: str = ""
-    error: dict[str, object] | None = None
-
-
-class _DisappointedError(Exception):
-    """Something else was answered than a working server would; the arguments are what was expected, and what came."""
 
 
 @final
@@ -55,6 +55,8 @@ class Archivist:
         self._app = app
         self._action = action
         self._session = app.session(action.client, lambda: None, number)
+        self._asker = Asker(app.world, self._session)
+        self._rng = Rng(app.world.now)
         self._chunks: list[bytes] = []
         self._ended = False
 
@@ -65,8 +67,10 @@ class Archivist:
         self._app.world.wait(since + _PATIENCE_NS, lambda: self._session.usable)
         try:
             self._restore(self._take())
-        except _DisappointedError as error:
+        except DisappointedError as error:
             expected, came = error.args
+        except RunOverError:
+            expected, came = "a backup and its restore", "the end of the run"
         self._session.crash()
         name, place = f"backup of {self._action.stream}", "restore" if expected else ""
         said = sha256(b"".join(self._chunks)).hexdigest()[:16]
@@ -77,11 +81,11 @@ class Archivist:
     def _take(self) -> _Told:
         inbox = self._session.listen(self._keep).decode()
         size = {"chunk_size": _CHUNK, "window_size": 2 * _CHUNK}  # so that nothing comes without acknowledgements
-        asked = {"deliver_subject": inbox, "no_consumers": not self._action.consumers, **size}
-        told = self._ask(f"STREAM.SNAPSHOT.{self._action.stream}", asked)
+        asked: Object = {"deliver_subject": inbox, "no_consumers": not self._action.consumers, **size}
+        told = self._asker.granted(f"STREAM.SNAPSHOT.{self._action.stream}", _Told, asked)
         self._app.world.wait(self._app.world.now + _PATIENCE_NS, lambda: self._ended)
         if not self._ended:
-            raise _DisappointedError("the end of a backup", f"{len(self._chunks)} parts of it")
+            raise DisappointedError("the end of a backup", f"{len(self._chunks)} parts of it")
         return told
 
     def _keep(self, message: MsgReceived) -> None:
@@ -94,36 +98,44 @@ class Archivist:
             self._session.publish(message.reply, b"")
 
     def _restore(self, taken: _Told) -> None:
+        name, backup = self._action.copy, b"".join(self._chunks)
+        if self._action.compressed:
+            backup = self._compressed(backup)
+        for _ in range(self._action.damaged):
+            self._restore_damaged(taken, backup)
+        restored = read(self._upload(taken, backup), _Told, "the end of a restore")
+        lasts = not taken.config.get("max_age") and taken.config.get("retention") == "limits"  # else some may be gone
+        wanted = taken.state if self._action.consumers else replace(taken.state, consumer_count=0)
+        try:
+            if lasts and restored.state != wanted:
+                raise DisappointedError(str(wanted), str(restored.state))
+        finally:
+            self._asker.granted(f"STREAM.DELETE.{name}", _Told)
+
+    def _compressed(self, backup: bytes) -> bytes:
+        try:
+            return compressed(backup, self._rng)
+        except ValueError as error:
+            raise DisappointedError("a backup that others can read", str(error)) from error
+
+    def _restore_damaged(self, taken: _Told, backup: bytes) -> None:
+        """Demand that nothing comes of a backup whose end is missing, or in which a bit of a block has flipped."""
+        at = self._rng.between(_FIRST_BLOCK, len(backup) - 1)
+        flipped = bytes([backup[at] ^ 1 << self._rng.below(8)]) + backup[at + 1 :]
+        is_cut = self._action.compressed or self._rng.below(2) == 0  # compressed, other bits may say the same
+        answer = self._upload(taken, backup[:at] + (b"" if is_cut else flipped))
+        if error_code(answer) != table.STREAM_RESTORE.code:
+            raise DisappointedError(f"no stream of a backup that is damaged at byte {at}", answer.decode())
+        self._asker.pause(_CLEARED_NS)
+        self._asker.refused(f"STREAM.INFO.{self._action.copy}", table.STREAM_NOT_FOUND.code)
+
+    def _upload(self, taken: _Told, backup: bytes) -> bytes:
+        """Send a backup, and return the answer that ends the restore."""
         name = self._action.copy
         config = taken.config | {"name": name, "subjects": [f"{name.lower()}.>"]}
-        state = msgspec.to_builtins(taken.state)
-        target = self._ask(f"STREAM.RESTORE.{name}", {"config": config, "state": state}).deliver_subject.encode()
-        for chunk in self._chunks:
-            self._request(target, chunk)
-        restored = _read(self._request(target, b""))
-        self._ask(f"STREAM.DELETE.{name}", None)
-        lasts = not config.get("max_age") and config.get("retention") == "limits"  # else some may have gone since
-        wanted = taken.state if self._action.consumers else replace(taken.state, consumer_count=0)
-        if lasts and restored.state != wanted:
-            raise _DisappointedError(str(wanted), str(restored.state))
-
-    def _ask(self, subject: str, body: dict[str, object] | None) -> _Told:
-        return _read(self._request(f"$JS.API.{subject}".encode(), b"" if body is None else msgspec.json.encode(body)))
-
-    def _request(self, subject: Subject, body: bytes) -> bytes:
-        """Wait for the answer, and return it."""
-        heard: list[Answer] = []
-        self._session.request(subject, body, heard.append, timeout_ns=API_TIMEOUT_NS)
-        self._app.world.wait(self._app.world.now + _PATIENCE_NS, partial(bool, heard))
-        answer = heard[0] if heard else NoAnswer.TIMED_OUT
-        if isinstance(answer, NoAnswer) or no_responders(answer):
-            what = answer.value if isinstance(answer, NoAnswer) else "no responders"
-            raise _DisappointedError(f"an answer to {subject.decode()}", what)
-        return answer.payload
-
-
-def _read(payload: bytes) -> _Told:
-    told = msgspec.json.decode(payload, type=_Told)
-    if told.error is not None:
-        raise _DisappointedError("no error", str(told.error))
-    return told
+        asked: Object = {"config": config, "state": msgspec.to_builtins(taken.state)}
+        target = self._asker.granted(f"STREAM.RESTORE.{name}", _Told, asked).deliver_subject
+        for at in range(0, len(backup), _CHUNK):
+            if answer := self._asker.request(target, backup[at : at + _CHUNK]):
+                return answer
+        return self._asker.request(target, b"")

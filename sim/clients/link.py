@@ -9,16 +9,13 @@ from refjs.conform.link import Arrival, Link
 from refjs.conform.vector import Operation, Start, Stop
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.clients.application import Application
+from sim.clients.asking import RunOverError
 from sim.world.agenda import Line
 
 _DOWN_NS: Final[Nanos] = 200 * MILLISECOND
 """How long no server is there where a conversation restarts it."""
 _RECOVERY_NS: Final[Nanos] = 3 * SECOND
 """How long servers have to themselves after a conversation that has ended some of them."""
-
-
-class RunOverError(Exception):
-    """The run ends before the conversation does."""
 
 
 @final

@@ -6,6 +6,7 @@ Whatever is granted or refused of that, no server may fail, and the streams that
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from hashlib import sha256
 from typing import Final, TypeAlias, TypeVar, final
 
@@ -16,14 +17,15 @@ from refjs.types.rng import Rng
 from refjs.types.time_text import format_time
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire.client import MsgReceived
+from sim.clients.aftermath import ADVISORIES, Aftermath
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
-from sim.clients.session import Answer, Session, no_responders
+from sim.clients.asking import Asker, DisappointedError, Object, RunOverError
+from sim.clients.session import Answer, Session
 from sim.histories.records import Conversed
 from sim.plans.actions import Meddle
 from sim.world.world import EPOCH_NS
 
 T = TypeVar("T")
-Object: TypeAlias = dict[str, object]
 Request: TypeAlias = tuple[str, Object]
 """The subject behind ``$JS.API.``, or one to publish to, and the body."""
 
@@ -35,37 +37,6 @@ _CONNECTIONS: Final = 3
 _STREAMS: Final = ("M1", "M2")
 _CONSUMERS: Final = ("a", "b")
 _API: Final = "$JS.API."
-
-
-@final
-class _Member(msgspec.Struct, frozen=True):
-    current: bool = False
-
-
-@final
-class _Group(msgspec.Struct, frozen=True):
-    replicas: list[_Member] | None = None
-
-
-@final
-class _Config(msgspec.Struct, frozen=True):
-    subjects: list[str] = []
-
-
-@final
-class _Told(msgspec.Struct, frozen=True):
-    """What is read of answers."""
-
-    streams: list[str] | None = None
-    consumers: list[str] | None = None
-    config: _Config = _Config()
-    cluster: _Group = _Group()
-    stream: str = ""
-    error: Object | None = None
-
-
-class _DisappointedError(Exception):
-    """Something else was answered than a working server would; the arguments are what was expected, and what came."""
 
 
 @final
@@ -160,7 +131,10 @@ class Meddler:
     def __init__(self, app: Application, action: Meddle, number: int) -> None:
         self._app = app
         self._action = action
-        self._sessions = [app.session(action.client, lambda: None, number + more) for more in range(_CONNECTIONS)]
+        self._sessions = [app.session(action.client, self._listen, number)]
+        self._sessions += [app.session(action.client, lambda: None, number + more) for more in range(1, _CONNECTIONS)]
+        self._asker = Asker(app.world, self._sessions[0])
+        self._aftermath = Aftermath(app.world, self._asker, app.servers, _STREAMS)
         self._wishes = _Wishes(Rng(action.wishes), app.servers, lambda: app.world.now)
         self._said = sha256()
 
@@ -179,6 +153,13 @@ class Meddler:
         self._note("what meddling has left", world.now, *self._disappointment())
         for session in self._sessions:
             session.crash()
+
+    def _listen(self) -> None:
+        self._sessions[0].listen(self._advised, f"{ADVISORIES}>".encode())
+
+    def _advised(self, advisory: MsgReceived) -> None:
+        self._hear(advisory)
+        self._aftermath.hear(advisory)
 
     def _note(self, what: str, since: Nanos, *wrong: str) -> None:
         said = self._said.hexdigest()[:16]
@@ -204,39 +185,26 @@ class Meddler:
 
     def _disappointment(self) -> tuple[str, ...]:
         """Return what does not work, however long one waits: where, what was expected, and what came."""
-        world = self._app.world
-        until = world.now + PATIENCE_NS
-        while True:
-            try:
-                self._try_all()
-            except _DisappointedError as error:
-                if world.now > until or not world.wait(world.now + RETRY_NS, lambda: False):
-                    return ("the end", *error.args)
-                self._sessions[0].move_on()
-                world.wait(world.now + SECOND, lambda: self._sessions[0].usable)
-            else:
-                return ()
+        world, session = self._app.world, self._sessions[0]
+        until, wrong = world.now + PATIENCE_NS, ("the end", "an answer", "none")
+        with suppress(RunOverError):
+            while world.now <= until:
+                try:
+                    self._aftermath.use()
+                except DisappointedError as error:
+                    wrong = ("the end", *error.args)
+                else:
+                    return self._last_change()
+                self._asker.pause(RETRY_NS)
+                session.move_on()
+                world.wait(world.now + SECOND, lambda: session.usable)
+        return wrong
 
-    def _try_all(self) -> None:
-        """Ask each stream that is named for its replicas and its consumers, and publish to each of its subjects."""
-        for stream in self._ask(f"{_API}STREAM.NAMES").streams or ():
-            told = self._ask(f"{_API}STREAM.INFO.{stream}")
-            if not all(member.current for member in told.cluster.replicas or ()):
-                raise _DisappointedError(f"that all replicas of {stream} are current", "that some are not")
-            for pattern in told.config.subjects if stream in _STREAMS else ():
-                stored = self._ask(pattern.replace("*", "last"), {"last": True}).stream
-                if stored != stream:
-                    raise _DisappointedError(f"that {stream} has {pattern} alone", f"an acknowledgement of {stored}")
-            for consumer in self._ask(f"{_API}CONSUMER.NAMES.{stream}").consumers or ():
-                self._ask(f"{_API}CONSUMER.INFO.{stream}.{consumer}")
-
-    def _ask(self, subject: str, body: Object | None = None) -> _Told:
-        heard: list[Answer] = []
-        self._send(self._sessions[0], (subject, body or {}), heard.append)
-        self._app.world.wait(self._app.world.now + API_TIMEOUT_NS, lambda: bool(heard))
-        if not heard or not isinstance(heard[0], MsgReceived) or no_responders(heard[0]):
-            raise _DisappointedError(f"an answer to {subject}", "none")
-        told = msgspec.json.decode(heard[0].payload, type=_Told)
-        if told.error is not None:
-            raise _DisappointedError(f"no error for {subject}", str(told.error))
-        return told
+    def _last_change(self) -> tuple[str, ...]:
+        """Return what goes wrong with changes that nothing gets in the way of, as far as there is time for them."""
+        try:
+            with suppress(RunOverError):
+                self._aftermath.change()
+        except DisappointedError as error:
+            return ("a last change", *error.args)
+        return ()

@@ -25,6 +25,7 @@ from sim.plans.plan import BadPlanError
 
 _RANDOM: Final = re.compile(r"random/(streams|consumers)/(\d{1,18})")
 _SHORT_WAIT: Final = re.compile(rb'"(ack_wait|backoff|idle_heartbeat|priority_timeout|expires)":\[?\d{1,9}\D|-NAK ')
+_HEARTBEAT: Final = "100 Idle Heartbeat"
 _CONSUMING: Final = re.compile(rb'CONSUMER\.|"mirror"|"sources"')
 CONFIGURING: Final = ("$JS.API.STREAM.CREATE.", "$JS.API.STREAM.UPDATE.")
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
@@ -147,14 +148,20 @@ def _waits(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
 
 
 def up_to(end: int, heard: Observations, expected: Observations) -> Observations:
-    """Return what was heard until ``end``, and of what came later that which was expected and still missing."""
+    """Return what was heard until ``end``, and of what came later that which was expected and still missing.
+
+    A heartbeat has no time: where nothing follows it, it may have come later.
+    """
     kept: dict[str, list[Json]] = {}
     for lane, events in heard.items():
         missing = Counter(map(without_times, expected.get(lane, ())))
-        missing.subtract(without_times(event) for event in events if not _is_after(end, event))
-        for event in events:
-            if not _is_after(end, event) or missing[without_times(event)] > 0:
-                missing[without_times(event)] -= _is_after(end, event)
+        late = [_is_after(end, event) for event in events]
+        for at, event in reversed(list(enumerate(events))):
+            late[at] |= _HEARTBEAT in str(event) and all(late[at + 1 :])
+        missing.subtract(without_times(event) for event, is_late in zip(events, late, strict=True) if not is_late)
+        for event, is_late in zip(events, late, strict=True):
+            if not is_late or missing[without_times(event)] > 0:
+                missing[without_times(event)] -= is_late
                 kept.setdefault(lane, []).append(event)
     return {lane: kept.get(lane, []) for lane in heard if lane in kept or lane in expected}
 

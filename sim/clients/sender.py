@@ -6,23 +6,35 @@ answers.  No judge knows what such messages become, but all replicas must agree 
 
 from __future__ import annotations
 
+from collections import deque
+from functools import partial
 from hashlib import sha256
 from typing import Final, final
 
 import msgspec
 
-from refjs.types.units import MILLISECOND
+from refjs.types.units import MILLISECOND, Seq
 from refjs.wire import headers
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.session import Answer, NoAnswer, no_responders
-from sim.histories.records import Conversed
+from sim.histories.records import Conversed, Erased
 from sim.plans.actions import Send
 
 _BATCH: Final = 5
 _FLOW: Final = 2
 """How many messages of a fast batch one answer is for."""
 _FIRST, _NEXT, _LAST = 0, 1, 2
+_SECRETS_KEPT: Final = 4
+"""A secret is erased when so many others have come behind it, or nothing more comes: then it is not young any more."""
+
+
+@final
+class _Told(msgspec.Struct, frozen=True):
+    """What is read of answers."""
+
+    seq: Seq = 0
+    success: bool = False
 
 
 @final
@@ -39,6 +51,7 @@ class Sender:
         self._count = 0
         self._batch = 0
         self._place = 0  # of the last message in its fast batch
+        self._secrets: deque[tuple[Seq, str]] = deque()
         self._said = sha256()
         self._stopped = False
 
@@ -90,8 +103,13 @@ class Sender:
         self._session.later(RETRY_NS, self._create)
 
     def _send(self) -> None:
-        if self._stopped or self._count == self._action.count:
-            return
+        is_over = self._stopped or self._count == self._action.count
+        if len(self._secrets) > (0 if is_over else _SECRETS_KEPT):
+            self._erase(*self._secrets.popleft())
+        elif not is_over:
+            self._publish()
+
+    def _publish(self) -> None:
         self._count += 1
         subject = f"{self._action.stream.lower()}.{self._count % self._action.keys}".encode()
         block = headers.build(b"", self._fields) if self._fields else b""
@@ -99,8 +117,25 @@ class Sender:
         if self._action.fast:
             self._session.publish(subject, body, self._reply(), block)
             self._go_on()
+        elif self._action.erase_one_in and self._count % self._action.erase_one_in == 0:
+            secret = f"secret {self._count} of {self._action.client}."
+            self._session.request(subject, secret.encode(), partial(self._stored, secret), timeout_ns=API_TIMEOUT_NS)
         else:
             self._session.request(subject, body, self._answered, timeout_ns=API_TIMEOUT_NS, headers=block)
+
+    def _stored(self, secret: str, answer: Answer) -> None:
+        if seq := _read(answer).seq:
+            self._secrets.append((seq, secret))
+        self._answered(answer)
+
+    def _erase(self, seq: Seq, secret: str) -> None:
+        subject = f"$JS.API.STREAM.MSG.DELETE.{self._action.stream}".encode()
+        self._session.request(subject, b'{"seq":%d}' % seq, partial(self._erased, secret), timeout_ns=API_TIMEOUT_NS)
+
+    def _erased(self, secret: str, answer: Answer) -> None:
+        if _read(answer).success:
+            self._app.history.add(Erased(self._app.world.now, self._action.client, secret))
+        self._answered(answer)
 
     def _reply(self) -> bytes:
         """Return the subject that places a message in a fast batch."""
@@ -123,6 +158,11 @@ class Sender:
 
     def _go_on(self) -> None:
         self._session.later(self._action.every_ms * MILLISECOND, self._send)
+
+
+def _read(answer: Answer) -> _Told:
+    is_there = isinstance(answer, MsgReceived) and answer.payload
+    return msgspec.json.decode(answer.payload, type=_Told) if is_there else _Told()
 
 
 def _ignore(answer: Answer) -> None:

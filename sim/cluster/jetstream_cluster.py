@@ -53,6 +53,7 @@ from sim.histories import survey
 from sim.histories.audit import Auditor, Store
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked
+from sim.histories.stock import take_stock
 from sim.plans.actions import Action
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
@@ -219,6 +220,8 @@ class _Machine(Machine[NodeEvent]):
         for group, state in _states(self.node):
             if state is not None:
                 self._cluster.auditor.look(self._server.name, group.name, group.raft.state.applied, state)
+        if self._cluster.as_served:
+            take_stock(self._cluster.history, self._server.name, self._server.disk, self.node)
 
     def _read_disk(self, node: Node) -> None:
         """Compare each group with what a start would make of the disk."""

@@ -33,6 +33,7 @@ from sim.cluster.profiles import PROFILES
 from sim.histories import survey
 from sim.histories.audit import Auditor, Promises, Store, promises_of
 from sim.histories.history import History
+from sim.histories.stock import take_stock
 from sim.plans.actions import Action
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
@@ -219,6 +220,8 @@ class LoneServer(Served):
         self._machine.read_disk()
         for host in self._machine.hosts():
             self._auditor.look(self._server.name, host.assignment.group, 0, host.replica)
+        for broker in self._living().values():
+            take_stock(self.history, self._server.name, self._server.disk, broker)
 
     def _port(self, server: str) -> Port:
         return self._machine.port

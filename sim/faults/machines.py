@@ -9,7 +9,7 @@ from refjs.cluster.roster import STATUS_INTERVAL
 from refjs.errors import table
 from refjs.types.units import MILLISECOND
 from sim.faults.targets import LEADER, Arena, FaultBase, Host, Mend, Millis, Operation, Reply, ignore, nothing
-from sim.histories.records import RESCUED, Mark, Outcome
+from sim.histories.records import Mark, Outcome
 from sim.world.disk import Fate
 from sim.world.server import Life
 
@@ -119,7 +119,7 @@ class _Removal:
         cluster = self._arena.cluster
         quorum = cluster.quorum_left()
         if quorum:
-            self._arena.history.mark(Mark.STRUCK, detail=f"{RESCUED} {quorum}")
+            self._arena.history.mark(Mark.STRUCK, detail=f"rescued with a quorum of {quorum}")
             cluster.ask("META.RESCUE", {"quorum_needed": quorum}, ignore)
         cluster.ask("SERVER.REMOVE", {"peer": self._server}, self._heard)
 

@@ -15,8 +15,6 @@ from refjs.types.units import MINUTE, SECOND, Nanos, Seq
 
 CONNECTION_BROKE: Final = "the connection broke"
 """The error of an operation whose answer may have been lost with the connection."""
-RESCUED: Final = "rescued with a quorum of"
-"""How the ``detail`` of a mark begins where the operator lets fewer than most servers decide about the metadata."""
 
 
 @unique
@@ -606,6 +604,24 @@ class Unlogged(msgspec.Struct, frozen=True, tag="unlogged", omit_defaults=True):
 
 
 @final
+class Erased(msgspec.Struct, frozen=True, tag="erased", omit_defaults=True):
+    """A server confirmed that a message is erased, which alone had this ``text``."""
+
+    at: Nanos
+    client: str
+    text: str
+
+
+@final
+class Stocked(msgspec.Struct, frozen=True, tag="stocked", omit_defaults=True):
+    """A server's disk and memory were looked through at the end; ``needless`` is what it keeps there for nothing."""
+
+    at: Nanos
+    server: str
+    needless: tuple[str, ...] = ()
+
+
+@final
 class Failed(msgspec.Struct, frozen=True, tag="failed", omit_defaults=True):
     """A simulated run could not go on (``time``, ``core``), or its ``clients`` waited in vain for what they asked."""
 
@@ -637,6 +653,8 @@ Record: TypeAlias = (
     | Unequal
     | Unlogged
     | Sized
+    | Erased
+    | Stocked
     | StreamTold
     | ConsumerTold
     | Conversed

@@ -1,13 +1,16 @@
-"""Seeded faults of what a cluster does when its machines are replaced."""
+"""Seeded faults that operators notice: when machines are replaced, and on their disks."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from refjs.cluster.recovery.membership_manager import MembershipManager
+from refjs.replica.stream_bodies import StreamBodies
+from refjs.storage.segment_usage import SegmentUsage
 from refjs.types.rng import Rng
 from sim.faults import Replace
 from sim.mutants.seeding import Function, Mutant
+from sim.plans.actions import AddStream, Publish, Purge, Send
 from sim.plans.plan import Plan
 
 _REPLACEMENT: Final = "replacement"
@@ -19,6 +22,18 @@ def _does_nothing(_sound: Function) -> Function:
         return True
 
     return faulty
+
+
+def _says_no(_sound: Function) -> Function:
+    def faulty(*arguments: object) -> bool:
+        del arguments
+        return False
+
+    return faulty
+
+
+def _calm(_rng: Rng, _servers: tuple[str, ...]) -> Plan:
+    return Plan(1, 30_000)
 
 
 def _removed_first(rng: Rng, servers: tuple[str, ...]) -> Plan:
@@ -44,5 +59,26 @@ MUTANTS: Final = (
         _does_nothing,
         scenario=_REPLACEMENT,
         troubles=_removed_first,
+    ),
+    Mutant(
+        "only new messages free the disk",
+        "what a purge has removed stays in the files of an idle stream, as it did in refjs",
+        SegmentUsage,
+        "is_wasteful",
+        _says_no,
+        scenario="anything",
+        clients=(AddStream(0, replicas=1), Publish(0, "p1", 120, 5, padding=500_000), Purge(8_000, keep=1)),
+        troubles=_calm,
+        servers=1,
+    ),
+    Mutant(
+        "an erased message is only removed",
+        "its text stays on the disk",
+        StreamBodies,
+        "erase",
+        _does_nothing,
+        scenario="anything_small",
+        clients=(Send(0, "o1", 60, 10, text="own", erase_one_in=5),),
+        troubles=_calm,
     ),
 )

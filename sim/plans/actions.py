@@ -196,6 +196,8 @@ class Send(_Action, tag="send", frozen=True):
     config: dict[str, object] = {}
     fast: bool = False
     """Whether it sends fast batches (ADR-50) and waits for no answer; the stream needs ``allow_batched``."""
+    erase_one_in: Annotated[int, msgspec.Meta(ge=0)] = 0
+    """One in so many messages is a secret that it has erased a little later; in the end no file may have it."""
 
 
 @final
@@ -282,6 +284,10 @@ class Backup(_Action, tag="backup", frozen=True):
     copy: Name = "COPY"
     consumers: bool = False
     """Its consumers are restored, too; one that pushes sends what ``copy`` holds to the same clients."""
+    compressed: bool = False
+    """It comes back in compressed blocks, as nats-server writes them."""
+    damaged: Annotated[int, msgspec.Meta(ge=0, le=100)] = 0
+    """So many times it comes back damaged before, and must be refused."""
 
 
 @final
@@ -289,7 +295,7 @@ class Meddle(_Action, tag="meddle", frozen=True):
     """A client asks ``count`` times, on three connections and without waiting, for changes of the streams M1 and M2.
 
     They are created, scaled, moved and deleted, and so are their consumers; ``wishes`` is what that is drawn from.  At
-    ``try_ms`` those that are left must work.
+    ``try_ms`` those that are left must work and add up, and one must take another leader, another server and its end.
     """
 
     client: Name
@@ -472,7 +478,9 @@ def _describe_examination(action: Examination) -> str:
             scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
             return f"plays {scripts} with {_replicas(action.replicas)}{killing}"
         case Backup():
-            return f"takes a backup of {action.stream}, and restores it as {action.copy}"
+            before = f" after {counted(action.damaged, 'damaged one')}" if action.damaged else ""
+            how = " compressed" if action.compressed else ""
+            return f"takes a backup of {action.stream}, and restores it{how} as {action.copy}{before}"
         case Meddle():
             return f"meddles {counted(action.count, 'time')} with streams of its own"
 
@@ -496,7 +504,8 @@ def _describe_serving(action: Serving) -> str:
         case Send():
             asked = f" that ask for {', '.join(action.headers)}" if action.headers else ""
             messages = f"{counted(action.count, 'message')}{' in fast batches' if action.fast else ''}"
-            return f"sends {messages} to its own stream {action.stream}{_more(action.config)}{asked}"
+            erasing = f", and has one in {action.erase_one_in} erased" if action.erase_one_in else ""
+            return f"sends {messages} to its own stream {action.stream}{_more(action.config)}{asked}{erasing}"
         case Pull():
             slowly = f", working {action.work_ms / 1000:g} s on each message" if action.work_ms else ""
             return f"pulls from {action.stream}/{action.consumer}{slowly}"

@@ -29,13 +29,14 @@ from sim.faults import (
     Truncation,
 )
 from sim.histories.history import History
-from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Backup, Converse, Ending, Meddle, Play, Publish, Pull
+from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, Ending, Meddle, Play, Publish, Pull
 from sim.plans.plan import Plan
 from sim.scenarios.drawing import (
     BEGIN_MS,
     CALM_MS,
     SNAPSHOTS,
     add_stream,
+    backup,
     calm,
     draw,
     random_script,
@@ -97,7 +98,7 @@ def conversations() -> Scenario:
         _alone_or_not,
         _talking,
         clients=(),
-        properties=("P1", "P2", "P3", "P4", "P6", "P9", "R1", "R5", "R7", "R10", "R11", "R12", "M5", "M6"),
+        properties=("P1", "P2", "P3", "P4", "P6", "P9", "P16", "R1", "R5", "R7", "R10", "R11", "R12", "M5", "M6"),
     )
 
 
@@ -109,7 +110,7 @@ def scripts() -> Scenario:
         partial(_alone_or_not, as_served=True),
         _playing,
         clients=(),
-        properties=(*_OF_GROUPS, "M5"),
+        properties=("P16", *_OF_GROUPS, "M5"),
     )
 
 
@@ -133,7 +134,7 @@ def meddling() -> Scenario:
         partial(_alone_or_not, as_served=True),
         _meddling,
         clients=(),
-        properties=(*_OF_GROUPS, "R8", "R13", "M5", "M7"),
+        properties=("P16", *_OF_GROUPS, "R8", "R13", "M5", "M7"),
     )
 
 
@@ -226,7 +227,7 @@ def _talking(rng: Rng, servers: tuple[str, ...]) -> Plan:
         Pull(BEGIN_MS, "q1", stream="S1", consumer="c"),
     )
     passing = AddStream(BEGIN_MS, "S2", 1), Ask(BEGIN_MS + _PASSING_MS, "STREAM.DELETE.S2")
-    asked = Backup(CALM_MS, "x1", "S1", consumers=True), Converse(CALM_MS, "x2", vectors(rng, 4))
+    asked = backup(rng, CALM_MS, consumers=True), Converse(CALM_MS, "x2", vectors(rng, 4))
     return Plan(1, _LAST_MS, (), (stream, *work, *passing, *asked), setup)
 
 

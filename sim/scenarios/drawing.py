@@ -132,9 +132,15 @@ def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
         asked: tuple[Action, ...] = (Converse(heal_ms + CALM_MS, "x0", about),)
         if not any(isinstance(action, Delete) and not action.consumer for action in clients):
             pushes = any(isinstance(action, AddConsumer) and action.consumer == _PUSHED for action in clients)
-            asked = Backup(heal_ms + CALM_MS, "x1", _STREAMS[0], consumers=not pushes), *asked
+            asked = backup(rng, heal_ms + CALM_MS, consumers=not pushes), *asked
         plan = replace(plan, end_ms=plan.end_ms + _TALK_MS, clients=(*clients, *asked))
     return plan
+
+
+def backup(rng: Rng, at_ms: int, *, consumers: bool) -> Backup:
+    """Draw how a backup of the first stream comes back."""
+    is_compressed, damaged = rng.below(2) == 0, one(rng, (0, 0, 2))
+    return Backup(at_ms, "x1", _STREAMS[0], consumers=consumers, compressed=is_compressed, damaged=damaged)
 
 
 def random_script(rng: Rng) -> str:
@@ -340,7 +346,7 @@ def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
             actions = (*actions, drawn(rng, Pull, scope, **where | {"client": next(names)}, at_ms=0))
     if rng.below(2):
         actions = (*actions, Inspect(0, "i1", 200, streams[0].stream))
-    own = (_own(rng, setup.servers),) if rng.below(2) else ()
+    own = (one(rng, (_own, _own, _erasing))(rng, setup.servers),) if rng.below(3) else ()
     if setup.servers == 1 and rng.below(4) == 0:
         actions = (*actions, *_flood(rng))
     return (*actions, *_copies(rng, streams, setup.servers), *own)
@@ -379,6 +385,16 @@ def _own(rng: Rng, servers: int) -> Send:
         headers=headers,
         config=config,
         fast="allow_batched" in config,
+    )
+
+
+def _erasing(rng: Rng, servers: int) -> Send:
+    """Draw a client that has some of its messages erased, amid others that stay or go."""
+    config: dict[str, object] = one(rng, ({}, {"max_msgs_per_subject": 4}, {"max_msgs": 40}))
+    replicas, text = one(rng, (1, min(3, servers))), "own " * one(rng, (1, 60))
+    count, every_ms, often = one(rng, (30, 100)), one(rng, (10, 50)), one(rng, (2, 5))
+    return Send(
+        BEGIN_MS, "o1", count, every_ms, replicas=replicas, keys=5, text=text, config=config, erase_one_in=often
     )
 
 

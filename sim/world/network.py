@@ -30,8 +30,8 @@ Pair: TypeAlias = tuple[str, str]
 
 RETRANSMIT_NS: Final = 200 * MILLISECOND
 """How long TCP waits before it sends a lost segment again; it doubles with each loss in a row."""
-_GIVEN_UP_NS: Final = 8 * SECOND
-"""After how long both ends give a silent connection up, and go on over a new one, which brings what was under way."""
+_LATEST_NS: Final = 3 * SECOND
+"""By when a segment is lost no more: its losses are drawn when it is sent, and the weather may have cleared since."""
 
 
 @final
@@ -187,7 +187,7 @@ class Network:
     def retransmission_ns(self, link: Link) -> Nanos:
         """Draw how much later a segment arrives because its first copies were lost."""
         delay, wait = 0, RETRANSMIT_NS
-        while delay < _GIVEN_UP_NS and (self._falls(self._loss_ppm) or self._falls(link.loss_ppm)):
+        while delay < _LATEST_NS and (self._falls(self._loss_ppm) or self._falls(link.loss_ppm)):
             delay += wait
             wait *= 2
         return delay

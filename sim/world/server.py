@@ -13,6 +13,7 @@ from collections.abc import Callable
 from enum import StrEnum, unique
 from typing import Generic, TypeVar, final
 
+from refjs.storage.disk import DiskError
 from refjs.types.units import Nanos
 from sim.world.clock import Clock
 from sim.world.disk import Fate, PowerCut, SimDisk
@@ -116,6 +117,11 @@ class Server(Generic[E]):
             self._machine.boot(self.now())
         except PowerCut:
             self._end_in_write()
+            return
+        except DiskError:
+            if not self.disk.full:
+                raise
+            self.kill()  # as a served one ends, with a sentence
             return
         self._arm()
 

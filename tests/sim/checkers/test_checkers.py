@@ -9,7 +9,6 @@ from sim.checkers.catalogue import PROPERTY_IDS, judge
 from sim.checkers.verdict import Exit, Kind, Verdict
 from sim.histories.records import (
     CONNECTION_BROKE,
-    RESCUED,
     Action,
     Completed,
     Copies,
@@ -459,19 +458,16 @@ class TestMembers:
         assert verdict("R9", counted).ok
         assert breaks(verdict("R9", counted[0], counted[2]), Kind.SAFETY, "g counted n1, n2, n3 at", "both may decide")
 
-    def test_a_rescue_leaves_the_old_majority_behind(self) -> None:
-        """That is what the operator asks for, once, and of the metadata alone."""
+    def test_members_that_are_gone_decide_nothing(self) -> None:
+        """Where most of them are, the operator lets the rest go on with others."""
+        old, new = (
+            Logged(at, "n1", "g", at, 2, 7, committed=True, voters=voters, durable=voters)
+            for at, voters in ((10, ("n1", "n2", "n3")), (20, ("n1", "n4")))
+        )
+        first = Marked(11, Mark.GONE, "n2")
 
-        def counted(group: str, index: int, *voters: str) -> Logged:
-            return Logged(10 * index, "n1", group, index, 2, 7, committed=True, voters=voters, durable=voters)
-
-        def changed(group: str, rescued_at: int) -> Verdict:
-            rescue = Marked(rescued_at, Mark.STRUCK, detail=f"{RESCUED} 1")
-            return verdict("R9", counted(group, 1, "n1", "n2", "n3"), rescue, counted(group, 2, "n1", "n4"))
-
-        assert changed(META, rescued_at=15).ok
-        assert not changed(META, rescued_at=25).ok
-        assert not changed("g", rescued_at=15).ok
+        assert verdict("R9", old, first, Marked(12, Mark.GONE, "n3"), new).ok
+        assert not verdict("R9", old, first, new, Marked(21, Mark.GONE, "n3")).ok
 
 
 class TestPlacement:

@@ -41,6 +41,7 @@ from sim.histories.records import (
     Record,
     Settled,
     Sized,
+    Stocked,
     StreamTerms,
     StreamTold,
     Summed,
@@ -213,6 +214,7 @@ CASES: Final = (
         [led(0, "n1", 1, group="G/S-1"), published(1, 1, 2, subject="a"), read(5, 0)],
         ("a read of c1 that found nothing", "came after v1"),
     ),
+    Case("P16", [Stocked(9, "n1")], [Stocked(9, "n1", ("the file a",))], ("n1 keeps the file a",), Kind.LIVENESS),
     Case(
         "C1",
         [got(2, 5, number=2), got(1, 6, number=1)],

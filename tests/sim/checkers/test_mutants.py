@@ -30,6 +30,7 @@ SAMPLE = {
     "a leader withdraws entries": "R2",
     "members change at once": "R9",
     "a candidate tries once": "L3",
+    "an erased message is only removed": "P16",
 }
 """Faults that the first seeds show, and a judge that must object."""
 

@@ -2,22 +2,30 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+from msgspec.structs import replace as replace_struct
 
 from refjs.jetstream.api.account_streams import AccountStreams
+from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.stream_log import StreamLog
+from refjs.storage import s2
 from refjs.stream import entries
+from refjs.types.rng import Rng
 from refjs.types.units import SECOND
 from sim import SCENARIOS, Plan, run
 from sim.checkers.verdict import Kind
 from sim.cluster.keys import Keys
-from sim.faults import Fault, Quota, Rekey
+from sim.faults import DiskFull, Fault, Kill, Quota, Rekey
 from sim.histories.history import History
 from sim.histories.records import Conversed, Delivered, Mark, Marked
-from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Meddle, Publish, Pull, UpdateConsumer, Work
+from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Meddle, Publish, Pull, UpdateConsumer, Work
 from sim.scenarios.scenario import Cluster, Run
+from sim.world import s2_blocks
 from sim.world.network import Network
 from sim.world.setup import Setup
 from sim.world.world import World
@@ -50,6 +58,60 @@ def test_streams_that_share_a_subject_are_objected_to(monkeypatch: pytest.Monkey
     plans = (Plan(1, 30_000, (), (Meddle(0, "x1", 50, 10_000, 20, wishes),), alone) for wishes in range(100))
 
     assert any("alone" in finding for plan in plans for finding in findings(run(SCENARIOS["meddling"], 1, plan)))
+
+
+@pytest.mark.parametrize(
+    ("function", "words"),
+    [
+        ("refjs.jetstream.consumers.advisories.Advisories.stream_action", "an advisory that M1 is deleted"),
+        ("refjs.jetstream.api.account_api._count", "of the account|bytes in"),
+    ],
+)
+def test_what_is_told_after_meddling_must_be_true(function: str, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """An advisory that is missing is objected to, and so are figures of the account that do not add up."""
+    monkeypatch.setattr(function, lambda *_arguments: None)
+
+    assert re.search(words, findings(run(SCENARIOS["meddling"], 1, MEDDLING))[0])
+
+
+def test_a_deleted_stream_that_stays_in_memory_is_objected_to(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The finding says who still refers to it."""
+    monkeypatch.setattr(StreamHost, "discard", lambda host: host.engine.farewells.append(lambda _conn: bool(host)))
+
+    found = findings(run(SCENARIOS["meddling"], 1, MEDDLING))
+
+    assert any("StreamHost that is gone in memory, and Engine refers to it" in each for each in found)
+
+
+@pytest.mark.parametrize("servers", [1, 3])
+@pytest.mark.parametrize("compressed", [False, True])
+def test_a_backup_comes_back_damaged_and_whole(
+    servers: int, monkeypatch: pytest.MonkeyPatch, *, compressed: bool
+) -> None:
+    """A server that looks at no checksum, or reads a copy wrongly, is objected to."""
+    plan = busy(servers, more=(Backup(9_000, "x1", compressed=compressed, damaged=6),))
+    plan = replace_struct(plan, end_ms=20_000)
+
+    assert findings(run(SCENARIOS["anything"], 1, plan)) == []
+    monkeypatch.setattr(s2, "_checksum" if not compressed else "decompress", lambda _data: bytes(4))
+    assert "backup of ORDERS" in findings(run(SCENARIOS["anything"], 1, plan))[0]
+
+
+@given(st.lists(st.tuples(st.binary(max_size=70), st.sampled_from((1, 2, 9, 300))), max_size=6), st.integers(0, 99))
+@example([(b"ab", 40_000), (b"cdef", 1), (b"a", 70_000), (b"cdef", 1)], 0)
+def test_both_readings_of_the_format_of_backups_agree(pieces: list[tuple[bytes, int]], seed: int) -> None:
+    """What the simulator compresses the core reads."""
+    data = b"".join(text * times for text, times in pieces)
+
+    assert s2.S2Reader().feed(s2_blocks.compressed(s2.MARK + s2.block(data), Rng(seed))) == data
+
+
+def test_a_server_that_cannot_start_on_a_full_disk_is_started_when_there_is_room() -> None:
+    """That is no failure of the core."""
+    meddling = Meddle(1_200, "x1", 50, 10_200, 3, wishes=361707028)
+    plan = Plan(5_000, 30_000, (DiskFull(2_000, 2_000, "n1"), Kill(2_500, 100, "n1")), (meddling,), Setup(1))
+
+    assert findings(run(SCENARIOS["meddling"], 1, plan)) == []
 
 
 @pytest.mark.parametrize("servers", [1, 3])

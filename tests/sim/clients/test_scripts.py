@@ -7,7 +7,7 @@ import pytest
 from refjs.conform.traces.run import play_here
 from refjs.conform.traces.trace import Request
 from sim import SCENARIOS, Plan, run
-from sim.clients.scripts import named, quiet_places
+from sim.clients.scripts import named, quiet_places, up_to
 from sim.histories.records import Conversed, Mark, Marked
 from sim.mutants.reach import swapped
 from sim.mutants.rules import RuleMutant, mutants_of
@@ -110,3 +110,12 @@ def test_drawn_scripts_go_as_with_one_server(seed: int) -> None:
 
     assert done.judgement.kind == "ok"
     assert next(verdict for verdict in done.judgement.verdicts if verdict.property_id == "M5").examined >= 5
+
+
+def test_a_last_heartbeat_may_have_come_after_the_end() -> None:
+    """A cluster is listened to a little longer, and a heartbeat does not say when it came; one amid messages counts."""
+    beat, first, second = {"headers": "NATS/1.0 100 Idle Heartbeat"}, {"at": "@10"}, {"at": "@20"}
+
+    assert up_to(50, {"sub": [first, beat]}, {"sub": [first]}) == {"sub": [first]}
+    assert up_to(50, {"sub": [first, beat]}, {"sub": [first, beat]}) == {"sub": [first, beat]}
+    assert up_to(50, {"sub": [first, beat, second]}, {"sub": [first, second]}) == {"sub": [first, beat, second]}

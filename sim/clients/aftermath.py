@@ -1,0 +1,237 @@
+"""What an administrator tries of the streams that meddling has left, one request at a time.
+
+Nothing gets in the way any more, so that it is known what each must be answered, and what must come of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final, final
+
+import msgspec
+
+from refjs.errors import table
+from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.wire.client import MsgReceived
+from sim.clients.asking import Asker, DisappointedError, Object, read
+from sim.world.agenda import Agenda
+
+ADVISORIES: Final = "$JS.EVENT.ADVISORY."
+_LOOK_NS: Final[Nanos] = 100 * MILLISECOND
+_SOON_NS: Final[Nanos] = 3 * SECOND
+"""By when what was granted has come about."""
+
+
+@final
+class _Member(msgspec.Struct, frozen=True):
+    name: str
+    current: bool = False
+
+
+@final
+class _Group(msgspec.Struct, frozen=True):
+    leader: str = ""
+    replicas: list[_Member] | None = None
+
+    @property
+    def servers(self) -> set[str]:
+        return {self.leader, *(member.name for member in self.replicas or ())}
+
+    @property
+    def is_current(self) -> bool:
+        return all(member.current for member in self.replicas or ())
+
+
+@final
+class _Config(msgspec.Struct, frozen=True):
+    name: str
+    storage: str
+    num_replicas: int
+    max_bytes: int
+    subjects: list[str] = []
+    placement: Object | None = None
+
+
+@final
+class _State(msgspec.Struct, frozen=True):
+    messages: int
+    bytes: int
+    last_seq: int
+    consumer_count: int
+
+
+@final
+class _Stream(msgspec.Struct, frozen=True):
+    config: _Config
+    state: _State
+    cluster: _Group = _Group()
+
+
+@final
+class _Names(msgspec.Struct, frozen=True):
+    streams: list[str] | None = None
+    consumers: list[str] | None = None
+
+
+@final
+class _Stored(msgspec.Struct, frozen=True):
+    stream: str = ""
+
+
+@final
+class _Asked(msgspec.Struct, frozen=True):
+    total: int
+    errors: int
+
+
+@final
+class _Account(msgspec.Struct, frozen=True):
+    memory: int
+    storage: int
+    reserved_memory: int
+    reserved_storage: int
+    streams: int
+    consumers: int
+    api: _Asked
+
+
+@final
+class _Advisory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """All that is said of streams and consumers which nobody but their administrators uses (EVT-ADV)."""
+
+    type: str
+    id: str
+    timestamp: str
+    stream: str = ""
+    consumer: str = ""
+    action: str = ""
+    consumer_seq: int = 0
+    stream_seq: int = 0
+    deliveries: int = 0
+    reason: str = ""
+    leader: str = ""
+    replicas: list[Object] | None = None
+    paused: bool = False
+    pause_until: str = ""
+    server: str = ""
+    client: Object | None = None
+    subject: str = ""
+    request: str = ""
+    response: str = ""
+
+
+@final
+class Aftermath:
+    """Tries the streams; each method but ``hear`` raises ``DisappointedError`` where something does not work."""
+
+    def __init__(self, world: Agenda, asker: Asker, servers: Sequence[str], own: Sequence[str]) -> None:
+        """Know the ``servers``, and the streams that are our ``own`` to publish to and to change."""
+        self._world = world
+        self._asker = asker
+        self._servers = servers
+        self._own = own
+        self._advised: dict[str, _Advisory] = {}
+        """The last advisory of each subject."""
+        self._malformed = ""
+
+    def hear(self, message: MsgReceived) -> None:
+        """Take an advisory."""
+        about = message.subject.decode().removeprefix(ADVISORIES)
+        try:
+            advisory = self._advised[about] = msgspec.json.decode(message.payload, type=_Advisory)
+        except msgspec.DecodeError as error:
+            self._malformed = f"{about}: {error}"
+            return
+        if about.split(".")[2:] != [name for name in (advisory.stream, advisory.consumer) if name]:
+            self._malformed = f"{about}: {message.payload.decode()}"
+
+    def use(self) -> None:
+        """Ask each stream for its replicas and its consumers, publish to each of its subjects, and add it all up."""
+        _expect("advisories that say what they are about", self._malformed, "")
+        names = self._asker.granted("STREAM.NAMES", _Names).streams or ()
+        for name in names:
+            told = self._info(name)
+            _expect(f"that all replicas of {name} are current", told.cluster.is_current, wanted=True)
+            for pattern in told.config.subjects if name in self._own else ():
+                subject = pattern.replace("*", "last")
+                stored = read(self._asker.request(subject, b'{"last":true}'), _Stored, subject).stream
+                if stored != name:
+                    raise DisappointedError(f"that {name} has {pattern} alone", f"an acknowledgement of {stored}")
+            for consumer in self._asker.granted(f"CONSUMER.NAMES.{name}", _Names).consumers or ():
+                self._asker.granted(f"CONSUMER.INFO.{name}.{consumer}", _Stored)
+        self._add_up([self._info(name) for name in names])
+
+    def _add_up(self, streams: list[_Stream]) -> None:
+        """Hold what the account is told of itself to what it is told of its streams."""
+        account = self._asker.granted("INFO", _Account)
+        _expect("streams of the account", account.streams, len(streams))
+        _expect("consumers of the account", account.consumers, sum(each.state.consumer_count for each in streams))
+        for kind, used, reserved in (
+            ("file", account.storage, account.reserved_storage),
+            ("memory", account.memory, account.reserved_memory),
+        ):
+            such = [each for each in streams if each.config.storage == kind]
+            _expect(f"bytes in {kind}", used, sum(each.state.bytes * len(each.cluster.servers) for each in such))
+            _expect(f"bytes reserved in {kind}", reserved, sum(max(each.config.max_bytes, 0) for each in such))
+        self._asker.refused("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
+        later = self._asker.granted("INFO", _Account).api
+        counted = later.total - account.api.total, later.errors - account.api.errors
+        _expect("more requests and errors of the account", counted, (2, 1))
+
+    def change(self) -> None:
+        """Give our first stream another leader, take it from a server, and delete it."""
+        names = [name for name in self._asker.granted("STREAM.NAMES", _Names).streams or () if name in self._own]
+        for name in names[:1]:
+            if len(self._info(name).cluster.servers) > 1:
+                self._step_down(name)
+                self._remove_peer(name)
+            self._advised.clear()
+            self._asker.granted(f"STREAM.DELETE.{name}", _Stored)
+            self._asker.refused(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
+            self._await(f"an advisory that {name} is deleted", lambda name=name: self._told("DELETED", name).action)
+
+    def _step_down(self, name: str) -> None:
+        former = self._info(name).cluster.leader
+        self._advised.clear()
+        self._asker.granted(f"STREAM.LEADER.STEPDOWN.{name}", _Stored)
+        self._await(f"an advisory of a new leader of {name}", lambda: self._told("LEADER_ELECTED", name).leader)
+        leader = self._info(name).cluster.leader
+        _expect(f"the leader of {name} that was advised", leader, self._told("LEADER_ELECTED", name).leader)
+        _expect(f"that {former} leads {name} no more", leader != former, wanted=True)
+
+    def _remove_peer(self, name: str) -> None:
+        before, endpoint = self._info(name), f"STREAM.PEER.REMOVE.{name}"
+        others = [server for server in self._servers if server not in before.cluster.servers]
+        for server in ("nobody", *others[:1]):
+            self._asker.refused(endpoint, table.CLUSTER_PEER_NOT_MEMBER.code, {"peer": server})
+        if not others or before.config.placement:
+            return
+        leaving = min(before.cluster.servers - {before.cluster.leader})
+        self._asker.granted(endpoint, _Stored, {"peer": leaving})
+
+        def is_replaced() -> bool:
+            group = self._info(name).cluster
+            return (
+                leaving not in group.servers and group.is_current and len(group.servers) == before.config.num_replicas
+            )
+
+        self._await(f"another server for {name} in the place of {leaving}", is_replaced)
+        _expect(f"what {name} held", self._info(name).state, before.state)
+
+    def _info(self, name: str) -> _Stream:
+        return self._asker.granted(f"STREAM.INFO.{name}", _Stream)
+
+    def _told(self, event: str, name: str) -> _Advisory:
+        return self._advised.get(f"STREAM.{event}.{name}", _Advisory("", "", ""))
+
+    def _await(self, what: str, has_come: Callable[[], object]) -> None:
+        until = self._world.now + _SOON_NS
+        while not has_come():
+            if self._world.now > until:
+                raise DisappointedError(what, "none")
+            self._asker.pause(_LOOK_NS)
+
+
+def _expect(what: str, came: object, wanted: object) -> None:
+    if came != wanted:
+        raise DisappointedError(f"{what}: {wanted}" if wanted not in ("", True) else what, str(came))

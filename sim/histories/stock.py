@@ -1,0 +1,112 @@
+"""What a server still keeps at the end of a run, on its disk and in its memory, held against what it needs.
+
+No client is told of that, until the disk is full or the process is killed for its size.
+"""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Iterator
+from types import CodeType, FunctionType, ModuleType
+from typing import Final
+
+from refjs.broker.broker import Broker
+from refjs.cluster import group_bodies
+from refjs.cluster.group_bodies import GroupBodies
+from refjs.cluster.logs import LEFT, META
+from refjs.cluster.node import Node
+from refjs.consumer.consumer import Consumer
+from refjs.engine.timers import Alarm
+from refjs.jetstream.consumers.consumer_host import ConsumerHost
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.replica import stream_log
+from refjs.replica.replica import Replica
+from refjs.replica.stream_bodies import StreamBodies
+from refjs.storage.memory import MemoryDisk
+from refjs.storage.segments import Segments
+from sim.histories.history import History
+from sim.histories.records import Erased, Stocked
+from sim.world.disk import SimDisk
+
+_IN_USE: Final = 2.25
+"""Files are so many times what is in use of them: each may be half empty, and a quarter more is not worth the work."""
+_SPARE: Final = 8
+"""And so many segments more: those that two states need, and what has become unused and was not counted yet."""
+_STATES: Final = (StreamHost, Replica, ConsumerHost, Consumer)
+_NOT_ENTERED: Final = (type, ModuleType, CodeType, SimDisk, bytes, str, int)
+
+
+def take_stock(history: History, server: str, disk: SimDisk, core: Broker | Node) -> None:
+    """Record what a server keeps for nothing; a damaged disk may keep anything, for the operator to look at."""
+    broker = core if isinstance(core, Broker) else core.broker
+    assert broker.jetstream is not None, "every simulated server has JetStream"
+    if broker.jetstream.ended or not disk.is_sound or disk.full:
+        return
+    hosts = [host for streams in broker.jetstream.streams.values() for host in streams.hosts.values()]
+    if isinstance(core, Node):
+        folders = [f"{group.name}/" for group in core.groups()]
+    else:
+        folders = [f"streams/{each.group}" for each in broker.jetstream.assignments()]
+    found = [*_left_on_disk(disk, folders), *_left_in_memory(core, hosts)]
+    found += [what for host in hosts for what in _wasted(disk, host)]
+    found += _erased(disk, [each.text for each in history.of(Erased)])
+    history.add(Stocked(history.now, server, tuple(found)))
+
+
+def _left_on_disk(disk: SimDisk, folders: list[str]) -> list[str]:
+    needed = (*folders, f"{META}/", LEFT, "meta")
+    return [f"the file {name}, of no stream that it has" for name in disk.list("") if not name.startswith(needed)][:1]
+
+
+def _erased(disk: SimDisk, texts: list[str]) -> list[str]:
+    files = disk.files("") if texts else {}
+    return [f"the erased {text!r} in {name}" for text in texts for name in files if text.encode() in files[name]]
+
+
+def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
+    """Yield what is wrong with the segments of a stream, and with the server's counts of what is in use there."""
+    store = host.replica.stream.store
+    if not isinstance(store.body_store, StreamBodies | GroupBodies):
+        return
+    segments, counted = store.body_store.segments, StreamBodies(Segments(MemoryDisk(), ""))
+    for place, size in store.places():
+        counted.claim(place, size)
+    believed, used = segments.usage.used(), counted.segments.usage.used()
+    for number in sorted({*believed, *used}):
+        kept, needed = believed.get(number, 0), used.get(number, 0)
+        if kept != needed:
+            yield f"{kept} bytes of {segments.name(number)}, of which {needed} are in use"
+    files = disk.files(segments.name(0).rpartition("/")[0] + "/")
+    for name in sorted(files.keys() - {segments.name(number) for number in (*believed, segments.number)})[:1]:
+        yield f"the file {name}, of which nothing is needed"
+    sizes, in_use = [len(data) for data in files.values()], sum(used.values())
+    usual = group_bodies.WASTE_MAX // 2 if isinstance(store.body_store, GroupBodies) else stream_log.SEGMENT_MIN
+    if sum(sizes) > _IN_USE * in_use + _SPARE * max([usual, *sizes]):
+        yield f"{sum(sizes)} bytes in {len(sizes)} segments of {host.name}, for {in_use} that are in use"
+    if not store.discarded.is_empty():
+        yield f"purged messages of {host.name} in memory"
+
+
+def _left_in_memory(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
+    """Return the streams and consumers that the core can still reach, and has no more."""
+    needed: set[int] = set()
+    for host in hosts:
+        needed.update(map(id, (host, host.replica, *host.consumers.values(), *host.replica.consumers.values())))
+    seen: dict[int, tuple[object, str]] = {id(core): (core, "")}
+    ahead: list[object] = [core]
+    while ahead:
+        holder = ahead.pop()
+        by = type(holder).__name__ if type(holder).__module__.startswith("refjs.") else seen[id(holder)][1]
+        for each in holder.__closure__ or () if isinstance(holder, FunctionType) else gc.get_referents(holder):
+            if id(each) in seen or isinstance(each, _NOT_ENTERED) or _is_idle(each):
+                continue
+            if isinstance(each, _STATES) and id(each) not in needed:
+                return [f"a {type(each).__name__} that is gone in memory, and {by} refers to it"]
+            seen[id(each)] = each, by
+            ahead.append(each)
+    return []
+
+
+def _is_idle(thing: object) -> bool:
+    """Tell whether it is an alarm without a deadline: timers keep a few of those, and whom they would wake."""
+    return isinstance(thing, Alarm) and thing.deadline is None

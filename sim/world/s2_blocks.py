@@ -1,0 +1,111 @@
+"""Backups as other servers send them: in compressed blocks, where refjs writes plain ones.
+
+This is a second reading of the format (STR-SNAP-004), which shares nothing with the core's.  Of the ways in which it
+lets the same thing be said, one is drawn.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cache
+from typing import Final
+
+from refjs.types.rng import Rng
+
+_COMPRESSED: Final = b"\x00"
+_PLAIN: Final = 1
+_PADDING: Final = b"\xfe"
+_HEAD: Final = 4
+_MATCH: Final = 4
+_SHORT_TEXT: Final = 60
+_SHORT_COPY: Final = 11
+_NEAR: Final = 2_048
+_FAR: Final = 65_536
+_LONGEST_COPY: Final = 64
+_REPEATS: Final = ((65_540, 3), (260, 2), (8, 1))
+"""From which length on a repeat may have so many bytes for the rest of it."""
+
+
+def compressed(stream: bytes, rng: Rng) -> bytes:
+    """Return the same stream with its plain blocks compressed; raise ``ValueError`` where a checksum is wrong."""
+    frames: list[bytes] = []
+    at = 0
+    while at < len(stream):
+        end = at + _HEAD + int.from_bytes(stream[at + 1 : at + _HEAD], "little")
+        if stream[at] == _PLAIN:
+            checksum, data = stream[at + _HEAD : at + 2 * _HEAD], stream[at + 2 * _HEAD : end]
+            if checksum != _checksum(data):
+                raise ValueError(f"a wrong checksum at byte {at}")
+            frames.append(_frame(_COMPRESSED, checksum + _number(len(data)) + b"".join(_elements(data, rng))))
+        else:
+            frames += [stream[at:end], _frame(_PADDING, bytes(rng.below(_HEAD)))]
+        at = end
+    return b"".join(frames)
+
+
+def _frame(kind: bytes, body: bytes) -> bytes:
+    return kind + len(body).to_bytes(3, "little") + body
+
+
+def _number(value: int) -> bytes:
+    return bytes([value & 127 | 128]) + _number(value >> 7) if value >> 7 else bytes([value])
+
+
+def _elements(data: bytes, rng: Rng) -> Iterator[bytes]:
+    """Yield texts, and copies of what was there before."""
+    seen: dict[bytes, int] = {}
+    said = at = 0
+    while at + _MATCH <= len(data):
+        before, seen[data[at : at + _MATCH]] = seen.get(data[at : at + _MATCH]), at
+        if before is None:
+            at += 1
+            continue
+        length = _MATCH
+        while at + length < len(data) and data[before + length] == data[at + length]:
+            length += 1
+        yield _text(data[said:at], rng) + _copy(at - before, length, rng)
+        said = at = at + length
+    yield _text(data[said:], rng)
+
+
+def _text(text: bytes, rng: Rng) -> bytes:
+    if not text:
+        return b""
+    less = len(text) - 1
+    if less < _SHORT_TEXT and rng.below(8):
+        return bytes([less << 2]) + text
+    size = rng.between(max((less.bit_length() + 7) // 8, 1), 4)
+    return bytes([(_SHORT_TEXT - 1 + size) << 2]) + less.to_bytes(size, "little") + text
+
+
+def _copy(distance: int, length: int, rng: Rng) -> bytes:
+    """Return a copy, and a repeat of its distance for what is left."""
+    first = length if length < 2 * _MATCH else rng.between(_MATCH, min(length - _MATCH, _LONGEST_COPY))
+    if first <= _SHORT_COPY and distance < _NEAR and rng.below(2):
+        copy = bytes([distance >> 8 << 5 | first - _MATCH << 2 | 1, distance & 255])
+    elif distance < _FAR and rng.below(2):
+        copy = bytes([first - 1 << 2 | 2]) + distance.to_bytes(2, "little")
+    else:
+        copy = bytes([first - 1 << 2 | 3]) + distance.to_bytes(4, "little")
+    left = length - first
+    for least, size in _REPEATS:
+        if left >= least:
+            return copy + bytes([4 + size << 2 | 1, 0]) + (left - least).to_bytes(size, "little")
+    return copy + (bytes([left - _MATCH << 2 | 1, 0]) if left else b"")
+
+
+def _checksum(data: bytes) -> bytes:
+    """Return the CRC-32C, turned and shifted as the format wants it."""
+    crc, table = 0xFFFF_FFFF, _table()
+    for byte in data:
+        crc = table[(crc ^ byte) & 255] ^ crc >> 8
+    crc ^= 0xFFFF_FFFF
+    return ((crc >> 15 | crc << 17) + 0xA282_EAD8 & 0xFFFF_FFFF).to_bytes(4, "little")
+
+
+@cache
+def _table() -> list[int]:
+    table = list(range(256))
+    for _ in range(8):
+        table = [each >> 1 ^ 0x82F6_3B78 * (each & 1) for each in table]
+    return table
