@@ -49,9 +49,12 @@ def bounds_kept(evidence: Evidence) -> Verdict:
 
 
 def silent_while_paused(evidence: Evidence) -> Verdict:
-    """C9: nothing is delivered that was sent between the confirmed pause and the next request to resume."""
+    """C9: nothing is delivered that was sent between the confirmed pause and the next request to resume.
+
+    A pause ends by the server's clock: where that was set, nothing can be said.
+    """
     findings: list[str] = []
-    pauses = pauses_of(evidence)
+    pauses = {} if evidence.had_wrong_clocks() else pauses_of(evidence)
     sent = sent_after(evidence) if pauses else {}
     for delivered in evidence.delivered:
         earliest = sent.get((delivered.consumer, delivered.consumer_seq), 0)

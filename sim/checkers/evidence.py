@@ -11,6 +11,7 @@ from typing import Final, TypeVar, final
 from msgspec.structs import replace
 
 from refjs.types.units import MINUTE, SECOND, Nanos, Seq
+from sim.checkers.uptimes import overtaken_and_back
 from sim.checkers.verdict import seconds
 from sim.histories.history import History
 from sim.histories.records import (
@@ -237,6 +238,12 @@ class Evidence:
     def had_wrong_clocks(self) -> bool:
         """Tell whether the clock of any server was set or ran wrong: then times say little."""
         return any(mark.detail.startswith("clock") for mark in self.marks)
+
+    def sent_one_way(self, stream: str) -> list[Publish]:
+        """Return the publishes to a stream but for those that two of its leaders may have taken, one of them late."""
+        spans = overtaken_and_back(self.marks, stream, self.bounds.leader_ns)
+        publishes = self.publishes.get(stream, [])
+        return [each for each in publishes if not any(begin <= each.invoked <= end for begin, end in spans)]
 
     def may_be_gone(self, name: str) -> bool:
         """Tell whether a stream or a consumer, or its stream, may have been deleted and not created anew since."""

@@ -86,17 +86,17 @@ def no_phantoms(evidence: Evidence) -> Verdict:
                     if value not in attempted
                 ]
             if len(held) < len(node.messages):
-                findings += _held_too_often(node, publishes)
+                findings += _held_too_often(node, publishes, evidence.sent_one_way(stream))
     return conclude("P4", P4, findings, examined=examined, note=_told_of(recovered))
 
 
-def _held_too_often(node: Observed, publishes: list[Publish]) -> list[str]:
-    """Return which values a server holds more often than they were sent."""
-    sent = _sent(publishes)
+def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[str]:
+    """Return which values a server holds more often than they were sent, each of them ``one_way``."""
+    sent, told = _sent(publishes), _sent(one_way)
     return [
         f"{node.server} holds {value} {times} times in {node.stream}, and it was sent {counted(sent[value], 'time')}"
         for value, times in Counter([value for _, value in node.messages]).items()
-        if 0 < sent[value] < times
+        if 0 < sent[value] == told[value] < times
     ]
 
 

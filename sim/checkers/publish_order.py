@@ -23,9 +23,9 @@ def ordered_by_connection(evidence: Evidence) -> Verdict:
     """
     findings: list[str] = []
     examined = 0
-    for publishes in evidence.publishes.values():
+    for stream in evidence.publishes:
         latest: dict[str, Publish] = {}
-        for publish in publishes:
+        for publish in evidence.sent_one_way(stream):
             if publish.connection and publish.outcome is Outcome.OK and publish.attempts == 1 and not publish.duplicate:
                 examined += 1
                 before = latest.setdefault(publish.connection, publish)

@@ -42,3 +42,26 @@ def up_at_the_end(servers: Iterable[str], marks: Iterable[Marked]) -> list[str]:
         elif mark.mark is Mark.STARTED:
             down.discard(mark.server)
     return [server for server in servers if server not in down]
+
+
+def overtaken_and_back(marks: Iterable[Marked], stream: str, before: Nanos) -> list[tuple[Nanos, Nanos]]:
+    """Return the times from when a leader of a stream was overtaken without knowing it, until it led again.
+
+    Each begins so long ``before`` the other one's election.  What was published then may have been on its way to both,
+    and the first takes it if it leads again when it arrives (CLU-PUB-005).
+    """
+    leading: dict[str, Nanos | None] = {}  # since when each that believes it leads is overtaken
+    deposed: dict[str, Nanos] = {}
+    found: list[tuple[Nanos, Nanos]] = []
+    for mark in marks:
+        if mark.mark in _ENDS:
+            leading.pop(mark.server, None)
+        elif f"/{stream}-" not in mark.group:
+            continue
+        elif mark.mark is Mark.LED:
+            leading = {server: since or mark.at for server, since in leading.items()} | {mark.server: None}
+            if mark.server in deposed:
+                found.append((deposed.pop(mark.server) - before, mark.at))
+        elif mark.mark is Mark.DEPOSED and (since := leading.pop(mark.server, None)):
+            deposed[mark.server] = since
+    return found

@@ -10,6 +10,7 @@ from typing import Final, final
 
 import msgspec
 
+from refjs.errors import table
 from refjs.types.units import SECOND, Nanos, Seq
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
@@ -189,6 +190,7 @@ class _Order:
                 self._request.done()
                 return
             error = response.error.description
+            self._in_doubt |= error == table.NOT_ENABLED_FOR_ACCOUNT.text  # on that server; the leader may have it
             if response.error.code != _UNAVAILABLE:
                 self._end(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)
                 return

@@ -181,14 +181,16 @@ class Aftermath:
     def change(self) -> None:
         """Give our first stream another leader, take it from a server, and delete it."""
         names = [name for name in self._asker.granted("STREAM.NAMES", _Names).streams or () if name in self._own]
-        for name in names[:1]:
-            if len(self._info(name).cluster.servers) > 1:
-                self._step_down(name)
-                self._remove_peer(name)
-            self._advised.clear()
-            self._asker.granted(f"STREAM.DELETE.{name}", _Stored)
-            self._asker.refused(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
-            self._await(f"an advisory that {name} is deleted", lambda name=name: self._told("DELETED", name).action)
+        if not names:
+            return
+        name = names[0]
+        if len(self._info(name).cluster.servers) > 1:
+            self._step_down(name)
+            self._remove_peer(name)
+        self._advised.clear()
+        self._asker.granted(f"STREAM.DELETE.{name}", _Stored)
+        self._asker.refused(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
+        self._await(f"an advisory that {name} is deleted", lambda: self._told("DELETED", name).action)
 
     def _step_down(self, name: str) -> None:
         former = self._info(name).cluster.leader

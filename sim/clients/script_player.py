@@ -85,19 +85,27 @@ class ScriptPlayer:
         since, (calm, troubled) = world.now, self._pair(script.trace)
         restarts = has_restarts(troubled)
         longer = replace(troubled, end=troubled.end + (0 if self._is_alone else _TOLERANCE_OF_CLUSTERS_MS))
-        expected, came = (anywhere(each, restarts=restarts) for each in (try_here(calm), self._heard(longer)))
-        came = came if self._is_alone else up_to(troubled.end, came, expected)
-        mismatch = compare(expected, came, _TOLERANCE_MS if self._is_alone else _TOLERANCE_OF_CLUSTERS_MS)
+        came = anywhere(self._heard(longer), restarts=restarts)
         known = recorded().get(key_of(calm)) if restarts == has_restarts(calm) else None
-        if mismatch is not None and not self._is_alone and has_short_waits(calm) and not steady(calm):
-            mismatch = known = None  # each redelivery waits for its commit, and some time overtakes a step
         told: tuple[str, ...] = ()
-        if mismatch is not None:
-            told = mismatch.lane + mismatch.place, *(json.dumps(each)[:_TOLD_MAX] for each in mismatch[2:])
-        elif known is not None and known != digest_of(came):
-            told = "some step", "what nats-server answers", "what the reference says now, which has changed"
+        if not self._is_alone or known != digest_of(came):  # else the reference has nothing to add
+            expected = anywhere(try_here(calm), restarts=restarts)
+            came = came if self._is_alone else up_to(troubled.end, came, expected)
+            told = self._difference(calm, expected, came, known)
         said = sha256(json.dumps(came).encode()).hexdigest()[:16]
         self._app.history.add(Conversed(world.now, self._action.client, script.name, since, said, *told))
+
+    def _difference(
+        self, calm: Trace, expected: Observations, came: Observations, known: str | None
+    ) -> tuple[str, ...]:
+        """Return where something else came than the reference says, or than is ``known``; nothing where not."""
+        mismatch = compare(expected, came, _TOLERANCE_MS if self._is_alone else _TOLERANCE_OF_CLUSTERS_MS)
+        if mismatch is None:
+            is_new = known is not None and known != digest_of(came)
+            return ("some step", "what nats-server answers", "what the reference says now, which has changed") * is_new
+        if not self._is_alone and has_short_waits(calm) and not steady(calm):
+            return ()  # each redelivery waits for its commit, and some time overtakes a step
+        return mismatch.lane + mismatch.place, *(json.dumps(each)[:_TOLD_MAX] for each in mismatch[2:])
 
     def _pair(self, trace: Trace) -> _Pair:
         """Return what is played of a script; only one that depends on no time can wait for a cluster."""

@@ -161,8 +161,8 @@ class Sender:
 
 
 def _read(answer: Answer) -> _Told:
-    is_there = isinstance(answer, MsgReceived) and answer.payload
-    return msgspec.json.decode(answer.payload, type=_Told) if is_there else _Told()
+    payload = answer.payload if isinstance(answer, MsgReceived) else b""
+    return msgspec.json.decode(payload or b"{}", type=_Told)
 
 
 def _ignore(answer: Answer) -> None:

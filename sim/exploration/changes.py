@@ -62,8 +62,8 @@ def varied(rng: Rng, plan: Plan, other: Plan) -> Plan:
     if playing is not None:
         from sim.clients.scripts import akin  # noqa: PLC0415 - it takes seconds to write all cases
 
-        names = playing.scripts if rng.below(2) else (one(rng, akin(playing.scripts[0])),)
-        return with_scripts(fresh(rng, [plan.scenario]), names)
+        name = one(rng, playing.scripts)
+        return with_scripts(fresh(rng, [plan.scenario]), (name if rng.below(2) else one(rng, akin(name)),))
     if plan.scenario.startswith(ANYTHING):
         return changed(rng, plan, other if other.scenario.startswith(ANYTHING) else plan)
     plan = replace(plan, seed=rng.below(1 << 32), came_to=None)

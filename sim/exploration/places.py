@@ -21,16 +21,16 @@ from msgspec.structs import replace
 from refjs.conform.traces.run import try_here
 from refjs.conform.traces.trace import Trace
 from refjs.types.rng import Rng
-from sim.clients.examiner import held_here
 from sim.clients.scripts import all_recorded
 from sim.exploration.changes import fresh
 from sim.exploration.corpus import Kept
+from sim.exploration.rounds import conversations
 from sim.exploration.search import Found, play
 from sim.mutants.probes import Probes
 from sim.mutants.reach import core_modules, faults_of
 from sim.mutants.rules import RuleMutant
 from sim.plans.plan import Plan
-from sim.scenarios.anything import one_conversation, with_scripts
+from sim.scenarios.anything import with_scripts
 
 ENOUGH: Final = 6
 """So many runs are kept for each place, to choose from."""
@@ -100,11 +100,10 @@ def play_watched(plan: Plan) -> Found:
 
 def every_script(rng: Rng) -> list[Plan]:
     """Return a plan for each conversation, and a few for each recorded script that comes by a rare place."""
-    talks = [one_conversation(entry.vector.id, len(entry.vector.servers) or 1) for entry in held_here()]
     parts = cpu_count() or 1
     with ProcessPoolExecutor(parts, mp_context=get_context("spawn")) as pool:
         names = [name for part in pool.map(partial(_rare_scripts, parts), range(parts)) for name in part]
-    return [*talks, *(with_scripts(fresh(rng, [kind]), (name,)) for name in names for kind in _PLAYING)]
+    return [*conversations(), *(with_scripts(fresh(rng, [kind]), (name,)) for name in names for kind in _PLAYING)]
 
 
 def _rare_scripts(parts: int, part: int) -> list[str]:

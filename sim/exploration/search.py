@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from dataclasses import replace as replace_record
+from itertools import islice
 from multiprocessing import get_context
 from os import cpu_count
 from time import process_time
@@ -20,6 +21,7 @@ from sim.checkers.verdict import Kind
 from sim.exploration.changes import ANYTHING, SHARES, fresh, varied
 from sim.exploration.corpus import Corpus
 from sim.exploration.reach import Reach
+from sim.exploration.rounds import the_round
 from sim.plans.plan import CameTo, Plan
 from sim.scenarios.campaign import begin_process, interrupts_held, interrupts_ignored
 from sim.scenarios.drawn_fields import one
@@ -94,10 +96,15 @@ def runnable() -> list[str]:
 
 
 def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], tour: Sequence[Plan], *, is_new: bool) -> Iterator[Plan]:
-    """Yield the plans to run, without an end; an exploration that ``is_new`` begins with those of the ``tour``."""
+    """Yield the plans to run, without an end.
+
+    An exploration that ``is_new`` begins with those of the ``tour``; then every other one is of the round.
+    """
     known = [plan for plan in tour if plan.scenario in scenarios]
     yield from known if is_new else ()
+    of_the_round = iter(the_round(rng, scenarios) if is_new else ())
     while True:
+        yield from islice(of_the_round, 1)
         plan = fresh(rng, scenarios)
         like = [each for each in known if each.scenario == plan.scenario]
         way = rng.below(_WAYS)

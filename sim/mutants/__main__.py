@@ -12,7 +12,10 @@ from typing import Final
 
 import msgspec
 
+from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
+from sim.exploration.rounds import the_round
+from sim.exploration.search import runnable
 from sim.mutants import reach
 from sim.mutants.catalogue import MUTANTS
 from sim.mutants.search import SEEDS, Hunt, hunt
@@ -86,8 +89,10 @@ def _count(args: Namespace) -> int:
     try:
         for plan in tour() if reach.TOUR in scenarios else ():
             survey.add(plan, reach.TOUR)
+        for plan in the_round(Rng(1), runnable()) if reach.ROUND in scenarios else ():
+            survey.add(plan, reach.ROUND)
         for seed, name in product(range(args.seeds), scenarios):
-            if name != reach.TOUR:
+            if name not in (reach.TOUR, reach.ROUND):
                 survey.add(draw_plan(scenario_named(name), seed))
     except (CompiledCoreError, BadInputError) as error:
         print(f"sim.mutants: {error}")

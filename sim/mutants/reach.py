@@ -46,8 +46,10 @@ Routes have neither frames nor greetings, and which servers found a cluster is g
 """
 TOUR: Final = "tour"
 """Stands for the plans of ``sim.plans.tour`` where a scenario is named."""
-SCENARIOS: Final = (TOUR, "scripts", "anything", "raft_anything", "scripts_small", "anything_small", "conversations")
-"""The tour, those that draw what servers are asked for, and those that draw what befalls them."""
+ROUND: Final = "round"
+"""And this for those of ``sim.exploration.rounds``."""
+SCENARIOS: Final = (TOUR, ROUND, "anything", "anything_small", "raft_anything", "meddling", "damage_small")
+"""What is the same each time, and the scenarios that draw what befalls servers."""
 _OF_MODELS: Final = frozenset({"fork", "fingerprint"})
 _ALONE: Final = 1
 """In so many runs a fault by rule is tried alone: most are found in the first one that comes by."""
@@ -86,7 +88,7 @@ class _Trial(NamedTuple):
 
     plan: Plan
     column: str
-    """Under which name it is counted: that of its scenario, or ``TOUR``."""
+    """Under which name it is counted: that of its scenario, ``TOUR`` or ``ROUND``."""
     sound: _Run
 
 

@@ -5,6 +5,7 @@ Everything is small and quick, so that windows, waits and limits matter within s
 
 from __future__ import annotations
 
+import itertools
 from contextlib import suppress
 from typing import Final, get_args
 
@@ -63,6 +64,8 @@ _TALK_MS: Final = 15_000
 """How much longer a run is in which servers are asked questions afterwards."""
 CALM_MS: Final = 5_000
 """How long after the heal every group of a quick cluster has its leader for certain."""
+_BEAT_MS: Final = 125
+"""Within so long a quick leader notices that a server is back."""
 _LATE_MS: Final = 2_000
 """How long after the heal something may be deleted or lowered."""
 SNAPSHOTS: Final = (5, 10, 20, 50, 200, 1_000)
@@ -117,6 +120,8 @@ def calm(rng: Rng) -> Plan:
 def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     """Draw a plan; how many servers there are is drawn, too."""
     del servers
+    if rng.below(12) == 0:
+        return _with_changing_leaders(rng, _crowd(rng))
     plan = calm(rng)
     if rng.below(4) == 0:
         plan = with_operator(rng, plan, scope_of)
@@ -125,6 +130,8 @@ def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
         plan = with_fault(rng, plan)
     if (plan.setup or Setup()).servers > 1 and rng.below(3) == 0:
         plan = _with_changing_leaders(rng, plan)
+    if (plan.setup or Setup()).servers > 1 and rng.below(6) == 0:
+        plan = with_loose_contact(rng, plan, BEGIN_MS)
     if rng.below(6) == 0:
         plan = _with_blackout(rng, plan)
     if rng.below(4) == 0:
@@ -135,6 +142,19 @@ def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
             asked = backup(rng, heal_ms + CALM_MS, consumers=not pushes), *asked
         plan = replace(plan, end_ms=plan.end_ms + _TALK_MS, clients=(*clients, *asked))
     return plan
+
+
+def _crowd(rng: Rng) -> Plan:
+    """Draw clients on every server that have several publishes under way, and a log that is seldom compacted."""
+    stream, heal_ms = _STREAMS[0], BEGIN_MS + 4_000
+    config: dict[str, object] = {"storage": one(rng, ("file", "memory"))}
+    clients: tuple[Action, ...] = (
+        AddStream(BEGIN_MS, stream, config=config),
+        *(Burst(0, f"b{number}", 25, one(rng, (100, 150)), rng.between(2, 5), stream=stream) for number in (1, 2, 3)),
+        *(Publish(0, f"p{n}", 60, 50, stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}") for n in (1, 2, 3)),
+    )
+    setup = Setup(quicker=8, snapshot_entries=SNAPSHOTS[-1], routes_end=rng.below(2) == 0)
+    return Plan(heal_ms, heal_ms + QUIET_MS, (), clients, setup)
 
 
 def backup(rng: Rng, at_ms: int, *, consumers: bool) -> Backup:
@@ -200,6 +220,17 @@ def _with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
     return replace(plan, faults=tuple(faults))
 
 
+def with_loose_contact(rng: Rng, plan: Plan, from_ms: int) -> Plan:
+    """Return the plan with a server that is cut off again and again, each time while it catches up."""
+    setup = plan.setup or Setup()
+    server, trip_ms = one(rng, setup.server_names), 2 * setup.latency_ns // MILLISECOND
+    faults, at = list(plan.faults), from_ms + rng.between(100, 1_000)
+    while at < plan.heal_ms:
+        faults.append(Partition(at, rng.between(200, 1_200), (server,)))
+        at += faults[-1].lasting_ms + rng.between(1, 8 * trip_ms) + one(rng, (0, rng.below(_BEAT_MS)))
+    return replace(plan, faults=tuple(faults))
+
+
 def _with_blackout(rng: Rng, plan: Plan) -> Plan:
     """Return the plan with power that fails everywhere while disks are slow, or soon after one of them was lost."""
     servers = (plan.setup or Setup()).server_names
@@ -224,7 +255,8 @@ def with_action(rng: Rng, plan: Plan) -> Plan:
     """Return the plan with one more thing that a client does, where one was drawn."""
     actions = plan.clients or ()
     with suppress(NotDrawnError):
-        added = _rare(rng, plan) if rng.below(4) == 0 else (_any_action(rng, plan, f"x{len(actions)}"),)
+        name = next(f"x{number}" for number in itertools.count(len(actions)) if f"x{number}" not in clients_of(actions))
+        added = _rare(rng, plan) if rng.below(4) == 0 else (_any_action(rng, plan, name),)
         return replace(plan, clients=(*actions, *added))
     return plan
 
@@ -287,7 +319,8 @@ def publish(rng: Rng, scope: Scope, name: str, stream: str, **given: object) -> 
 
 def _clients(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
     """Draw streams, consumers and clients for them, and a few things more that clients do."""
-    actions = _two_paces(rng, setup.servers) if rng.below(12) == 0 else _mixture(rng, setup, heal_ms)
+    special = {0: _two_paces, 1: _too_slow}.get(rng.below(12))
+    actions = _mixture(rng, setup, heal_ms) if special is None else special(rng, setup.servers)
     plan = Plan(heal_ms, heal_ms + 1, (), actions, setup)
     for _ in range(rng.below(5)):
         plan = with_action(rng, plan)
@@ -308,6 +341,20 @@ def _two_paces(rng: Rng, servers: int) -> tuple[Action, ...]:
         Work(0, "q2", 3, work_ms=50, ignore_one_in=one(rng, (0, 7)), stream=stream, consumer=slow),
         Inspect(0, "i1", 200, stream),
         *([Delete(BEGIN_MS + 3_000, stream, slow)] if rng.below(2) else []),
+    )
+
+
+def _too_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
+    """Draw a client whose answers come after the ack wait: for messages that are due again, or went out again."""
+    stream, consumer, wait = _STREAMS[0], _CONSUMERS[0], one(rng, (50, 200))
+    config: dict[str, object] = {"ack_wait": wait * MILLISECOND, "max_deliver": one(rng, (-1, -1, 3))}
+    late = {"work_ms": wait + any_size(rng, wait), "nak_delay_ms": one(rng, (0, 500, 1_000)), "nak_one_in": 2}
+    return (
+        AddStream(BEGIN_MS, stream, one(rng, (1, min(3, servers))), config=stream_config(rng)),
+        AddConsumer(BEGIN_MS, stream, consumer, config),
+        Publish(0, "p1", 12, 100, stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}"),
+        replace(Work(0, "q1", one(rng, (1, 1, 3)), term_one_in=5, stream=stream, consumer=consumer), **late),
+        Inspect(0, "i1", 200, stream),
     )
 
 

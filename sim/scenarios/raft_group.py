@@ -37,7 +37,7 @@ from sim.faults import (
 from sim.histories.history import History
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
-from sim.scenarios.drawing import is_covered
+from sim.scenarios.drawing import is_covered, with_loose_contact
 from sim.scenarios.drawn_fields import Scope, any_size, drawn, once_more, one, soon_after
 from sim.scenarios.everything import chaos
 from sim.scenarios.scenario import Scenario
@@ -146,7 +146,7 @@ def _draw(rng: Rng, servers: tuple[str, ...]) -> Plan:
         more = replace(plan, faults=(*plan.faults, fault))
         if fault.at_ms < _HEAL_MS and is_covered(more):
             plan = more
-    return plan
+    return with_loose_contact(rng, plan, _BEGIN_MS) if rng.below(4) == 0 else plan
 
 
 def _slowness(rng: Rng, kind: type[Fault]) -> dict[str, int]:

@@ -196,11 +196,14 @@ class Replica:
 
 
 def pack(values: list[tuple[int, bytes]]) -> bytes:
-    """Return values with their indexes as the data of a snapshot."""
-    return b"\n".join(b"%d %b" % pair for pair in values)
+    """Return values with their indexes as the data of a snapshot.
+
+    The newest comes first, so that no snapshot begins as another one does, and parts of two do not fit together.
+    """
+    return b"\n".join(b"%d %b" % pair for pair in reversed(values))
 
 
 def unpack(data: bytes) -> list[tuple[int, bytes]]:
     """Return what ``pack`` was given."""
-    pairs = [line.split(b" ", 1) for line in data.splitlines()]
+    pairs = [line.split(b" ", 1) for line in reversed(data.splitlines())]
     return [(int(index), value) for index, value in pairs]

@@ -10,12 +10,17 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.types.rng import Rng
+from sim.checkers.verdict import Kind
+from sim.clients.examiner import held_here
+from sim.clients.scripts import all_recorded
 from sim.exploration.changes import ANYTHING, SHARES, changed
 from sim.exploration.corpus import BadCorpusError, Corpus, Kept
 from sim.exploration.places import telling
+from sim.exploration.rounds import the_round
 from sim.exploration.search import plans, play, runnable
 from sim.faults import Fate, PowerFailure
-from sim.plans.actions import AddStream, Burst
+from sim.histories.records import Conversed
+from sim.plans.actions import AddStream, Burst, Play, Serving
 from sim.plans.plan import Plan, check, parse_plan
 from sim.plans.tour import tour, write_tour
 from sim.scenarios.drawing import draw, is_covered
@@ -51,6 +56,8 @@ def test_changed_plans_are_such_plans_too() -> None:
 
         check(plan)
         assert is_covered(plan)
+        names = [action.client for action in plan.clients or () if isinstance(action, Serving)]
+        assert len(set(names)) == len(names), "two clients of one name get each other's answers"
 
 
 def test_a_changed_plan_sends_atomic_batches_only_where_they_are_allowed() -> None:
@@ -62,6 +69,22 @@ def test_a_changed_plan_sends_atomic_batches_only_where_they_are_allowed() -> No
 
         allowed = {each.stream for each in actions if isinstance(each, AddStream) and "allow_atomic" in each.config}
         assert {each.stream for each in actions if isinstance(each, Burst) and each.atomic} <= allowed
+
+
+def test_the_round_has_every_script_and_every_conversation_once() -> None:
+    """And time for all of them; an exploration that is new plays it beside what it draws."""
+    every = the_round(Rng(1), list(SHARES))
+    playing = [(plan, action) for plan in every for action in plan.clients or () if isinstance(action, Play)]
+
+    assert sorted(name for _, each in playing for name in each.scripts) == sorted(s.name for s in all_recorded())
+    assert len(every) - len(playing) == len(held_here())
+    plan, action = next(each for each in playing if each[0].scenario in runnable())
+    outcome = run(SCENARIOS[plan.scenario], 1, plan)
+    assert outcome.judgement.kind is Kind.OK
+    assert tuple(talk.vector for talk in outcome.history.of(Conversed)) == action.scripts
+    first = next(plans(Rng(1), Corpus(), ["scripts"], (), is_new=True))
+    assert first.clients is not None
+    assert len(getattr(first.clients[0], "scripts", ())) > 1
 
 
 def test_the_drawing_varies_everything() -> None:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from refjs.cluster.logs import META
 from sim.checkers.catalogue import PROPERTY_IDS, judge
+from sim.checkers.uptimes import overtaken_and_back
 from sim.checkers.verdict import Exit, Kind, Verdict
 from sim.histories.records import (
     CONNECTION_BROKE,
@@ -514,3 +515,19 @@ class TestCopies:
         assert breaks(self.judged([(1, "v1"), (2, "v2")], good), Kind.SAFETY, "M on n1", "v2 at 2", "v2 at 4")
         assert breaks(self.judged(good, [(1, "v1"), (2, "v1"), (3, "v2")]), Kind.SAFETY, "C on n1", "v1 at 2")
         assert breaks(self.judged(good, [(1, "v1")]), Kind.SAFETY, "1 of the 2 messages")
+
+
+def test_what_went_to_two_leaders_may_be_stored_by_both() -> None:
+    """Only where the one that was overtaken leads again: else it stores nothing."""
+    group = "$G/S-a"
+    marks = [
+        Marked(1 * SECOND, Mark.LED, "n1", group, 1),
+        Marked(20 * SECOND, Mark.LED, "n2", group, 2),
+        Marked(22 * SECOND, Mark.DEPOSED, "n1", group, 1),
+        Marked(23 * SECOND, Mark.DEPOSED, "n2", group, 2),
+    ]
+    again = Marked(24 * SECOND, Mark.LED, "n1", group, 3)
+
+    assert overtaken_and_back([*marks, again], "S", SECOND) == [(19 * SECOND, 24 * SECOND)]
+    assert overtaken_and_back([*marks, again], "T", SECOND) == []
+    assert overtaken_and_back([*marks, replace(again, server="n2")], "S", SECOND) == []

@@ -10,16 +10,19 @@ import pytest
 from refjs.raft.state import Role
 from refjs.types.units import SECOND, ServerId
 from sim.checkers.evidence import collect
+from sim.checkers.verdict import Kind
 from sim.cluster.witness import Seen, Witness
 from sim.faults import (
     Bridge,
     ClockDrift,
+    ClockJump,
     DiskFull,
     LameDuck,
     LostDisk,
     Partition,
     Pause,
     PowerFailure,
+    Quota,
     Reshape,
     SlowDisk,
     SlowLinks,
@@ -28,7 +31,7 @@ from sim.faults import (
 )
 from sim.histories.history import History
 from sim.histories.records import Logged
-from sim.plans.actions import AddStream, Publish, Scale, Update
+from sim.plans.actions import AddConsumer, AddStream, DeleteMessages, PauseConsumer, Publish, Pull, Scale, Update
 from sim.plans.plan import Plan
 from sim.scenarios.judgement import judge_run
 from sim.scenarios.registry import SCENARIOS
@@ -214,3 +217,27 @@ def test_messages_keep_their_sequences_when_first_seq_is_changed(servers: int, b
     outcome = run(SCENARIOS["anything"], 1, Plan(5_000, 13_000, (), clients, Setup(servers, quicker=8)))
 
     assert [finding for verdict in outcome.judgement.verdicts for finding in verdict.findings] == []
+
+
+def test_a_clock_that_is_set_ahead_may_end_a_pause() -> None:
+    """The judge had held the deliveries against the core."""
+    clients = (
+        AddStream(0, replicas=1),
+        AddConsumer(0),
+        Publish(0, "p1", 60, 50),
+        Pull(0, "c1"),
+        PauseConsumer(500, 3_000),
+    )
+    plan = Plan(4_000, 12_000, (ClockJump(1_000, 2_000, by_ms=5_000),), clients, Setup(1))
+
+    assert run(SCENARIOS["anything"], 1, plan).judgement.kind is Kind.OK
+
+
+def test_a_request_that_a_server_without_jetstream_refuses_may_be_done_by_another() -> None:
+    """So a message that is gone then is not lost."""
+    clients = AddStream(1_200), Publish(0, "p1", 5, 10), DeleteMessages(2_500, 2)
+    sleeping = [Quota(2_000, 1_000, 0, off=(server,)) for server in ("n1", "n2", "n3")]
+
+    for fault in sleeping:
+        plan = Plan(4_000, 14_000, (fault,), clients, Setup(3, quicker=8))
+        assert run(SCENARIOS["anything"], 1, plan).judgement.kind is Kind.OK

@@ -96,7 +96,12 @@ def test_replicas_give_the_disk_back(how: str) -> None:
     net = cluster(size=2, in_parts=True)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", CONFIG | {"num_replicas": 2})
-    fill(lambda subject, body: (client.pub(subject, body), net.run(10 * MILLISECOND)))
+
+    def publish(subject: str, payload: bytes) -> None:
+        client.pub(subject, payload)
+        net.run(10 * MILLISECOND)
+
+    fill(publish)
     assert all(taken(disk) > COUNT * SIZE for disk in net.disks.values())
     client.api(endpoint, body | {"num_replicas": 2} if isinstance(body, dict) and "name" in body else body)
     net.run(20 * SECOND)

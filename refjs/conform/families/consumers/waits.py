@@ -22,6 +22,7 @@ _WAITS: Final[Sequence[tuple[int, Object]]] = (
 _MOST: Final = (-1, 1, 2, 3)
 _RETENTIONS: Final = ("limits", "workqueue", "interest")
 _WAYS: Final = ("asks-late", "waits", "push")
+_LATE: Final = {"ack": "+ACK", "nak": "-NAK", "delay": '-NAK {"delay":2000000000}', "term": "+TERM", "working": "+WPI"}
 
 
 def _silence(script: Script) -> None:
@@ -67,12 +68,28 @@ def cases() -> Iterator[Case]:
                 for way in _WAYS:
                     if most == -1 or most >= least:
                         yield _redelivered(name, act, {**limits, "max_deliver": most}, way)
+    yield from (_answered_when_due(name, nth) for name in _LATE for nth in (0, 1))
     for name, scene in _SCENES.items():
         script = Script()
         script.create()
         rules = scene(script)
         info(script)
         yield script.case(f"consumers/waits/{name}", f"Time passes: {name.replace('-', ' ')}.", *rules)
+
+
+def _answered_when_due(name: str, nth: int) -> Case:
+    script = Script()
+    script.create()
+    create_consumer(script, {"ack_wait": ms(600)})
+    publish(script, "ab")
+    pull(script, 2)
+    script.wait(800)
+    script.ack(_OWNER, nth, _LATE[name])
+    script.wait(60)
+    pull(script, 2, no_wait=True)
+    info(script)
+    title = "An answer counts that comes when its message is due again, and has not gone out."
+    return script.case(f"consumers/waits/answered-when-due/{name}/{nth}", title, "CON-ACK-005", "CON-ACK-010")
 
 
 def _redelivered(name: str, act: Callable[[Script], None], config: Object, way: str) -> Case:

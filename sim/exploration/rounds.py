@@ -1,0 +1,50 @@
+"""The round: every conversation and every recorded script once, with servers to which nothing happens.
+
+A wrong answer often shows in one case of thousands alone, which draws would come to late, and many twice before.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import islice
+from typing import Final
+
+from refjs.types.rng import Rng
+from sim.plans.actions import Play
+from sim.plans.plan import Plan
+from sim.scenarios.anything import one_conversation
+from sim.scenarios.drawing import CALM_MS
+from sim.scenarios.drawn_fields import one
+from sim.world.setup import Setup, Weather
+
+_TALKING: Final = "conversations"
+_PLAYING: Final = ("scripts", "scripts_small")
+_TOGETHER: Final = 40
+"""So many scripts one server plays: more would be long to make small, fewer cost as much to start as to play."""
+_BETWEEN_MS: Final = 500
+_ALONE: Final = Setup(1, 50_000, Weather(10_000))
+
+
+def the_round(rng: Rng, scenarios: Sequence[str]) -> list[Plan]:
+    """Return its plans in any order, as far as they are of the ``scenarios``."""
+    playing = [name for name in _PLAYING if name in scenarios]
+    plans = [*(conversations() if _TALKING in scenarios else ()), *(_scripts(rng, playing) if playing else ())]
+    return sorted(plans, key=lambda _plan: rng.next64())
+
+
+def conversations() -> list[Plan]:
+    """Return a plan for each conversation."""
+    from sim.clients.examiner import held_here  # noqa: PLC0415 - it takes a second to read the corpus
+
+    return [one_conversation(entry.vector.id, len(entry.vector.servers) or 1) for entry in held_here()]
+
+
+def _scripts(rng: Rng, scenarios: list[str]) -> list[Plan]:
+    from sim.clients.scripts import all_recorded  # noqa: PLC0415 - it takes seconds to write all cases
+
+    scripts, plans = iter(sorted(all_recorded(), key=lambda _script: rng.next64())), list[Plan]()
+    while some := list(islice(scripts, _TOGETHER)):
+        playing = Play(CALM_MS, "x1", tuple(script.name for script in some), replicas=1)
+        end_ms = 3 * CALM_MS + sum(script.trace.end + _BETWEEN_MS for script in some)
+        plans.append(Plan(1, end_ms, (), (playing,), _ALONE, one(rng, scenarios), rng.below(1 << 32)))
+    return plans
