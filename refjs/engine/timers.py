@@ -47,6 +47,8 @@ class Timers:
         self._is_sure = True
         """Whether something is due just then: asked more often than deadlines change."""
         self._count = 0
+        self._dropped = 0
+        """How many alarms were dropped since the heap was last swept."""
         self._longest = _SHORT
         """How long the heap may grow before it is swept again."""
 
@@ -69,6 +71,9 @@ class Timers:
         alarm.deadline = None
         alarm.ring = _wake_nobody
         alarm.dropped = True
+        self._dropped += 1
+        if self._dropped * 2 > max(len(self._heap), _SHORT):
+            self._sweep()
 
     def _sweep(self) -> None:
         """Give up the places of alarms without a deadline: far ones never come first, and hold whom they wake."""
@@ -77,7 +82,7 @@ class Timers:
                 alarm.place = 0
         self._heap = [entry for entry in self._heap if entry[1] == entry[2].place]
         heapify(self._heap)
-        self._longest = max(_SHORT, 2 * len(self._heap))
+        self._dropped, self._longest = 0, max(_SHORT, 2 * len(self._heap))
 
     def _doubt(self, alarm: Alarm) -> None:
         """Look anew for what is due next where that may have been ``alarm``."""

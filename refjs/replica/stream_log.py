@@ -216,13 +216,10 @@ class StreamLog(Log[GroupEntry]):
         self._committed.append((index, entry))
         if not self.has_promised and not (isinstance(entry, ForConsumer) and isinstance(entry.entry, Deliver)):
             self.has_promised = True
-        self._touch()
-        return index
-
-    def _touch(self) -> None:
         if not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
+        return index
 
     def _append_row(self, messages: list[Publish]) -> int:
         """Append an entry for each of ``messages``, so that each has a place; return the index of the last one."""
@@ -260,6 +257,7 @@ class StreamLog(Log[GroupEntry]):
         if self._ended:
             return False
         entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
+        size_max = self._size_max() * (2 if self._states_due else 1)  # what is moved is not to be sparse again
         if self._sparse:
             self._empty(min(max(entries, _MOVED_MIN), _MOVED_MAX))
         self.write()
@@ -267,13 +265,13 @@ class StreamLog(Log[GroupEntry]):
         if self._erased:
             self._overwrite()
         is_emptied, self.replica.is_emptied = self.replica.is_emptied, False
-        size_max = self._size_max() * (2 if self._states_due else 1)  # what is moved is not to be sparse again
         is_due = is_emptied or (self._segments.size >= size_max and not self._postpones())
         if is_due:
             self.checkpoint()
         if is_emptied:
             self._leave(newest)
-        if not self._has_waste():
+        may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN  # seldom, and else no call is made
+        if not (may_waste and self._has_waste()):
             return is_due
         self._give_back()
         return True
@@ -302,8 +300,9 @@ class StreamLog(Log[GroupEntry]):
 
     def go_on(self) -> None:
         """Ask to be flushed where space is to be given back."""
-        if self._has_waste():
-            self._touch()
+        if self._has_waste() and not self._is_touched:
+            self._is_touched = True
+            self.touched.append(self)
 
     def _postpones(self) -> bool:
         """Write some of the index before the state, where much of it has changed, and tell whether that has time."""

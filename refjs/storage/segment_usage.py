@@ -41,7 +41,7 @@ class SegmentUsage:
     def __init__(self) -> None:
         self._uses: dict[int, _Use] = {}
         self._dead: list[int] = []
-        self._released = 0
+        self.released = 0
         """How many bytes have become unused since the waste was last summed up."""
 
     def __contains__(self, number: int) -> bool:
@@ -60,13 +60,13 @@ class SegmentUsage:
         use = self._uses.get(place >> SEGMENT_SHIFT)
         if use is not None:
             use.used -= size
-            self._released += size
+            self.released += size
 
     def release_all(self) -> None:
         """Note that nothing is in use any more."""
         for use in self._uses.values():
             use.used = 0
-        self._released = _UNKNOWN
+        self.released = _UNKNOWN
 
     def keep(self, number: int) -> None:
         """Never let a segment go: it is damaged."""
@@ -77,7 +77,7 @@ class SegmentUsage:
         """Note that a segment is written to its end; find those that can go."""
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].size = size
-        self._released += size - self._uses[number].used
+        self.released += size - self._uses[number].used
         for known, use in list(self._uses.items()):
             if use.is_dead() and use.was_dead:
                 self._dead.append(known)
@@ -129,16 +129,16 @@ class SegmentUsage:
 
         That is summed up only when half as much has become unused since the last time, so that it costs little to ask.
         """
-        if 2 * self._released < least:
+        if 2 * self.released < least:
             return False
-        self._released = 0
+        self.released = 0
         uses = self._uses.values()
         waste = sum([use.size - use.used for use in uses if use.is_dead() or use.is_sparse()])
         return waste > max(least, sum([use.used for use in uses]) // _WASTED)
 
     def put_up_with_waste(self) -> None:
         """Note that what could be given back was: what is left, as what cannot be read, is no reason to try again."""
-        self._released = 0
+        self.released = 0
 
     def used(self) -> dict[int, int]:
         """Return how many bytes are in use of each segment that is needed, or may be."""
@@ -152,7 +152,7 @@ class SegmentUsage:
 
     def read(self, reader: Reader) -> None:
         """Take up what ``write`` wrote."""
-        self._uses, self._released = {}, _UNKNOWN
+        self._uses, self.released = {}, _UNKNOWN
         for _ in range(reader.count()):
             number, size, used, is_kept, was_dead = reader.u64s()
             use = self._uses[number] = _Use()

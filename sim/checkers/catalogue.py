@@ -37,9 +37,8 @@ from sim.checkers.raft_logs import (
     votes_once,
 )
 from sim.checkers.retention import interest_keeps, no_ghosts, queue_keeps
-from sim.checkers.space import space_given_back
 from sim.checkers.stale_reads import reads_recent
-from sim.checkers.stream_limits import counts_add_up, limits_hold, removals_stand
+from sim.checkers.stream_limits import counts_add_up, limits_hold, removals_stand, space_given_back
 from sim.checkers.told_counts import consumer_counts_true, stream_counts_true, times_rise
 from sim.checkers.told_terms import come_in_time, left_alone, terms_stand
 from sim.checkers.verdict import Judgement, Verdict

@@ -1,4 +1,4 @@
-"""Judges of what a stream keeps: P8 (its limits), P9 (its counts), P11 (what was removed stays removed)."""
+"""Judges of what a stream keeps: P8 (its limits), P9 (its counts), P11 and P16 (what was removed is gone)."""
 
 from __future__ import annotations
 
@@ -10,14 +10,15 @@ from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Request
 from sim.checkers.leadership import leader_due
 from sim.checkers.uptimes import Lives
-from sim.checkers.verdict import Verdict, conclude, seconds
-from sim.histories.records import Action, Observed, Outcome, Sized, StreamTerms, StreamTold
+from sim.checkers.verdict import Kind, Verdict, conclude, seconds
+from sim.histories.records import Action, Observed, Outcome, Sized, Stocked, StreamTerms, StreamTold
 from sim.wording import counted
 from sim.world.world import NEVER
 
 P8: Final = "no limit of a stream is exceeded"
 P9: Final = "first and last sequence never move back, and the counts of a stream add up"
 P11: Final = "what a purge or delete removed is not there any more"
+P16: Final = "a server gives back the disk and the memory that it needs no more"
 
 
 def limits_hold(evidence: Evidence) -> Verdict:
@@ -250,3 +251,10 @@ def _excess(sized: Sized, held: str, allowed: int) -> str:
 def _subjects(evidence: Evidence) -> dict[str, str]:
     """Return the subject of each value that was published."""
     return {publish.value: publish.subject for publishes in evidence.publishes.values() for publish in publishes}
+
+
+def space_given_back(evidence: Evidence) -> Verdict:
+    """P16: at the end no server has much more than its streams need, and nothing of those that are gone."""
+    stocks = list(evidence.of(Stocked))
+    findings = [f"{stock.server} keeps {what}" for stock in stocks for what in stock.needless]
+    return conclude("P16", P16, findings, examined=len(stocks), kind=Kind.LIVENESS)

@@ -97,7 +97,7 @@ class _Account(msgspec.Struct, frozen=True):
 
 @final
 class _Advisory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """All that is said of streams and consumers which nobody but their administrators uses (EVT-ADV)."""
+    """All that is said of streams and consumers that only their administrators use (EVT-ADV)."""
 
     type: str
     id: str

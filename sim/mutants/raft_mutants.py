@@ -38,6 +38,7 @@ from sim.mutants.triggers import (
 )
 from sim.plans.actions import appending
 from sim.scenarios.machines import damaged_disk
+from sim.world.replica import pack, unpack
 
 
 def _forgets_vote(on_vote_reply: Function) -> Function:
@@ -137,9 +138,9 @@ def _takes_old_snapshots(on_snapshot: Function) -> Function:
     return faulty
 
 
-def _loses_last_line(compact: Function) -> Function:
-    def faulty(raft: Raft, index: int, data: bytes, past_max: int = 0) -> None:
-        compact(raft, index, data.rpartition(b"\n")[0], past_max)
+def _loses_last_value(compact: Function) -> Function:
+    def faulty(raft: Raft, index: int, data: bytes, past_max: int = 0, *, anew: bool = False) -> None:
+        compact(raft, index, pack(unpack(data)[:-1]), past_max, anew=anew)
 
     return faulty
 
@@ -436,7 +437,7 @@ MUTANTS: Final = (
         clients=appending(publishers=4, every_ms=10, count=4_000),
     ),
     Mutant(
-        "a snapshot lacks its last entry", "the state is taken one entry too early", Raft, "compact", _loses_last_line
+        "a snapshot lacks its last entry", "the state is taken one entry too early", Raft, "compact", _loses_last_value
     ),
     Mutant("damage is overlooked", "a hole in the log passes for its end", DiskStore, "recover", _overlooks_damage),
     Mutant(

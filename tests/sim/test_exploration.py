@@ -99,12 +99,12 @@ def test_the_drawing_varies_everything() -> None:
 
 def test_a_run_is_the_same_whether_its_reach_is_watched_or_not() -> None:
     """What is seen beside a run changes nothing in it."""
-    plan = drawn(5)
+    plan = drawn(7)
 
     found = play(plan)
 
     assert found.plan.came_to is not None
-    assert found.plan.came_to.history == run(SCENARIOS[ANYTHING], 5).history.fingerprint()
+    assert found.plan.came_to.history == run(SCENARIOS[ANYTHING], 7).history.fingerprint()
     assert any("Publish > " in what for what in found.reached)
 
 
