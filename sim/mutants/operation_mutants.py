@@ -67,7 +67,7 @@ MUTANTS: Final = (
         "is_wasteful",
         _says_no,
         scenario="anything",
-        clients=(AddStream(0, replicas=1), Publish(0, "p1", 120, 5, padding=500_000), Purge(8_000, keep=1)),
+        clients=(AddStream(0, replicas=1), Publish(0, "p1", 600, 1, padding=60_000), Purge(8_000, keep=1)),
         troubles=_calm,
         servers=1,
     ),
