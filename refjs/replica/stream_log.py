@@ -17,7 +17,7 @@ from refjs.replica.damaged_state import count_anew, go_on_without_lost
 from refjs.replica.entries import ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import MARK, StreamBodies
-from refjs.storage.body_store import SEGMENT_SHIFT
+from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.storage.cipher import Cipher
 from refjs.storage.codec import CorruptData
 from refjs.storage.disk import Disk
@@ -346,7 +346,10 @@ class StreamLog(Log[GroupEntry]):
     def _empty(self, most: int) -> None:
         """Move as many messages at ``most`` out of a segment that has few left, so that it can go."""
         self._has_moved = True
-        self._emptied_to = self.replica.stream.store.empty_segment(self._sparse, self._emptied_to, most)
+        try:
+            self._emptied_to = self.replica.stream.store.empty_segment(self._sparse, self._emptied_to, most)
+        except LostBodyError:  # a page of the index, which no client has asked for: the next start tells of it
+            self._emptied_to = 0
         if not self._emptied_to:
             self._sparse = 0
 

@@ -61,6 +61,8 @@ class SegmentUsage:
         if use is not None:
             use.used -= size
             self.released += size
+            if use.used < 0:  # a damaged index has named the place: what is in use there is not known any more
+                use.used, use.is_kept = 0, True
 
     def release_all(self) -> None:
         """Note that nothing is in use any more."""

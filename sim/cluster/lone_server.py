@@ -5,7 +5,8 @@ What it has acknowledged must outlive every power failure, in the middle of whic
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, assert_never, final
 
 from refjs.broker.broker import Broker
@@ -23,10 +24,11 @@ from refjs.engine.events import (
     SyncDisk,
 )
 from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.storage.body_store import LostBodyError
 from refjs.types.config import StorageKind
 from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
-from refjs.types.units import Nanos
+from refjs.types.units import MILLISECOND, Nanos
 from sim.cluster.configuration import Configuration
 from sim.cluster.deployment import Port, Served
 from sim.cluster.profiles import PROFILES
@@ -44,6 +46,7 @@ from sim.world.settings import Settings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
+_RESTART_NS: Final[Nanos] = 100 * MILLISECOND
 _FIRST_AUDIT: Final = 16
 """After so many steps since its start the server's disk is read, and again whenever they have doubled."""
 
@@ -65,6 +68,8 @@ class _Machine(Machine[Event]):
         self.configuration = Configuration()
         self._store = Store(server.name, server.disk, self.configuration.keys)
         self.broker: Broker | None = None
+        self.give_up: Callable[[], None] = server.kill
+        """Ends the process, as it does itself where it cannot go on."""
         self._server = server
         self._rng = rng
 
@@ -78,7 +83,13 @@ class _Machine(Machine[Event]):
     def step(self, event: Event, now: Nanos) -> None:
         assert self.broker is not None
         disk = self._server.disk
-        settled, effects = disk.settled, self.broker.step(event, now)
+        try:
+            settled, effects = disk.settled, self.broker.step(event, now)
+        except LostBodyError:  # both copies of a page of an index: the next start goes on without (decision 0020)
+            if disk.is_sound:
+                raise
+            self.give_up()
+            return
         self._steps += 1
         if self._sync_always and disk.is_sound and not disk.is_lax and not disk.full:
             self._hold_to_answers(effects, settled)
@@ -170,9 +181,15 @@ class LoneServer(Served):
         self._server: Server[Event] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, rng.split()))
         self._auditor = Auditor(history)
         self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always, in_parts=in_parts)
+        self._machine.give_up = self._restart
         self._server.install(self._machine)
         if setup.profile:
             self.reinstall(name, setup.profile)
+
+    def _restart(self) -> None:
+        """End the server, and start it again as whatever watches over it does."""
+        self.operate(self._server.name, up=False)
+        self._world.after(_RESTART_NS, partial(self.operate, self._server.name, up=True))
 
     @property
     def hosts(self) -> Sequence[Server[Event]]:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from refjs.types.rng import Rng
 from sim.faults import Fault
-from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Play
+from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Delete, Play
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.anything import with_scripts
 from sim.scenarios.drawing import (
@@ -87,7 +87,7 @@ def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
     for _ in range(_ATTEMPTS):
         new = replace(plan, seed=rng.below(1 << 32))
         for _ in range(rng.between(0, 3)):
-            new = _with_allowed_batches(one(rng, _CHANGES)(rng, new, other))
+            new = _grantable(one(rng, _CHANGES)(rng, new, other))
         with suppress(BadPlanError):
             check(new)
             if is_covered(new):
@@ -95,9 +95,10 @@ def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return replace(draw(rng), scenario=plan.scenario, seed=rng.below(1 << 32))
 
 
-def _with_allowed_batches(plan: Plan) -> Plan:
-    """Return the plan with plain bursts in the place of atomic batches that their stream would refuse."""
-    actions = plan.clients or ()
+def _grantable(plan: Plan) -> Plan:
+    """Return the plan without what must be refused: atomic batches where none is allowed, a deleted stream's backup."""
+    deleted = {each.stream for each in plan.clients or () if isinstance(each, Delete) and not each.consumer}
+    actions = [each for each in plan.clients or () if not (isinstance(each, Backup) and each.stream in deleted)]
     allowed = {each.stream for each in actions if isinstance(each, AddStream) and "allow_atomic" in each.config}
     plain = [replace(a, atomic=False) if isinstance(a, Burst) and a.stream not in allowed else a for a in actions]
     return replace(plan, clients=tuple(plain))

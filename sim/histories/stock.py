@@ -32,6 +32,8 @@ _IN_USE: Final = 2.25
 """Files are so many times what is in use of them: each may be half empty, and a quarter more is not worth the work."""
 _SPARE: Final = 8
 """And so many segments more: those that two states need, and what has become unused and was not counted yet."""
+_STATE: Final = 2_048
+"""About so many bytes a segment begins with, which is much where segments are small."""
 _STATES: Final = (StreamHost, Replica, ConsumerHost, Consumer)
 _NOT_ENTERED: Final = (type, ModuleType, CodeType, SimDisk, bytes, str, int)
 
@@ -69,6 +71,8 @@ def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
     if not isinstance(store.body_store, StreamBodies | GroupBodies):
         return
     segments, counted = store.body_store.segments, StreamBodies(Segments(MemoryDisk(), ""))
+    if not segments.number:  # a replica that has all in its log: what an earlier process put down goes with the first
+        return
     for place, size in store.places():
         counted.claim(place, size)
     believed, used = segments.usage.used(), counted.segments.usage.used()
@@ -79,7 +83,7 @@ def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
     files = disk.files(segments.name(0).rpartition("/")[0] + "/")
     for name in sorted(files.keys() - {segments.name(number) for number in (*believed, segments.number)})[:1]:
         yield f"the file {name}, of which nothing is needed"
-    sizes, in_use = [len(data) for data in files.values()], sum(used.values())
+    sizes, in_use = [len(data) for data in files.values()], sum(used.values()) + _STATE * len(used)
     usual = group_bodies.WASTE_MAX // 2 if isinstance(store.body_store, GroupBodies) else stream_log.SEGMENT_MIN
     if sum(sizes) > _IN_USE * in_use + _SPARE * max([usual, *sizes]):
         yield f"{sum(sizes)} bytes in {len(sizes)} segments of {host.name}, for {in_use} that are in use"

@@ -20,7 +20,7 @@ from sim.exploration.rounds import the_round
 from sim.exploration.search import plans, play, runnable
 from sim.faults import Fate, PowerFailure
 from sim.histories.records import Conversed
-from sim.plans.actions import AddStream, Burst, Play, Serving
+from sim.plans.actions import AddStream, Backup, Burst, Delete, Play, Serving
 from sim.plans.plan import Plan, check, parse_plan
 from sim.plans.tour import tour, write_tour
 from sim.scenarios.drawing import draw, is_covered
@@ -60,15 +60,17 @@ def test_changed_plans_are_such_plans_too() -> None:
         assert len(set(names)) == len(names), "two clients of one name get each other's answers"
 
 
-def test_a_changed_plan_sends_atomic_batches_only_where_they_are_allowed() -> None:
-    """Else they are refused for ever, which a judge would hold against the cluster."""
+def test_a_changed_plan_asks_for_nothing_that_must_be_refused() -> None:
+    """A judge would hold that against the cluster: atomic batches that are not allowed, a deleted stream's backup."""
     stream = AddStream(0, "S1", config={"allow_atomic": True})
-    plan = Plan(10_000, 40_000, clients=(stream, Burst(0, "b1", 5, atomic=True, stream="S1")), setup=Setup())
-    for seed in range(200):
+    asked = Burst(0, "b1", 5, atomic=True, stream="S1"), Backup(15_000, "x1", "S1")
+    plan = Plan(10_000, 40_000, clients=(stream, *asked), setup=Setup())
+    for seed in range(600):
         actions = changed(Rng(seed), plan, plan).clients or ()
 
         allowed = {each.stream for each in actions if isinstance(each, AddStream) and "allow_atomic" in each.config}
         assert {each.stream for each in actions if isinstance(each, Burst) and each.atomic} <= allowed
+        assert not {Backup, Delete} <= {type(each) for each in actions}
 
 
 def test_the_round_has_every_script_and_every_conversation_once() -> None:
@@ -99,12 +101,12 @@ def test_the_drawing_varies_everything() -> None:
 
 def test_a_run_is_the_same_whether_its_reach_is_watched_or_not() -> None:
     """What is seen beside a run changes nothing in it."""
-    plan = drawn(7)
+    plan = drawn(6)
 
     found = play(plan)
 
     assert found.plan.came_to is not None
-    assert found.plan.came_to.history == run(SCENARIOS[ANYTHING], 7).history.fingerprint()
+    assert found.plan.came_to.history == run(SCENARIOS[ANYTHING], 6).history.fingerprint()
     assert any("Publish > " in what for what in found.reached)
 
 

@@ -174,6 +174,25 @@ def test_messages_are_lost_with_both_copies_of_their_index() -> None:
     assert after.replica.digest() == log.replica.digest()
 
 
+def test_a_lost_page_of_the_index_does_not_end_who_only_tidies_up() -> None:
+    """The segment is left as it is, and what comes is stored."""
+    disk = MemoryDisk()
+    log = opened(disk)
+    for number in range(1, 80_001):
+        publish(log, number)
+    log.checkpoint()
+    log.flush()
+    name = disk.list(HOME)[0]
+    log._sparse = 1
+    disk.replace(name, b"?" * len(disk.read(name)))
+
+    publish(log, 80_001)
+    log.flush()
+
+    assert log._sparse == 0
+    assert log.replica.stream.store.last_seq == 80_001
+
+
 def test_a_restart_finds_the_same_state() -> None:
     """Stream and consumers have the same digest after a restart, from the log alone and from a state within it."""
     disk = MemoryDisk()

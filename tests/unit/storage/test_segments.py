@@ -6,9 +6,10 @@ from typing import Final
 
 import pytest
 
-from refjs.storage.body_store import LostBodyError
+from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.storage.codec import Reader, Writer
 from refjs.storage.memory import MemoryDisk
+from refjs.storage.segment_usage import SegmentUsage
 from refjs.storage.segments import Hole, Opened, Segments
 from tests.support.failing_disk import FailingDisk
 
@@ -280,3 +281,16 @@ def test_a_log_begins_with_its_first_header(left: int) -> None:
     disk.truncate("s/00000001.seg", left)
     found = Segments(disk, "s").open()
     assert (found.is_new, found.entries, found.holes) == (left < HEADER, [], [])
+
+
+def test_a_segment_of_which_more_is_released_than_was_in_use_is_kept() -> None:
+    """Only a damaged index brings that about; the counts can still be written, and nothing there is deleted."""
+    usage, place = SegmentUsage(), 1 << SEGMENT_SHIFT
+    usage.claim(place, 10)
+    usage.close(1, 100)
+    usage.release(place, 11)
+    usage.close(2, 100)
+    usage.close(3, 100)
+
+    usage.write(Writer())
+    assert usage.dead() == [2]
