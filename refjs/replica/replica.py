@@ -167,7 +167,9 @@ class Replica:
 
     def _fire(self, entry: Fire) -> Outcome:
         schedule = self.stream.store.get(entry.seq)
-        target = b"" if schedule is None else entry.target or target_of(schedule)
+        target = entry.target
+        if not target and schedule is not None and schedule.find_loss() is None:
+            target = target_of(schedule)
         outcome = self.stream.fire(entry, wanted=self.is_wanted(target))
         if isinstance(outcome, Stored):
             self._tell_stored(outcome, self.interested(target))

@@ -275,6 +275,20 @@ def test_a_schedule_that_needs_a_lost_message_ends_no_server(lost: bytes, left: 
     assert len([text for text in _errors(server) if "is lost" in text]) == 1
 
 
+@pytest.mark.req("STR-SEQ-004")
+def test_a_server_starts_whose_log_fires_a_schedule_that_is_lost() -> None:
+    """What the schedule had made is lost with it, and later messages keep their sequences."""
+    disk = MemoryDisk()
+    server = VirtualServer(disk=disk)
+    request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_schedules": True})
+    _publish(server, b"s.plan", b"SCHEDULE", Schedule="@every 2s", Schedule_Target="s.to")
+    _write_state(server)
+    server.advance(3 * SECOND)
+    _lose(server, disk, b"SCHEDULE")
+
+    assert _publish(server, b"s.next", b"") == {"stream": "S", "seq": 3}
+
+
 @pytest.mark.req("STR-SEQ-004", "STR-SCH-008")
 def test_a_lost_schedule_can_be_cancelled() -> None:
     """Before the server has noticed the loss, too."""
