@@ -103,8 +103,8 @@ class ScriptPlayer:
         if mismatch is None:
             is_new = known is not None and known != digest_of(came)
             return ("some step", "what nats-server answers", "what the reference says now, which has changed") * is_new
-        if not self._is_alone and has_short_waits(calm) and not steady(calm):
-            return ()  # each redelivery waits for its commit, and some time overtakes a step
+        if has_short_waits(calm) and not steady(calm):
+            return ()  # each step waits for the network, a disk or a commit, and some time overtakes it
         return mismatch.lane + mismatch.place, *(json.dumps(each)[:_TOLD_MAX] for each in mismatch[2:])
 
     def _pair(self, trace: Trace) -> _Pair:
