@@ -559,5 +559,7 @@ class Replica:
         store = self.stream.store
         assert consumer.delivered.stream_seq <= max(store.last_seq, consumer.next_seq - 1)
         assert all(store.get(seq) is not None for seq, _ in consumer.pending.items())
+        delivered = [message for seq in consumer.outstanding() if (message := store.get(seq)) is not None]
+        assert consumer.name in self._strayed or all(consumer.wants(message.subject) for message in delivered)
         expected = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq)
         assert consumer.num_pending == expected, (consumer.num_pending, expected)

@@ -126,7 +126,9 @@ class Burster:
         for number in range(1, self._action.size + 1):
             value, operation = self._invoke(number)
             done = partial(self._ended, operation)
-            self._session.request(self._subject(), value.encode(), done, timeout_ns=_TIMEOUT_NS)
+            often = self._action.headed_one_in
+            block = headers.build(b"", [(b"Note", b"headed")]) if often and number % often == 0 else b""
+            self._session.request(self._subject(), value.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block)
 
     def _send_batch(self) -> None:
         operations: list[int] = []

@@ -173,6 +173,8 @@ class Burst(_Action, tag="burst", frozen=True):
     stream: Name = STREAM
     together: bool = False
     """Whether they leave in one write, so that the server has them in one turn."""
+    headed_one_in: Annotated[int, msgspec.Meta(ge=0)] = 0
+    """One in so many has a header, and takes another way through the server than those around it."""
 
 
 @final

@@ -151,6 +151,7 @@ _KNOWN: Final[Mapping[str, Draw]] = {
     "size": _upto(12, 1),
     "again_one_in": _of(0, 2, 5),
     "progress_ms": _of(0, 0, 100),
+    "headed_one_in": _of(0, 2, 3),
     "nak_one_in": _of(0, 2, 7),
     "nak_delay_ms": _of(0, 2, 100, 600),
     "nak_again": _of(0, 0, 1, 2),

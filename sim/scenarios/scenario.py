@@ -191,7 +191,10 @@ def clear_away() -> None:
 
 def _where(error: Exception) -> str:
     """Return what was raised, and where: SimPy raises it anew on behalf of a process."""
-    frame = extract_tb((error.__cause__ or error).__traceback__)[-1]
+    origin: BaseException = error
+    while origin.__cause__ is not None and origin.__cause__.__traceback__ is not None:
+        origin = origin.__cause__
+    frame = extract_tb(origin.__traceback__)[-1]
     file = frame.filename.rpartition("/")[2]
     return f"{type(error).__name__}: {error} ({file}:{frame.lineno}, in {frame.name})"
 

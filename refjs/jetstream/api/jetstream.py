@@ -505,7 +505,7 @@ class JetStream(AccountWatcher):
         """Assert every invariant of every stream kept here."""
         for streams in self.streams.values():
             for host in streams.hosts.values():
-                host.replica.check_invariants()
+                host.check_invariants()
 
 
 def _subjects_of(config: bytes) -> list[Subject]:

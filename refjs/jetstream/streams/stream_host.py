@@ -443,6 +443,11 @@ class StreamHost(SweptStream):
         if self.replica.late_counts.tallies and self._counting.deadline is None:
             self.engine.timers.set(self._counting, self.engine.now + 1)
 
+    def check_invariants(self) -> None:
+        """Assert every invariant; what a leader had under way would hold it up when it leads again."""
+        self.replica.check_invariants()
+        assert self.leading or not (self._expiring or self._answers or self.pending_changes.busy() or self.consumers)
+
     def is_counting(self) -> bool:
         """Tell whether what waits for a consumer is being counted in parts, which a state would have done at once."""
         return self._counting.deadline is not None

@@ -241,3 +241,16 @@ def test_a_request_that_a_server_without_jetstream_refuses_may_be_done_by_anothe
     for fault in sleeping:
         plan = Plan(4_000, 14_000, (fault,), clients, Setup(3, quicker=8))
         assert run(SCENARIOS["anything"], 1, plan).judgement.kind is Kind.OK
+
+
+def test_a_failure_whose_cause_was_never_raised_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Such a cause has no place; the run had ended with an error of its own."""
+
+    def fail(*_arguments: object) -> None:
+        raise ValueError("the core is broken") from KeyError()
+
+    monkeypatch.setattr("refjs.broker.broker.Broker.step", fail)
+
+    outcome = run(SCENARIOS["anything"], 1, Plan(1, 2_000, (), (AddStream(0, replicas=1),), Setup(1)))
+
+    assert "the core is broken" in outcome.judgement.verdicts[0].findings[0]

@@ -63,6 +63,7 @@ def cases() -> Iterator[Case]:
         yield _window(name, storage)
     for window in (3600 * SECOND, 100 * MILLISECOND):
         yield _window_changed({"duplicate_window": window})
+    yield from map(_window_grows_too_late, STORAGES)
     for ttl, place, storage in product(("1h", "never", "1s"), range(3), STORAGES):
         yield _ttl_beside_age(ttl, place, storage)
     yield _marked_by_age()
@@ -187,3 +188,15 @@ def _window_changed(config: Object) -> Case:
     script.look()
     title = f"An update sets {label(config)} while an ID is known."
     return script.case(f"expiry/duplicates/update/{label(config)}", title, "STR-DUP-006", "STR-DUP-002")
+
+
+def _window_grows_too_late(storage: str) -> Case:
+    script = Script()
+    script.create(duplicate_window=_SHORT_WINDOW, storage=storage)
+    _publish(script, {"Nats-Msg-Id": "1"})
+    script.wait(_OVER)
+    script.update(duplicate_window=100 * _SHORT_WINDOW, storage=storage)
+    script.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
+    script.look()
+    title = "An ID whose window has passed does not come back when the window grows."
+    return script.case(f"expiry/duplicates/update-too-late/{storage}", title, "STR-DUP-006")
