@@ -24,12 +24,12 @@ from refjs.types.rng import Rng
 from sim.clients.scripts import all_recorded
 from sim.exploration.changes import fresh
 from sim.exploration.corpus import Kept
-from sim.exploration.rounds import conversations
 from sim.exploration.search import Found, play
 from sim.mutants.probes import Probes
 from sim.mutants.reach import core_modules, faults_of
 from sim.mutants.rules import RuleMutant
 from sim.plans.plan import Plan
+from sim.rounds import conversations
 from sim.scenarios.anything import with_scripts
 
 ENOUGH: Final = 6

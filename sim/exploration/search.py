@@ -21,8 +21,8 @@ from sim.checkers.verdict import Kind
 from sim.exploration.changes import ANYTHING, SHARES, fresh, varied
 from sim.exploration.corpus import Corpus
 from sim.exploration.reach import Reach
-from sim.exploration.rounds import the_round
 from sim.plans.plan import CameTo, Plan
+from sim.rounds import the_round
 from sim.scenarios.campaign import begin_process, interrupts_held, interrupts_ignored
 from sim.scenarios.drawn_fields import one
 from sim.scenarios.registry import scenario_named

@@ -14,14 +14,13 @@ import msgspec
 
 from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
-from sim.exploration.rounds import the_round
-from sim.exploration.search import runnable
 from sim.mutants import reach
 from sim.mutants.catalogue import MUTANTS
 from sim.mutants.search import SEEDS, Hunt, hunt
 from sim.mutants.seeding import CompiledCoreError
 from sim.mutants.table import table
 from sim.plans.tour import tour
+from sim.rounds import the_round
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import draw_plan
 
@@ -89,7 +88,7 @@ def _count(args: Namespace) -> int:
     try:
         for plan in tour() if reach.TOUR in scenarios else ():
             survey.add(plan, reach.TOUR)
-        for plan in the_round(Rng(1), runnable()) if reach.ROUND in scenarios else ():
+        for plan in the_round(Rng(1)) if reach.ROUND in scenarios else ():
             survey.add(plan, reach.ROUND)
         for seed, name in product(range(args.seeds), scenarios):
             if name not in (reach.TOUR, reach.ROUND):

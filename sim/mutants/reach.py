@@ -47,7 +47,7 @@ Routes have neither frames nor greetings, and which servers found a cluster is g
 TOUR: Final = "tour"
 """Stands for the plans of ``sim.plans.tour`` where a scenario is named."""
 ROUND: Final = "round"
-"""And this for those of ``sim.exploration.rounds``."""
+"""And this for those of ``sim.rounds``."""
 SCENARIOS: Final = (TOUR, ROUND, "anything", "anything_small", "raft_anything", "meddling", "damage_small")
 """What is the same each time, and the scenarios that draw what befalls servers."""
 _OF_MODELS: Final = frozenset({"fork", "fingerprint"})

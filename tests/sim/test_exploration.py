@@ -16,13 +16,13 @@ from sim.clients.scripts import all_recorded
 from sim.exploration.changes import ANYTHING, SHARES, changed
 from sim.exploration.corpus import BadCorpusError, Corpus, Kept
 from sim.exploration.places import telling
-from sim.exploration.rounds import the_round
 from sim.exploration.search import plans, play, runnable
 from sim.faults import Fate, PowerFailure
 from sim.histories.records import Conversed
 from sim.plans.actions import AddStream, Backup, Burst, Delete, Play, Serving
 from sim.plans.plan import Plan, check, parse_plan
 from sim.plans.tour import tour, write_tour
+from sim.rounds import the_round
 from sim.scenarios.drawing import draw, is_covered
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import draw_plan, run

@@ -25,7 +25,7 @@ _BETWEEN_MS: Final = 500
 _ALONE: Final = Setup(1, 50_000, Weather(10_000))
 
 
-def the_round(rng: Rng, scenarios: Sequence[str]) -> list[Plan]:
+def the_round(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> list[Plan]:
     """Return its plans in any order, as far as they are of the ``scenarios``."""
     playing = [name for name in _PLAYING if name in scenarios]
     plans = [*(conversations() if _TALKING in scenarios else ()), *(_scripts(rng, playing) if playing else ())]
