@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from importlib import import_module
+from pkgutil import walk_packages
 from typing import Final
 
 from refjs.core_build import COMPILED
@@ -49,6 +50,7 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
     "refjs.jetstream.api.subject_counts": {"_RUN": 2, "_SAMPLED": 2},
 }
 """By module and name, what a constant is instead."""
+_PACKAGES: Final = ("refjs.stream", "refjs.consumer", "refjs.replica", "refjs.jetstream", "refjs.cluster")
 
 
 @contextmanager
@@ -56,7 +58,9 @@ def small_sizes() -> Iterator[None]:
     """Let the core of this process have small thresholds; raise ``BadPlanError`` where it is compiled."""
     if COMPILED:
         raise BadPlanError("small sizes need the core in Python: install refjs with REFJS_CORE=python")
-    import_module("refjs.cluster.node")  # and with it all that have a constant from another module
+    for package in _PACKAGES:  # some are loaded late, and would have a constant from another module as it is then
+        for each in walk_packages(import_module(package).__path__, f"{package}."):
+            import_module(each.name)
     places = [
         (space, name, space[name], small)
         for module, constants in SMALL.items()
