@@ -22,7 +22,8 @@ _PLAYING: Final = ("scripts", "scripts_small")
 _TOGETHER: Final = 40
 """So many scripts one server plays: more would be long to make small, fewer cost as much to start as to play."""
 _BETWEEN_MS: Final = 500
-_ALONE: Final = Setup(1, 50_000, Weather(10_000))
+_ALONE: Final = Setup(1, 50_000, Weather(10_000), quicker=8)
+"""Quick, for what is answered before a leader is due is not judged."""
 
 
 def the_round(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> list[Plan]:

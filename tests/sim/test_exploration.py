@@ -84,6 +84,7 @@ def test_the_round_has_every_script_and_every_conversation_once() -> None:
     outcome = run(SCENARIOS[plan.scenario], 1, plan)
     assert outcome.judgement.kind is Kind.OK
     assert tuple(talk.vector for talk in outcome.history.of(Conversed)) == action.scripts
+    assert [each.examined for each in outcome.judgement.verdicts if each.property_id == "M5"] == [len(action.scripts)]
     first = next(plans(Rng(1), Corpus(), ["scripts"], (), is_new=True))
     assert first.clients is not None
     assert len(getattr(first.clients[0], "scripts", ())) > 1
