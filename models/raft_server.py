@@ -153,13 +153,13 @@ def text_of(message: Message) -> str:
 
 
 def written(applied: tuple[Line, ...]) -> bytes:
-    """Return a state machine as a snapshot has it: a line for each entry."""
-    return b"\n".join([entry.hex().encode() for _, entry in applied])
+    """Return a state machine as a snapshot has it: a line for each entry, the newest first."""
+    return b"\n".join([entry.hex().encode() for _, entry in reversed(applied)])
 
 
 def read(data: bytes) -> tuple[Line, ...]:
     """Return the state machine of a snapshot."""
-    return tuple([_line(decode_entry(bytes.fromhex(line.decode()))) for line in data.split()])
+    return tuple([_line(decode_entry(bytes.fromhex(line.decode()))) for line in reversed(data.split())])
 
 
 @cache

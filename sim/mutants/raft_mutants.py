@@ -38,7 +38,6 @@ from sim.mutants.triggers import (
 )
 from sim.plans.actions import appending
 from sim.scenarios.machines import damaged_disk
-from sim.world.replica import pack, unpack
 
 
 def _forgets_vote(on_vote_reply: Function) -> Function:
@@ -140,7 +139,8 @@ def _takes_old_snapshots(on_snapshot: Function) -> Function:
 
 def _loses_last_value(compact: Function) -> Function:
     def faulty(raft: Raft, index: int, data: bytes, past_max: int = 0, *, anew: bool = False) -> None:
-        compact(raft, index, pack(unpack(data)[:-1]), past_max, anew=anew)
+        # The simulator and the models write a line for each value, the newest first.
+        compact(raft, index, data.partition(b"\n")[2], past_max, anew=anew)
 
     return faulty
 
