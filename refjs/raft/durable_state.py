@@ -39,6 +39,8 @@ _VERSION: Final = 1
 _CHECKSUM_SIZE: Final = 4
 _BALLOTS_MAX: Final = 4096
 """How many bytes of ballots a file may hold before it begins anew."""
+_FLIPS_MAX: Final = 8
+"""In so many bits the copies of a ballot may differ that is damaged in both, and is mended.  Each doubles the work."""
 _RECENT: Final = 1 << 20
 """How many bytes of entries stay in memory for followers that lag a little; up to twice as many may be there."""
 
@@ -217,7 +219,11 @@ class DiskStore(Store):
 
     def _recover_ballot(self, found: Recovered) -> None:
         contents = [self._read_ballot(name) for name in self._ballots]
-        known = [ballot for data in contents if (ballot := _last_ballot(data)) is not None]
+        lasts = [_last_ballot(data) for data in contents]
+        known = [ballot for ballot, _ in lasts if ballot is not None]
+        whole = max(end for _, end in lasts)
+        if known and (mended := _mended(contents[0][whole:], contents[1][whole:])) is not None:
+            known.append(mended)
         self._ballots_size = len(contents[0]) if known and contents[0] == contents[1] else _BALLOTS_MAX
         empty = not found.entries and found.snapshot is None and not found.damage
         found.ballot = max(known, key=_newest) if known else Ballot()
@@ -323,17 +329,33 @@ def _encode_ballot(ballot: Ballot) -> bytes:
     return crc32(body).to_bytes(_CHECKSUM_SIZE, "big") + body
 
 
-def _last_ballot(data: bytes) -> Ballot | None:
-    """Return the last ballot that is whole: one that a crash has torn was never told."""
-    last, at = None, 0
+def _last_ballot(data: bytes) -> tuple[Ballot | None, int]:
+    """Return the last ballot that is whole, and where it ends: one that a crash has torn was never told."""
+    last, end, at = None, 0, 0
     while at < len(data):
         found = _decode_ballot(data[at:])
         if found is None:
             at += 1  # one that is damaged has others behind it
         else:
             last, size = found
-            at += size
-    return Ballot() if last == _NEWBORN else last
+            end = at = at + size
+    return (Ballot() if last == _NEWBORN else last), end
+
+
+def _mended(one: bytes, other: bytes) -> Ballot | None:
+    """Return the last ballot that two damaged copies make together: where they differ, one of them is right."""
+    if len(one) != len(other):
+        return None
+    first = int.from_bytes(one, "big")
+    differing = first ^ int.from_bytes(other, "big")
+    taken = differing if differing.bit_count() <= _FLIPS_MAX else 0
+    known: list[Ballot] = []
+    while taken:  # through every subset of those bits
+        ballot, _ = _last_ballot((first ^ taken).to_bytes(len(one), "big"))
+        if ballot is not None:
+            known.append(ballot)
+        taken = (taken - 1) & differing
+    return max(known, key=_newest) if known else None
 
 
 def _decode_ballot(data: bytes) -> tuple[Ballot, int] | None:

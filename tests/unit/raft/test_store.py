@@ -210,3 +210,19 @@ def test_a_saved_snapshot_is_read_from_the_disk() -> None:
     disk.overwrite("group/log", size // 2, b"?" * 20_000)
     with pytest.raises(DiskError, match="group/log: the preface does not check"):
         store.whole(light)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_vote_outlives_flipped_bits_in_both_of_its_copies(seed: int) -> None:
+    """Each copy alone looks as if a crash had torn it, and the server would vote once more in its term."""
+    disk, rng = kept(), Random(seed)
+    store = DiskStore(disk, "group")
+    store.recover()
+    store.save_ballot(Ballot(3))
+    before = len(disk.read(BALLOTS[0]))
+    store.save_ballot(Ballot(3, A))
+    places = rng.sample(range(before, len(disk.read(BALLOTS[0]))), 2 + seed % 5)
+    for number, at in enumerate(places):
+        flip(disk, BALLOTS[number % 2], at)
+
+    assert found(disk).ballot == Ballot(3, A)
