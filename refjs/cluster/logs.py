@@ -23,7 +23,7 @@ from refjs.engine.timers import Timers
 from refjs.errors.table import ApiError
 from refjs.raft.config import RaftConfig
 from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import EntryKind, Message, RequestVote
+from refjs.raft.messages import Entry, EntryKind, Message, RequestVote
 from refjs.raft.node import Raft
 from refjs.replica.damaged_state import go_on_without_lost
 from refjs.replica.entries import Adopt, GroupCodec, GroupEntry
@@ -96,6 +96,8 @@ class ClusterLogs(Logs):
         self._began = now
         self._metadata_found = 0
         """Up to which entry the disk had the metadata when this server started."""
+        self._unapplied: list[Entry] = []
+        """The entries of the metadata that the disk had then, until a snapshot takes their place."""
         self._disk = disk
         self._rng = rng
         self.now = now
@@ -136,7 +138,9 @@ class ClusterLogs(Logs):
         if self._disk.list("streams/"):
             self.tell(Level.WARN, "JetStream streams that were kept here without a cluster are not served in one")
         log = self._open(META, [] if self._options.joins else self._options.servers, MetadataCodec())
-        self._metadata_found = self.groups[META].raft.last_index
+        memory_log = self.groups[META].raft.state.memory_log
+        self._metadata_found = memory_log.last_index
+        self._unapplied = memory_log.slice(memory_log.base_index + 1, memory_log.last_index)
         return log, []
 
     def open_group(
@@ -182,7 +186,7 @@ class ClusterLogs(Logs):
         """
         move, me = assignment.move, self._options.me
         is_past = self._revision(_since(assignment)) > assignment.revision
-        comes = is_past or self._revision(_left(assignment)) > 0 or (move is not None and me not in move.origin)
+        comes = is_past or self._revision(_left(assignment.group)) > 0 or (move is not None and me not in move.origin)
         return me in assignment.founders and not comes
 
     def _is_new(self, assignment: AssignStream) -> bool:
@@ -354,10 +358,22 @@ class ClusterLogs(Logs):
         if group is not None:
             group.dropped = True
             self.timers.set(group.alarm, None)
+        self._remove_files(assignment.group, assignment.revision)
+
+    def drop_deleted(self, known: set[str]) -> None:
+        """Remove only what this server's own log had named before the snapshot: other files may be of what follows."""
+        base, codec = self.groups[META].raft.state.memory_log.base_index, MetadataCodec()
+        replaced = [each for each in self._unapplied if each.index <= base and each.kind is EntryKind.NORMAL]
+        self._unapplied = [each for each in self._unapplied if each.index > base]
+        named = {codec.decode(each.data).group for each in replaced}
+        for group in sorted(named - known - set(self.groups) - {""}):
+            self._remove_files(group, 1)
+
+    def _remove_files(self, group: str, revision: int) -> None:
         with suppress(NotAllowed, Unreadable):  # then they stay, and no stream has them
-            files = self._disk.list(f"{assignment.group}/")
+            files = self._disk.list(f"{group}/")
             if files:
-                self._disk.replace(_left(assignment), b"%d" % assignment.revision)
+                self._disk.replace(_left(group), b"%d" % revision)
             for name in files:
                 self._disk.remove(name)
 
@@ -434,9 +450,9 @@ def _since(assignment: AssignStream) -> str:
     return f"{assignment.group}/since"
 
 
-def _left(assignment: AssignStream) -> str:
+def _left(group: str) -> str:
     """Return the file that holds the revision in which this server left a group, as long as it may read that again."""
-    return f"{LEFT}{assignment.group}"
+    return f"{LEFT}{group}"
 
 
 def _servers(names: list[str]) -> list[ServerId]:

@@ -62,6 +62,9 @@ class Logs(ABC):
     def clear_unborn(self, known: set[str]) -> None:  # noqa: B027 - as above
         """Remove what is left of logs that were announced so and whose groups are not ``known``: the server ended."""
 
+    def drop_deleted(self, known: set[str]) -> None:  # noqa: B027 - a lone server misses no deletion
+        """Remove the logs of streams that were deleted while this server was down: a snapshot has ``known`` groups."""
+
     @abstractmethod
     def drop_group(self, assignment: AssignStream) -> None:
         """Remove a group's log: its stream was deleted."""

@@ -245,6 +245,7 @@ class JetStream(AccountWatcher):
                     self._remove(RemoveStream(known.account, known.name))
         for group in [group for group in self._asleep if group not in wanted]:
             self._asleep.pop(group).delete()
+        self._engine.logs.drop_deleted(set(wanted))
         self._dormant, self._taken = {}, {}
         for entry in wanted.values():
             if entry.account not in self.streams:
@@ -471,6 +472,8 @@ class JetStream(AccountWatcher):
         if host is not None:
             del self._groups[host.assignment.group]
             host.delete()
+        else:  # files may be left from before the server was down, when it kept the stream
+            self._engine.logs.drop_group(known)
         return None
 
     # -- looking ------------------------------------------------------------------------------------------------

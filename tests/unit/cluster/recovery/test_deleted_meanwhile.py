@@ -1,0 +1,61 @@
+"""A stream that is deleted while a server is down leaves that server's disk, however it hears of it."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.cluster.logs import LEFT, META
+from refjs.types.units import SECOND
+from tests.support.cluster_net import Client, ClusterNet, cluster
+
+
+def files(net: ClusterNet, server: str, stream: str) -> list[str]:
+    return [name for name in net.disks[server].list("") if f"/{stream}-" in name and not name.startswith(LEFT)]
+
+
+def away_from_two_streams() -> tuple[ClusterNet, Client, str]:
+    """Return a cluster with the streams S and T, a client, and a server that is down and leads neither."""
+    net = cluster(compact_entries=10, retain_entries=1)
+    client = net.connect(net.leader())
+    for name in "ST":
+        client.api(f"STREAM.CREATE.{name}", {"name": name, "subjects": [name], "num_replicas": 3})
+        client.store(name, b"kept")
+        net.crown(net.leader(), f"/{name}-")
+    away = net.followers()[0]
+    net.kill(away)
+    return net, client, away
+
+
+def outdate_the_log(net: ClusterNet, client: Client, away: str) -> None:
+    """Change the metadata so often that the server which is away needs a snapshot of them; then bring it back."""
+    for number in range(40):
+        client.api("STREAM.UPDATE.T", {"name": "T", "subjects": ["T"], "num_replicas": 3, "max_msgs": 5 + number})
+    net.start(away)
+    net.run(20 * SECOND)
+    assert net.groups(META)[away].raft.state.snapshot is not None
+
+
+@pytest.mark.req("STR-DEL-001", "CLU-REC-001")
+def test_a_snapshot_of_the_metadata_tells_of_a_deletion() -> None:
+    """The server had the stream's creation in its log alone, and never applies that again."""
+    net, client, away = away_from_two_streams()
+    assert client.api("STREAM.DELETE.S")["success"]
+    assert files(net, away, "S")
+    outdate_the_log(net, client, away)
+
+    assert files(net, away, "S") == []
+    assert len(set(net.digests("T"))) == 1 < len(net.digests("T"))
+    assert files(net, away, "T")
+
+
+@pytest.mark.req("STR-DEL-001", "CLU-REC-001")
+def test_a_replica_that_was_given_up_meanwhile_goes_with_its_stream() -> None:
+    """The snapshot has the stream on other servers, so this one does not open its files."""
+    net, client, away = away_from_two_streams()
+    client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["S"], "num_replicas": 1})
+    net.run(20 * SECOND)
+    outdate_the_log(net, client, away)
+    assert client.api("STREAM.DELETE.S")["success"]
+    net.run(SECOND)
+
+    assert files(net, away, "S") == []
