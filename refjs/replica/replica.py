@@ -374,10 +374,14 @@ class Replica:
 
     def _note_strayed(self, consumer: Consumer) -> None:
         """Remember ``consumer`` where its filter does not tell any more whom a removed message concerns."""
+        if self._has_strayed(consumer):
+            self._strayed[consumer.name] = consumer
+
+    def _has_strayed(self, consumer: Consumer) -> bool:
+        """Tell whether a consumer has delivered a message that is not settled, and that its filter does not match."""
         store = self.stream.store
         delivered = [message for seq in consumer.outstanding() if (message := store.get(seq)) is not None]
-        if not all(consumer.wants(message.subject) for message in delivered):
-            self._strayed[consumer.name] = consumer
+        return not all(consumer.wants(message.subject) for message in delivered)
 
     def _free_for(self, entry: DeleteConsumer) -> Removed:
         """Let go what only a consumer needs that is about to be deleted, in a part of the stream."""
@@ -559,7 +563,6 @@ class Replica:
         store = self.stream.store
         assert consumer.delivered.stream_seq <= max(store.last_seq, consumer.next_seq - 1)
         assert all(store.get(seq) is not None for seq, _ in consumer.pending.items())
-        delivered = [message for seq in consumer.outstanding() if (message := store.get(seq)) is not None]
-        assert consumer.name in self._strayed or all(consumer.wants(message.subject) for message in delivered)
+        assert consumer.name in self._strayed or not self._has_strayed(consumer)
         expected = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq)
         assert consumer.num_pending == expected, (consumer.num_pending, expected)
