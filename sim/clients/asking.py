@@ -10,6 +10,7 @@ from refjs.types.units import Nanos
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS
 from sim.clients.session import Answer, NoAnswer, Session, no_responders
+from sim.histories.response import read_response
 from sim.world.agenda import Agenda
 
 T = TypeVar("T")
@@ -22,17 +23,6 @@ class DisappointedError(Exception):
 
 class RunOverError(Exception):
     """The run ends before the conversation does."""
-
-
-@final
-class _Error(msgspec.Struct, frozen=True):
-    err_code: int = 0
-    description: str = ""
-
-
-@final
-class _Refused(msgspec.Struct, frozen=True):
-    error: _Error | None = None
 
 
 @final
@@ -79,13 +69,13 @@ class Asker:
 
 def error_code(answer: bytes) -> int:
     """Return the code of the error that an answer has, 0 for none."""
-    error = msgspec.json.decode(answer, type=_Refused).error
+    error = read_response(answer).error
     return 0 if error is None else error.err_code
 
 
 def read(answer: bytes, kind: type[T], asked: str) -> T:
     """Return an answer as a ``kind``; raise ``DisappointedError`` where it is an error."""
-    error = msgspec.json.decode(answer, type=_Refused).error
+    error = read_response(answer).error
     if error is not None:
         raise DisappointedError(f"no error for {asked}", f"{error.description} ({error.err_code})")
     return msgspec.json.decode(answer, type=kind)
