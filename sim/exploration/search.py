@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from dataclasses import replace as replace_record
@@ -81,13 +82,9 @@ def play(plan: Plan) -> Found:
 
 def smallest(plan: Plan) -> Found:
     """Return the smallest plan that fails as this one does, as far as one is found in time."""
-    began = process_time()
-    best = _again(plan)
-    for progress in shrink(best, _again):
-        best = progress.best
-        if process_time() - began > PATIENCE_SECONDS:
-            break
-    return msgspec.structs.replace(_found(best, frozenset()), is_smallest=True)
+    until = process_time() + PATIENCE_SECONDS
+    (last,) = deque(shrink(_again(plan), _again, is_over=lambda: process_time() > until), maxlen=1)
+    return replace(_found(last.best, frozenset()), is_smallest=True)
 
 
 def runnable() -> list[str]:

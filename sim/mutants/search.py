@@ -5,6 +5,7 @@ Whatever a judge also holds against the sound core, in the same run, does not co
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import replace
 from functools import partial
 from time import process_time
@@ -73,12 +74,13 @@ def attempt(mutant: Mutant, seed: int, plan: Plan | None = None) -> Run:
 def _smallest(mutant: Mutant, failing: Run, patience: float) -> tuple[Plan, float]:
     """Return the smallest plan that was found in time, and the seconds that it took."""
     began = process_time()
-    best = failing
-    for progress in shrink(failing, lambda plan: attempt(mutant, plan.seed or 0, plan), _quickest(failing.judgement)):
-        best = progress.best
-        if process_time() - began > patience:
-            break
-    return best.plan, process_time() - began
+    smaller = shrink(
+        failing,
+        lambda plan: attempt(mutant, plan.seed or 0, plan),
+        _quickest(failing.judgement),
+        is_over=lambda: process_time() - began > patience,
+    )
+    return deque(smaller, maxlen=1)[0].best.plan, process_time() - began
 
 
 def _quickest(judgement: Judgement) -> Failure:

@@ -1,14 +1,16 @@
 """Makes a failing plan small: an earlier end, fewer faults, fewer publishes, shorter waits; each time the same failure.
 
-A smaller plan counts where its run has the same verdict and violates the same property.  Runs get cheap before there
-are many of them: first the end is cut to just behind the violation, and every plan is tried under one seed.  Leaving
-something out also shifts every later draw of the network, so what is left in the end is tried under a few more seeds.
+A smaller plan counts where its run has the same verdict and violates the same property.  First the end is cut to just
+behind the violation, so that runs are cheap, and whole lines are left out.  That shifts the network's later draws,
+so a line that seems needed is left out under a few more seeds, too.  Only then are the numbers in the lines made small,
+for a plan that is just enough to fail seldom does so under another seed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
+from itertools import product
 from typing import Final, TypeAlias, final
 
 import msgspec
@@ -16,8 +18,20 @@ from msgspec.structs import replace
 
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Judgement, Kind
+from sim.faults import Ambush
 from sim.histories.records import Conversed, Invoked
-from sim.plans.actions import Action, Burst, Contend, Converse, KeyValue, Play, Publish
+from sim.plans.actions import (
+    Action,
+    AddConsumer,
+    AddStream,
+    Burst,
+    Contend,
+    Converse,
+    KeyValue,
+    Play,
+    Publish,
+    clients_of,
+)
 from sim.plans.plan import BadPlanError, Plan
 from sim.scenarios.scenario import Run
 
@@ -94,6 +108,12 @@ def size(plan: Plan) -> tuple[int, int, int, int]:
     )
 
 
+def _details(plan: Plan) -> int:
+    """Return how much a plan says beside its size: what is configured, and how often ambushes strike."""
+    configured = sum(len(each.config) for each in plan.clients or () if isinstance(each, AddStream | AddConsumer))
+    return configured + sum(fault.times for fault in plan.faults if isinstance(fault, Ambush))
+
+
 def _publishes(action: Action) -> int:
     """Return how many messages an action publishes at most."""
     match action:
@@ -110,30 +130,37 @@ def _talks(action: Action) -> tuple[str, ...]:
     return action.scripts if isinstance(action, Play) else action.vectors if isinstance(action, Converse) else ()
 
 
-def shrink(failing: Run, run: Runner, failure: Failure | None = None) -> Iterator[Progress]:
+def shrink(
+    failing: Run, run: Runner, failure: Failure | None = None, *, is_over: Callable[[], bool] = lambda: False
+) -> Iterator[Progress]:
     """Yield after every run the smallest plan that still fails as ``failing`` does; the last one is the result.
 
     Of several things that are wrong ``failure`` must stay; without it, a loss, or else the first of them.
+    Once the time ``is_over`` nothing smaller is tried.
     Raises ``NothingToShrinkError`` where every property holds.
     """
-    search = _Search(failing, run, failure or failure_of(failing.judgement))
+    search = _Search(failing, run, failure or failure_of(failing.judgement), is_over)
     yield search.progress
-    for seeds in (1, SEEDS_TRIED):
+    whole_ms = min(QUIET_MS, failing.plan.end_ms - failing.plan.heal_ms)
+    quiet_ms = min(search.failure.quiet_ms, whole_ms)
+    for steps, seeds in product((_OF_LINES, _OF_LINES + _OF_NUMBERS), (1, SEEDS_TRIED)):
         before: Plan | None = None
         while before != search.best.plan:
             before = search.best.plan
-            for smaller in _STEPS:
-                yield from search.follow(smaller(search.best, search.failure), seeds)
+            for smaller in steps:
+                yield from search.follow(smaller(search.best, quiet_ms), seeds)
+    yield search.settled(whole_ms)
 
 
 @final
 class _Search:
     """The smallest failing run so far, and what was tried."""
 
-    def __init__(self, failing: Run, run: Runner, failure: Failure) -> None:
+    def __init__(self, failing: Run, run: Runner, failure: Failure, is_over: Callable[[], bool]) -> None:
         self.best: Run = failing
         self.failure: Final = failure
         self._run = run
+        self._is_over = is_over
         self._tried: set[bytes] = set()
 
     @property
@@ -143,8 +170,8 @@ class _Search:
     def follow(self, steps: Steps, seeds: int) -> Iterator[Progress]:
         """Try what ``steps`` yields, each plan under so many seeds."""
         plan = next(steps, None)
-        while plan is not None:
-            assert size(plan) < size(self.best.plan)
+        while plan is not None and not self._is_over():
+            assert (size(plan), _details(plan)) < (size(self.best.plan), _details(self.best.plan))
             found: Run | None = None
             for attempt in range(seeds):
                 found = self._attempt(replace(plan, seed=(plan.seed or 0) + attempt))
@@ -155,6 +182,15 @@ class _Search:
                 plan = steps.send(found)
             except StopIteration:
                 return
+
+    def settled(self, quiet_ms: int) -> Progress:
+        """Give the run its time after the heal again, where it is blamed for what it may only have had no time for."""
+        plan = self.best.plan
+        blamed = {verdict.property_id for verdict in self.best.judgement.verdicts if not verdict.ok}
+        if plan.end_ms < plan.heal_ms + quiet_ms and not blamed <= AT_ONCE:
+            outcome = self._run(replace(plan, end_ms=plan.heal_ms + quiet_ms))
+            self.best = outcome if self.failure.seen_in(outcome.judgement) else self.best
+        return self.progress
 
     def _attempt(self, plan: Plan) -> Run | None:
         """Run a plan, if that was not done before; return the run where it failed in the same way."""
@@ -172,11 +208,11 @@ class _Search:
         return outcome
 
 
-def _ended_earlier(best: Run, failure: Failure) -> Steps:
+def _ended_earlier(best: Run, quiet_ms: int) -> Steps:
     """Cut the run after a sixteenth of its time, an eighth, and so on, as long as that helps."""
     at = 0
     while at < len(_CUTS):
-        plan = _cut(best.plan, int(best.plan.end_ms * _CUTS[at]), failure.quiet_ms)
+        plan = _cut(best.plan, int(best.plan.end_ms * _CUTS[at]), quiet_ms)
         smaller = (yield plan) if plan.end_ms < best.plan.end_ms else None
         best, at = (best, at + 1) if smaller is None else (smaller, 0)
 
@@ -196,9 +232,9 @@ def _cut(plan: Plan, at: int, quiet_ms: int) -> Plan:
     )
 
 
-def _without_unused(best: Run, failure: Failure) -> Steps:
+def _without_unused(best: Run, quiet_ms: int) -> Steps:
     """Count only the publishes that were begun before the run ended."""
-    del failure
+    del quiet_ms
     begun: dict[str, int] = {}
     for record in best.history.of(Invoked):
         begun[record.client] = begun.get(record.client, 0) + 1
@@ -214,9 +250,9 @@ def _without_unused(best: Run, failure: Failure) -> Steps:
         yield plan
 
 
-def _fewer_faults(best: Run, failure: Failure) -> Steps:
+def _fewer_faults(best: Run, quiet_ms: int) -> Steps:
     """Leave out all faults, half of them, a quarter, and so on down to single ones."""
-    del failure
+    del quiet_ms
     chunk = len(best.plan.faults)
     while chunk:
         begin = 0
@@ -230,9 +266,9 @@ def _fewer_faults(best: Run, failure: Failure) -> Steps:
         chunk //= 2
 
 
-def _fewer_talks(best: Run, failure: Failure) -> Steps:
+def _fewer_talks(best: Run, quiet_ms: int) -> Steps:
     """Leave only the script or conversation that went wrong; else the first half of them, or the second."""
-    del failure
+    del quiet_ms
     wrong = [(talk.vector,) for talk in best.history.of(Conversed) if talk.place][:1]
     for index, action in enumerate(best.plan.clients or ()):
         names = _talks(action)
@@ -244,9 +280,9 @@ def _fewer_talks(best: Run, failure: Failure) -> Steps:
                 break
 
 
-def _fewer_publishes(best: Run, failure: Failure) -> Steps:
+def _fewer_publishes(best: Run, quiet_ms: int) -> Steps:
     """Let one publisher after the other publish less: by nearly all messages, by half of them, and so on."""
-    del failure
+    del quiet_ms
     for index in range(len(best.plan.clients or ())):
         part = _count(best.plan, index) - 1
         while part > 0:
@@ -274,15 +310,63 @@ def _less(action: Action, part: int) -> Iterator[Action]:
             yield replace(action, count=kept, every_ms=2 * pace)
 
 
-def _fewer_actions(best: Run, failure: Failure) -> Steps:
-    """Leave out what clients do, one action at a time; the last first, for the first ones create what others use."""
-    del failure
-    for index in reversed(range(len(best.plan.clients or ()))):
-        actions = best.plan.clients or ()
-        best = (yield replace(best.plan, clients=actions[:index] + actions[index + 1 :])) or best
+def _fewer_actions(best: Run, quiet_ms: int) -> Steps:
+    """Leave out half of what clients do, a quarter, and so on; the last first, for the first create what others use."""
+    del quiet_ms
+    chunk = (len(best.plan.clients or ()) + 1) // 2
+    while chunk:
+        end = len(best.plan.clients or ())
+        while end > 0:
+            begin = max(0, end - chunk)
+            best = (yield _without(best.plan, begin, end)) or best
+            end = min(begin, len(best.plan.clients or ()))
+        chunk //= 2
 
 
-def _shorter(best: Run, failure: Failure) -> Steps:
+def _without(plan: Plan, begin: int, end: int) -> Plan:
+    """Return the plan without some actions, and without what would use the streams, consumers and clients of these."""
+    actions = plan.clients or ()
+    left = actions[:begin] + actions[end:]
+    while unmet := [action for action in left if _needs(action) & (_brought(actions) - _brought(left))]:
+        left = tuple(action for action in left if action not in unmet)
+    gone = _brought(actions) - _brought(left)
+    return replace(
+        plan, clients=left, faults=tuple(each for each in plan.faults if gone.isdisjoint(each.named_clients()))
+    )
+
+
+def _brought(actions: tuple[Action, ...]) -> set[str]:
+    """Return the clients, streams (``stream/``) and consumers (``stream/consumer``) that actions bring about."""
+    streams = {f"{action.stream}/" for action in actions if isinstance(action, AddStream)}
+    consumers = {f"{action.stream}/{action.consumer}" for action in actions if isinstance(action, AddConsumer)}
+    return {*clients_of(actions), *streams, *consumers}
+
+
+def _needs(action: Action) -> set[str]:
+    """Return what an action would wait for, named as by ``_brought``."""
+    if isinstance(action, AddStream):
+        return {f"{origin}/" for origin in (action.mirror, *action.sources)}
+    stream, consumer = getattr(action, "stream", ""), getattr(action, "consumer", "")
+    return {getattr(action, "client", ""), f"{stream}/", f"{stream}/{consumer}"}
+
+
+def _plainer(best: Run, quiet_ms: int) -> Steps:
+    """Let each ambush strike once, and leave out the settings of streams and consumers one by one."""
+    del quiet_ms
+    for at, fault in enumerate(best.plan.faults):
+        if isinstance(fault, Ambush) and fault.times > 1:
+            faults = best.plan.faults
+            best = (yield replace(best.plan, faults=(*faults[:at], replace(fault, times=1), *faults[at + 1 :]))) or best
+    for index, action in enumerate(best.plan.clients or ()):
+        if isinstance(action, AddStream | AddConsumer):
+            config = action.config
+            for name in action.config:
+                less = {each: value for each, value in config.items() if each != name}
+                smaller = yield _with(best.plan, index, replace(action, config=less))
+                best, config = (best, config) if smaller is None else (smaller, less)
+
+
+def _shorter(best: Run, quiet_ms: int) -> Steps:
     """Let faults last half as long, and take time out of the waits between one event and the next."""
     at = 0
     while at < len(best.plan.faults):
@@ -295,7 +379,7 @@ def _shorter(best: Run, failure: Failure) -> Steps:
     while at + 1 < len(times := _times(best.plan)):
         (begin, end), smaller = times[at : at + 2], None
         plan = _pulled(best.plan, begin, (end - begin) // 2)
-        if end - begin >= 2 * SHORTEST_MS and plan.end_ms - plan.heal_ms >= failure.quiet_ms:
+        if end - begin >= 2 * SHORTEST_MS and plan.end_ms - plan.heal_ms >= quiet_ms:
             smaller = yield plan
         best, at = (best, at + 1) if smaller is None else (smaller, at)
 
@@ -325,13 +409,5 @@ def _with(plan: Plan, index: int, action: Action) -> Plan:
     return replace(plan, clients=(*actions[:index], action, *actions[index + 1 :]))
 
 
-_STEPS: Final = (
-    _fewer_talks,
-    _ended_earlier,
-    _without_unused,
-    _fewer_faults,
-    _shorter,
-    _fewer_publishes,
-    _fewer_actions,
-)
-"""What makes runs short comes first."""
+_OF_LINES: Final = (_fewer_talks, _ended_earlier, _without_unused, _fewer_faults, _fewer_actions)
+_OF_NUMBERS: Final = (_shorter, _fewer_publishes, _plainer)
