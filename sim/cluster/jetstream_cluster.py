@@ -6,6 +6,7 @@ another travels in pipes, as over a TCP route.  What one turn tells a server goe
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -46,6 +47,7 @@ from sim.cluster.console import Console
 from sim.cluster.deployment import Port, Served
 from sim.cluster.faulty_logs import prepare
 from sim.cluster.faulty_replicas import forget_deliveries, known_streams, take_late
+from sim.cluster.gathering import gathered
 from sim.cluster.profiles import PROFILES, SAFE, Lapse, Profile
 from sim.cluster.witness import Seen, Witness
 from sim.faults.targets import Reply
@@ -149,6 +151,9 @@ class _Machine(Machine[NodeEvent]):
             self._perform(effects[0])
         elif effects:
             self._perform_all(effects)
+
+    def take(self, waiting: deque[NodeEvent]) -> NodeEvent:
+        return gathered(waiting) if self._cluster.as_served else waiting.popleft()
 
     def next_deadline(self) -> Nanos:
         return NEVER if self.node is None else self.node.next_deadline()
@@ -292,6 +297,8 @@ class _Machine(Machine[NodeEvent]):
             seen = self._seen.get(group.name)
             if seen is None or seen.raft is not group.raft:
                 seen = self._opened(group.name, seen)
+            if self._cluster.as_served and seen.applied != group.raft.state.applied:
+                self._check(node, group)
             if witness.look(seen, group.raft) and jetstream is not None and group.health <= ReplicaHealth.FENCED:
                 state = _state_of(jetstream, group.name)
                 if state is not None:
@@ -301,6 +308,13 @@ class _Machine(Machine[NodeEvent]):
                 host = jetstream.host_of(group.name)
                 if host is not None and group.health <= ReplicaHealth.FENCED:
                     auditor.follow(self._server.name, group.name, seen.applied, host.replica)
+
+    def _check(self, node: Node, group: Group) -> None:
+        """Hold a stream that has changed to its invariants, where nothing of it is damaged."""
+        jetstream = node.broker.jetstream
+        host = None if jetstream is None else jetstream.host_of(group.name)
+        if host is not None and group.health <= ReplicaHealth.FENCED and self._server.disk.is_sound:
+            self._cluster.auditor.step(self._server.name, group.name, host.replica)
 
     def _opened(self, name: str, seen: Seen | None) -> Seen:
         """Note that a group was opened; it may have been left, and joined again, without a step between the two."""
@@ -391,9 +405,9 @@ class JetStreamCluster(Served):
         super().__init__(world, network, history, setup, actions)
         self.quicker = setup.quicker or quicker
         self.as_served = as_served
-        """Whether large work is done in parts, and messages between servers travel as bytes; both cost time."""
+        """Whether large work is done in parts, what has waited is read at once, and servers tell one another bytes."""
         self.footage = history.footage
-        self.witness = Witness(history)
+        self.witness = Witness(history, world.cues, asserts=as_served)
         self.auditor = Auditor(history)
         self.witness.on_commit.append(self.auditor.commit)
         self._routes_end = setup.routes_end

@@ -93,6 +93,8 @@ class _Machine(Machine[Event]):
         self._steps += 1
         if self._sync_always and disk.is_sound and not disk.is_lax and not disk.full:
             self._hold_to_answers(effects, settled)
+        for host in self.hosts() if self._in_parts and disk.is_sound else []:
+            self._auditor.step(self._server.name, host.assignment.group, host.replica)
         if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
             self.read_disk()
         for effect in effects:

@@ -13,6 +13,7 @@ from hashlib import sha256
 from typing import Final, assert_never, final
 
 from refjs.raft.config import RaftConfig, RaftRules
+from refjs.raft.durable_state import DiskStore
 from refjs.raft.messages import Message
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
@@ -22,8 +23,9 @@ from sim.cluster.faulty_logs import prepare
 from sim.cluster.faulty_replicas import CarelessReplica
 from sim.cluster.profiles import PROFILES, SAFE, Profile
 from sim.cluster.witness import Seen, Witness
+from sim.histories.audit import disk_of
 from sim.histories.history import History
-from sim.histories.records import Mark, Observed, Outcome
+from sim.histories.records import Mark, Observed, Outcome, Unequal
 from sim.plans.actions import Action, Ids, Publish
 from sim.plans.plan import BadPlanError
 from sim.world.clock import Clock
@@ -84,6 +86,7 @@ class _Machine(Machine[Event]):
         if profile.contested:
             config = replace(config, election_min=2 * SECOND, election_max=2 * SECOND + _CLOSE_NS)
         prepare(disk, GROUP, group.peers, profile)
+        self.audit()
         rng = self._rng.split()
         if profile.lapses:
             self.replica = CarelessReplica(config, disk, rng, now, profile=profile)
@@ -93,6 +96,15 @@ class _Machine(Machine[Event]):
             group.witness.listener.looked(GROUP, self.replica.raft)
         self.replica.wanted = self._group.wanted
         self._perform_all(self.replica.drain())
+
+    def audit(self) -> None:
+        """Record where a start would find damage on a disk that has kept all that it had to."""
+        disk, history = self._server.disk, self._group.history
+        if self._group.tuning is None or not disk.is_sound or disk.is_lax:
+            return
+        found = DiskStore(disk_of(disk.files(f"{GROUP}/")), GROUP).recover()
+        if damage := found.damage or ("no ballot" if found.ballot_lost else ""):
+            history.add(Unequal(history.now, self._server.name, GROUP, 0, "damage", "none", damage, "its disk"))
 
     def step(self, event: Event, now: Nanos) -> None:
         assert self.replica is not None
@@ -182,7 +194,7 @@ class RaftGroup:
         """
         self.tuning = tuning
         self.history = history
-        self.witness = Witness(history)
+        self.witness = Witness(history, world.cues, asserts=tuning is not None)
         self.wanted: tuple[ServerId, ...] = ()
         profile = profile if rules is None else replace(profile, rules=rules)
         self.profiles = dict.fromkeys(setup.server_names, PROFILES[setup.profile] if setup.profile else profile)
@@ -226,7 +238,7 @@ class RaftGroup:
 
     def reshape(self, members: tuple[str, ...]) -> None:
         """Tell every server, now and after each start, which servers are to keep the group."""
-        self.wanted = tuple(ServerId(name) for name in members)
+        self.wanted = tuple(ServerId(name) for name in sorted(set(members)))
         for server in self.servers.values():
             server.receive(Ordered(self.wanted))
 
@@ -262,6 +274,7 @@ class RaftGroup:
         """Record every living replica's values."""
         for name, machine in self.machines.items():
             if machine.replica is not None:
+                machine.audit()
                 values = tuple((index, value.decode()) for index, value in machine.replica.values)
                 digest = sha256(pack(machine.replica.values)).hexdigest()
                 last = values[-1][0] if values else 0

@@ -2,7 +2,8 @@
 
 It knows every log only by a running checksum for each index, so that "the same up to here" is one comparison.  What
 agrees with what is known already is noted now and then only (``EVERY`` entries); a vote, an election, a cut, a lack of
-copies and every disagreement are noted always.  Nothing here feeds back into the run.
+copies and every disagreement are noted always.  Nothing here feeds back into the run, but for the
+cues that an ambush waits for.
 """
 
 from __future__ import annotations
@@ -12,14 +13,28 @@ from typing import Final, Protocol, final
 from zlib import crc32
 
 from refjs.raft.durable_state import Ballot
-from refjs.raft.messages import AppendAccepted, Entry, Message, Peers, RequestVote, VoteReply
+from refjs.raft.messages import (
+    AppendAccepted,
+    AppendRejected,
+    Entry,
+    InstallSnapshot,
+    Message,
+    Peers,
+    RequestVote,
+    SnapshotHeld,
+    TimeoutNow,
+    VoteReply,
+)
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from sim.histories.history import History
 from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
+from sim.world.cues import Cue, Cues
 
 EVERY: Final = 32
 """How many entries lie between two notes that say nothing new."""
+_CHECKED: Final = 8
+"""How many entries of a log are checked for each step, on average."""
 _KINDS: Final = 16
 """More than there are kinds of entries."""
 _MASK: Final = (1 << 32) - 1
@@ -70,6 +85,7 @@ class Seen:
     __slots__ = (
         "applied",
         "ballot",
+        "base",
         "chain",
         "commit",
         "committed",
@@ -84,6 +100,7 @@ class Seen:
         "server",
         "syncing",
         "term",
+        "unchecked",
     )
 
     def __init__(self, server: str, name: str, group: _Group) -> None:
@@ -96,7 +113,9 @@ class Seen:
         self.commit = 0
         self.committed = 0  # the most that this server knows to be committed, of what it has
         self.applied = 0
+        self.base = 0  # the index of its last snapshot
         self.noted = 0
+        self.unchecked = 0  # how many steps it has taken since its whole log was checked
         self.leading = 0
         self.durable = 0
         self.syncing: dict[int, int] = {}  # up to where each sync under way reaches
@@ -163,9 +182,11 @@ class Listener(Protocol):
 class Witness:
     """Watches every server's groups."""
 
-    __slots__ = ("_groups", "_history", "_of_server", "_syncs", "listener", "on_commit", "turned")
+    __slots__ = ("_asserts", "_cues", "_groups", "_history", "_of_server", "_syncs", "listener", "on_commit", "turned")
 
-    def __init__(self, history: History) -> None:
+    def __init__(self, history: History, cues: Cues | None = None, *, asserts: bool = False) -> None:
+        """Watch; where it ``asserts``, Raft is held to its own invariants while it runs, which costs time."""
+        self._asserts = asserts
         self.on_commit: list[Callable[[str, Sequence[Entry]], None]] = []
         """Are told of entries that a group has just committed."""
         self.turned = 0
@@ -173,6 +194,7 @@ class Witness:
         self.listener: Listener | None = None
         """Hears, where there is one, what every server of a group tells and does."""
         self._history = history
+        self._cues = cues or Cues()
         self._groups: dict[str, _Group] = {}
         self._of_server: dict[str, list[Seen]] = {}
         self._syncs = 0
@@ -194,6 +216,8 @@ class Witness:
         """
         if self.listener is not None:
             self.listener.looked(seen.name, raft)
+        if self._asserts:
+            _hold_to_invariants(seen, raft)
         state = raft.state
         memory_log, chain = state.memory_log, seen.chain
         before = chain.last
@@ -201,6 +225,9 @@ class Witness:
             self._restarted(seen, raft)
         elif memory_log.last_index != before or memory_log.last_term != chain.terms[-1]:
             self._follow(seen, raft)
+        if state.snapshot is not None and state.snapshot.index > seen.base:
+            seen.base = state.snapshot.index
+            self._cues.give(Cue.COMPACTS_ITS_LOG if seen.base <= before else Cue.INSTALLS_A_SNAPSHOT, seen.server)
         if state.term < seen.term:
             seen.term = state.term
             self._history.add(Voted(self._history.now, seen.server, seen.name, state.term))
@@ -211,11 +238,15 @@ class Witness:
             seen.leading = leading
             self.turned += 1
             if leading:
+                self._cues.give(Cue.WINS, seen.server)
                 self._elected(seen, leading, state.members.quorum)
         if state.commit != seen.commit:
             self._commit(seen, raft, before)
-        if state.applied == seen.applied:
-            return False
+        return state.applied != seen.applied and self._applied(seen, raft)
+
+    def _applied(self, seen: Seen, raft: Raft) -> bool:
+        """Note that a server has applied more; return whether some server has a snapshot of just this moment."""
+        state = raft.state
         seen.applied = state.applied
         snapshots = seen.group.snapshots
         if state.snapshot is not None and state.snapshot.index == state.applied:
@@ -240,9 +271,20 @@ class Witness:
             self._accepted(name, message)
         elif isinstance(message, VoteReply):
             if message.granted and not message.pre:
+                self._cues.give(Cue.VOTES, message.source)
                 self._voted(message.source, name, message.term, message.target)
-        elif isinstance(message, RequestVote) and not message.pre:
-            self._voted(message.source, name, message.term, message.source)
+        elif isinstance(message, RequestVote):
+            if not message.pre:
+                self._cues.give(Cue.CAMPAIGNS, message.source)
+                self._voted(message.source, name, message.term, message.source)
+        elif isinstance(message, AppendRejected):
+            self._cues.give(Cue.REJECTS_ENTRIES, message.source)
+        elif isinstance(message, InstallSnapshot):
+            self._cues.give(Cue.SENDS_A_SNAPSHOT, message.source)
+        elif isinstance(message, SnapshotHeld) and message.held:
+            self._cues.give(Cue.HOLDS_PART_OF_A_SNAPSHOT, message.source)
+        elif isinstance(message, TimeoutNow):
+            self._cues.give(Cue.HANDS_OVER, message.source)
 
     def syncing(self, server: str, done: Callable[[], None]) -> Callable[[], None]:
         """Return ``done`` for a sync that begins now, after ``look``, so that its end is noticed."""
@@ -268,6 +310,8 @@ class Witness:
 
     def _accepted(self, name: str, message: AppendAccepted) -> None:
         """Note where a server tells that it has stored what its disk may still lose."""
+        if message.fenced:
+            self._cues.give(Cue.REFILLS_ITS_LOG, message.source)
         group = self._groups.get(name)
         seen = None if group is None else group.seen.get(message.source)
         if seen is not None and message.match > seen.durable:
@@ -288,6 +332,7 @@ class Witness:
         """Begin anew with what a server's disk has kept; what no sync had covered may be gone."""
         self.turned += 1
         seen.raft, seen.commit, seen.applied, seen.leading, seen.syncing = raft, 0, 0, 0, {}
+        seen.base = 0 if raft.state.snapshot is None else raft.state.snapshot.index
         agreed = self._agreed(seen, raft)
         if agreed < seen.durable:
             seen.due = seen.group.reached.copy()
@@ -303,8 +348,11 @@ class Witness:
             leading = raft.state.term if seen.leading == raft.state.term else 0
             self._history.add(CutBack(self._history.now, seen.server, seen.name, agreed, seen.committed, leading))
             seen.cut_to(agreed)
+            self._cues.give(Cue.CUTS_ITS_LOG, seen.server)
         if agreed < memory_log.last_index:
             seen.chain.add(memory_log.slice(agreed + 1, memory_log.last_index))
+            if raft.state.members.last_change > agreed:
+                self._cues.give(Cue.CHANGES_MEMBERS, seen.server)
 
     def _agreed(self, seen: Seen, raft: Raft) -> int:
         """Return up to where a log is what it was; before its base it is what was committed."""
@@ -343,6 +391,7 @@ class Witness:
                 tell(seen.name, entries)
             group.committed.extend_from(seen.chain, index)
             group.reached[raft.term] = index
+            self._cues.give(Cue.COMMITS, seen.server)
         agrees = group.committed.sums[index] == seen.chain.sums[index]
         voters: tuple[str, ...] = ()
         durable: tuple[str, ...] = ()
@@ -376,6 +425,17 @@ class Witness:
         group.voters = between
         log = seen.server, seen.name, *chain.at(index)
         self._history.add(Logged(self._history.now, *log, committed=True, voters=between, durable=durable))
+
+
+def _hold_to_invariants(seen: Seen, raft: Raft) -> None:
+    """Check what a leader knows of its followers, and now and then everything: much is wrong for a few steps only."""
+    memory_log = raft.state.memory_log
+    seen.unchecked += 1
+    if seen.unchecked * _CHECKED >= memory_log.last_index - memory_log.base_index:
+        seen.unchecked = 0
+        raft.check()
+    for progress in raft.state.progress.values():
+        progress.check(memory_log.last_index)
 
 
 def _count(raft: Raft, before: int, copies: set[str]) -> tuple[Peers, Peers]:

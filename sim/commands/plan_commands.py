@@ -21,12 +21,10 @@ from refjs.types.saved_text import as_utf8
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.verdict import Exit, Judgement
 from sim.commands.verdict_table import as_json, show
-from sim.faults import describe
 from sim.histories.history import History, load
 from sim.histories.records import Record
 from sim.pictures import story
-from sim.plans.actions import describe_action
-from sim.plans.plan import BadPlanError, CameTo, Plan, load_plan, plan_of
+from sim.plans.plan import BadPlanError, CameTo, Plan, in_words, load_plan, plan_of
 from sim.scenarios.judgement import judge_run
 from sim.scenarios.own import file_of
 from sim.scenarios.registry import SCENARIOS, scenario_named
@@ -208,14 +206,6 @@ def _tell_shrunk(failing: Run, best: Run, out: Path | None) -> None:
         console.print(f"again: refjs sim replay {out}", style="dim")
     else:
         console.print(with_result(best).dump(), markup=False, end="")
-
-
-def in_words(plan: Plan) -> list[str]:
-    """Return everything that happens in a plan, in the order of time."""
-    steps = [(action.at_ms, f"{action.at_ms / 1000:.3f} s: {describe_action(action)}") for action in plan.clients or ()]
-    steps += [(fault.at_ms, describe(fault)) for fault in plan.faults]
-    steps.append((plan.heal_ms, f"{plan.heal_ms / 1000:.3f} s: everything is mended"))
-    return [text for _, text in sorted(steps, key=lambda step: step[0])]
 
 
 def _measure(plan: Plan) -> str:

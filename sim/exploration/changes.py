@@ -14,6 +14,7 @@ from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Del
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.anything import with_scripts
 from sim.scenarios.drawing import (
+    BEGIN_MS,
     SNAPSHOTS,
     consumer_config,
     draw,
@@ -21,6 +22,7 @@ from sim.scenarios.drawing import (
     scope_of,
     stream_config,
     with_action,
+    with_ambush,
     with_fault,
 )
 from sim.scenarios.drawn_fields import NotDrawnError, any_size, one, redrawn
@@ -109,6 +111,11 @@ def _one_fault_more(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return with_fault(rng, plan)
 
 
+def _one_ambush_more(rng: Rng, plan: Plan, other: Plan) -> Plan:
+    del other
+    return with_ambush(rng, plan, BEGIN_MS)
+
+
 def _one_fault_less(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     at = rng.below(len(plan.faults) + 1)
@@ -186,6 +193,8 @@ def _another_setup(rng: Rng, plan: Plan, other: Plan) -> Plan:
 _CHANGES: Final[tuple[Change, ...]] = (
     _one_fault_more,
     _one_fault_more,
+    _one_ambush_more,
+    _one_ambush_more,
     _one_fault_less,
     _another_fault,
     _another_fault,

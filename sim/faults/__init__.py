@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final, TypeAlias
 
+from sim.faults.ambushes import Ambush, Blow, Victim
 from sim.faults.clocks import ClockDrift, ClockJump
 from sim.faults.disks import (
     BitFlips,
@@ -35,15 +36,16 @@ from sim.faults.processes import (
     Upgrade,
 )
 from sim.faults.targets import LEADER, Millis
+from sim.world.cues import Cue
 from sim.world.disk import Fate
 from sim.world.disk_corruption import FileClass
 
 __all__ = [
-    "LEADER", "BadWeather", "BitFlips", "Bridge", "ClockDrift", "ClockJump", "Clog", "Decommission", "DiskFull", "Fate",
-    "Fault", "FileClass", "Grow", "HandOver", "Kill", "LameDuck", "LostDisk", "Millis", "MisdirectedWrites", "Move",
-    "Partition", "Pause", "PowerFailure", "Quota", "Reconfigure", "Rekey", "Replace", "Reshape", "Ring",
-    "RollingRestart", "SlowClient", "SlowDisk", "SlowLinks", "SlowProcess", "StaleRestore", "StepDown", "Swizzle",
-    "Truncation", "Upgrade", "describe", "targets",
+    "LEADER", "Ambush", "BadWeather", "BitFlips", "Blow", "Bridge", "ClockDrift", "ClockJump", "Clog", "Cue",
+    "Decommission", "DiskFull", "Fate", "Fault", "FileClass", "Grow", "HandOver", "Kill", "LameDuck", "LostDisk",
+    "Millis", "MisdirectedWrites", "Move", "Partition", "Pause", "PowerFailure", "Quota", "Reconfigure", "Rekey",
+    "Replace", "Reshape", "Ring", "RollingRestart", "SlowClient", "SlowDisk", "SlowLinks", "SlowProcess",
+    "StaleRestore", "StepDown", "Swizzle", "Truncation", "Upgrade", "Victim", "describe", "targets",
 ]  # fmt: skip
 
 Fault: TypeAlias = (
@@ -81,6 +83,7 @@ Fault: TypeAlias = (
     | Grow
     | Replace
     | Decommission
+    | Ambush
 )
 
 

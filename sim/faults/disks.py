@@ -10,7 +10,7 @@ from sim.faults.targets import LEADER, Arena, Count, FaultBase, Held, Host, Mend
 from sim.histories.records import Mark
 from sim.wording import counted
 from sim.world.disk import Fate
-from sim.world.disk_corruption import FileClass, bring_back, cut_short, flip_bits, remember
+from sim.world.disk_corruption import FileClass, bring_back, cut_short, flip_bits, flip_last_bits, remember
 
 _STALE: Final = "an old piece came back"
 
@@ -106,19 +106,23 @@ class BitFlips(FaultBase, tag="bit_flips", frozen=True):
     target: str = LEADER
     files: FileClass = FileClass.LOGS
     bits: Count = 2
+    last: bool = False
+    """Only one of the files is struck, in its last 64 bytes: such damage looks most like a write that was torn."""
 
     def servers(self) -> tuple[str, ...]:
         return (self.target,)
 
     def words(self) -> str:
         bits = f"{counted(self.bits, 'bit')} {'flips' if self.bits == 1 else 'flip'}"
-        return f"{self.target} is killed, and {bits} in each of its {self.files}"
+        return (
+            f"{self.target} is killed, and {bits} {'at the end of one' if self.last else 'in each'} of its {self.files}"
+        )
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.running([self.target])
         for host in hosts:
             arena.kill(host, self)
-            names = flip_bits(host.disk, arena.rng, self.files, self.bits)
+            names = (flip_last_bits if self.last else flip_bits)(host.disk, arena.rng, self.files, self.bits)
             arena.struck([host], f"bits flipped in {len(names)} files")
         return partial(arena.bring_back, hosts, self)
 

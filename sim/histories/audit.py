@@ -40,6 +40,10 @@ Facts: TypeAlias = Mapping[str, object]
 
 EVERY: Final = 16
 """So many entries of a stream's log lie between two looks at what it makes of the consumers."""
+_CHECKED: Final = 4
+"""How many messages of a stream are checked for each step, on average."""
+_OVERHEAD: Final = 16
+"""As much as so many messages a check costs by itself."""
 _TEXT_MAX: Final = 200
 _ABSENT: Final = "nothing"
 
@@ -69,7 +73,7 @@ def promises_of(replica: Replica) -> Promises:
 class Auditor:
     """Compares states, and records what is unequal."""
 
-    __slots__ = ("_due", "_first", "_history", "_ledgers", "_looks", "due")
+    __slots__ = ("_due", "_first", "_history", "_ledgers", "_looks", "_steps", "due")
 
     def __init__(self, history: History) -> None:
         self.due: dict[str, int] = {}
@@ -79,6 +83,8 @@ class Auditor:
         self._first: dict[str, tuple[int, str, Facts]] = {}
         """For each group the highest index at which a server was looked at, the first such server, and its state."""
         self._looks: dict[str, int] = {}
+        self._steps: dict[tuple[str, str], int] = {}
+        """How many steps a server has taken in a group since its replica was held to its invariants."""
         self._due: dict[str, int] = {}
         """At which look a snapshot is read back next: the first, the second, the fourth and so on."""
 
@@ -92,7 +98,7 @@ class Auditor:
 
     def read_disk(self, store: Store, group: str, raft: Raft, live: Replica | None) -> None:
         """Compare a group's log, ballot and state with those that the server would come to if it started now."""
-        copy, server, state = _disk_of(store.disk.files(f"{group}/")), store.server, raft.state
+        copy, server, state = disk_of(store.disk.files(f"{group}/")), store.server, raft.state
         place = log_of(copy, group, store.keys).settle()
         found, log = DiskStore(copy, group, place, state_elsewhere=group != META).recover(), state.memory_log
         stored = {entry.index: _facts_of_entry(entry) for entry in found.entries}
@@ -132,6 +138,14 @@ class Auditor:
                 self._history.add(
                     Unlogged(self._history.now, settled.client, settled.consumer, settled.seq, settled.at)
                 )
+
+    def step(self, server: str, group: str, replica: Replica) -> None:
+        """Hold a replica to its invariants, the more often the smaller it is: much is wrong for a short time only."""
+        steps = self._steps.get((server, group), 0) + 1
+        is_due = steps * _CHECKED >= _OVERHEAD + len(replica.stream.store) and not replica.late_counts.tallies
+        self._steps[server, group] = 0 if is_due else steps
+        if is_due:
+            replica.check_invariants()
 
     def follow(self, server: str, group: str, index: int, replica: Replica) -> None:
         """Compare a replica with what the group's log makes of it up to ``index``."""
@@ -176,7 +190,8 @@ class Auditor:
                 self._history.add(Unequal(self._history.now, server, group, index, field, *told, other))
 
 
-def _disk_of(files: Mapping[str, bytes]) -> MemoryDisk:
+def disk_of(files: Mapping[str, bytes]) -> MemoryDisk:
+    """Return a disk of its own with copies of files: a start may change what it reads."""
     disk = MemoryDisk()
     for name, data in files.items():
         disk.append(name, data)
@@ -185,7 +200,7 @@ def _disk_of(files: Mapping[str, bytes]) -> MemoryDisk:
 
 def _opened(store: Store, host: StreamHost, *, durable: bool) -> Replica:
     """Return the replica that a lone server comes to with the files of a stream, or what is ``durable`` of them."""
-    copy, live = _disk_of(store.disk.files(f"streams/{host.assignment.group}", durable=durable)), host.replica
+    copy, live = disk_of(store.disk.files(f"streams/{host.assignment.group}", durable=durable)), host.replica
     return StreamFiles(copy, store.keys, host.assignment).open(live.stream.config, live.profile, set).replica
 
 

@@ -225,7 +225,7 @@ def _faulty(faults: Sequence[Fault], trial: _Trial) -> _Run:
             stack.enter_context(planted(fault) if isinstance(fault, Mutant) else swapped(fault))
             if isinstance(fault, Mutant) and fault.rules is not None:
                 scenario = replace(scenario, deploy=partial(JetStreamCluster, rules=fault.rules))
-        with suppress(_EndlessError), _timer(patience):
+        with suppress(EndlessError), timer(patience):
             return _played(scenario, trial.plan)
     return _Run("", frozenset({_ENDLESS}), patience)
 
@@ -238,16 +238,16 @@ def _played(scenario: Scenario, plan: Plan) -> _Run:
     return _Run(outcome.history.fingerprint(), violated, process_time() - began)
 
 
-class _EndlessError(BaseException):
+class EndlessError(BaseException):
     """A run takes much too long; nothing that catches exceptions of the core catches it."""
 
 
 @contextmanager
-def _timer(seconds: float) -> Iterator[None]:
-    """Raise ``_EndlessError`` in this thread after so many seconds of a processor, however busy the machine is."""
+def timer(seconds: float) -> Iterator[None]:
+    """Raise ``EndlessError`` in this thread after so many seconds of a processor, however busy the machine is."""
 
     def end(*_signal: object) -> None:
-        raise _EndlessError
+        raise EndlessError
 
     before = signal.signal(signal.SIGPROF, end)
     signal.setitimer(signal.ITIMER_PROF, seconds)

@@ -116,6 +116,22 @@ def mutants_in(module: str, source: str) -> list[RuleMutant]:
     return sorted(mutants, key=lambda mutant: mutant.line)
 
 
+def replacing(module: str, sound: str, faulty: str) -> RuleMutant:
+    """Return the mutant that has other text in one place of a function; raise ``ValueError`` if there is not one."""
+    source = path_of(module).read_text()
+    if source.count(sound) != 1:
+        raise ValueError(f"{module} has {sound!r} {source.count(sound)} times, and not once")
+    before, _, behind = source.partition(sound)
+    ast.parse(before + faulty + behind)
+    line = len((before + sound).rstrip().splitlines())
+    around = [name for name, node in _functions(ast.parse(source), "") if node.lineno <= line <= (node.end_lineno or 0)]
+    if not around:
+        raise ValueError(f"{sound!r} stands in no function of {module}")
+    name, begin = f"{module}:{around[0]}:{line}", len(before.encode())
+    edit = Edit(source.encode(), begin, begin + len(sound.encode()), faulty.encode())
+    return RuleMutant(name, name, module, around[0], line, "by hand", sound, faulty, edit)
+
+
 def path_of(module: str) -> Path:
     """Return where the named module's source is, without importing anything."""
     top, *rest = module.split(".")

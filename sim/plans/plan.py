@@ -13,13 +13,13 @@ import msgspec
 
 from refjs.types.saved_text import as_utf8
 from sim.bad_input import BadInputError
-from sim.faults import LEADER, Fault, Millis, Reconfigure, Reshape, targets
+from sim.faults import LEADER, Fault, Millis, Reconfigure, Reshape, describe, targets
 from sim.faults.machines import newcomers
 from sim.histories.history import History
 from sim.histories.records import Began, ConsumerTerms, StreamTerms
 from sim.histories.requests import record_of
 from sim.plans import yaml_file
-from sim.plans.actions import ADMINISTRATOR, Action, AddConsumer, AddStream, Ask, Crash, clients_of
+from sim.plans.actions import ADMINISTRATOR, Action, AddConsumer, AddStream, Ask, Crash, clients_of, describe_action
 from sim.plans.yaml_file import BadYamlError
 from sim.world.releases import Release
 from sim.world.setup import Setup, server_name
@@ -34,7 +34,7 @@ _SELDOM: Final = ("step_us", "profile", "quicker", "snapshot_entries", "snapshot
 """What a set-up says only where there is something to say."""
 
 _SELDOM_DONE: Final = frozenset(
-    {"again_after_ms", "ignore_one_in", "nak_again", "seq", "max_memory", "sync_interval_ms", "together"}
+    {"again_after_ms", "ignore_one_in", "last", "nak_again", "seq", "max_memory", "sync_interval_ms", "together"}
 )
 """What a step says only where it is not 0."""
 
@@ -138,6 +138,14 @@ def plan_of(history: History) -> Plan | None:
         return msgspec.convert(began.plan, Plan)
     except msgspec.ValidationError as error:
         raise BadPlanError(f"the plan in the history is none for this version of refjs: {error}") from error
+
+
+def in_words(plan: Plan) -> list[str]:
+    """Return everything that happens in a plan, in the order of time."""
+    steps = [(action.at_ms, f"{action.at_ms / 1000:.3f} s: {describe_action(action)}") for action in plan.clients or ()]
+    steps += [(fault.at_ms, describe(fault)) for fault in plan.faults]
+    steps.append((plan.heal_ms, f"{plan.heal_ms / 1000:.3f} s: everything is mended"))
+    return [text for _, text in sorted(steps, key=lambda step: step[0])]
 
 
 def check(plan: Plan) -> None:

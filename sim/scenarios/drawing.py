@@ -13,7 +13,23 @@ from msgspec.structs import replace
 
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
-from sim.faults import Fate, Fault, LostDisk, Partition, Pause, PowerFailure, SlowDisk, StepDown, Upgrade
+from sim.faults import (
+    Ambush,
+    Blow,
+    Cue,
+    Fate,
+    Fault,
+    Kill,
+    LostDisk,
+    Partition,
+    Pause,
+    PowerFailure,
+    Reshape,
+    SlowDisk,
+    StepDown,
+    Upgrade,
+    Victim,
+)
 from sim.plans.actions import (
     RECORDED_TRACES,
     Action,
@@ -49,6 +65,7 @@ from sim.scenarios.drawn_fields import (
     drawn,
     once_more,
     one,
+    shuffled,
     soon_after,
     vectors,
 )
@@ -102,6 +119,9 @@ _OTHERS: Final = tuple(kind for kind in get_args(Action) if kind not in _SPECIAL
 _LASTING: Final = ("retention", "storage")
 """What a stream cannot change."""
 _FAULTS: Final = tuple(kind for kind in get_args(Fault) if kind is not Upgrade)
+_OF_DISKS: Final = (Cue.STARTS, Cue.SYNCS, Cue.CREATES_A_FILE, Cue.REPLACES_A_FILE, Cue.REMOVES_A_FILE)
+_OF_SNAPSHOTS: Final = (Cue.SENDS_A_SNAPSHOT, Cue.HOLDS_PART_OF_A_SNAPSHOT, Cue.INSTALLS_A_SNAPSHOT)
+_OF_ELECTIONS: Final = (Cue.CAMPAIGNS, Cue.VOTES, Cue.WINS, Cue.CUTS_ITS_LOG, Cue.REJECTS_ENTRIES)
 
 
 def calm(rng: Rng) -> Plan:
@@ -134,6 +154,8 @@ def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
         plan = with_loose_contact(rng, plan, BEGIN_MS)
     if rng.below(6) == 0:
         plan = _with_blackout(rng, plan)
+    while rng.below(3) == 0:
+        plan = with_ambush(rng, plan, BEGIN_MS)
     if rng.below(4) == 0:
         about = vectors(rng, 1) if rng.below(3) == 0 else (one(rng, _FEATURES), one(rng, _FEATURES))
         asked: tuple[Action, ...] = (Converse(heal_ms + CALM_MS, "x0", about),)
@@ -244,6 +266,49 @@ def _with_blackout(rng: Rng, plan: Plan) -> Plan:
     return plan
 
 
+def with_ambush(rng: Rng, plan: Plan, from_ms: int) -> Plan:
+    """Return the plan with an ambush, and with what makes servers give its cue."""
+    setup = plan.setup or Setup()
+    cue = one(rng, _OF_DISKS if setup.servers == 1 else (*Cue, *_OF_SNAPSHOTS, Cue.REFILLS_ITS_LOG, Cue.SYNCS))
+    at = rng.between(from_ms + 100, max(from_ms + 100, plan.heal_ms - 2_000))
+    blow = Blow.POWER_FAILURE if setup.servers == 1 else one(rng, (*Blow, Blow.POWER_FAILURE))
+    ambush = drawn(
+        rng,
+        Ambush,
+        scope_of(plan),
+        at_ms=at,
+        lasting_ms=plan.heal_ms - at,
+        cue=cue,
+        blow=blow,
+        victim=one(rng, (Victim.ITSELF, Victim.ITSELF, Victim.LEADER, *Victim)),
+        down_ms=one(rng, (any_size(rng, 100), rng.between(100, ELECTION_MS[1]))),
+        writes=one(rng, (0, any_size(rng, 8))) if blow is Blow.POWER_FAILURE else 0,
+    )
+    slow = [SlowDisk(at, ambush.lasting_ms, name, any_size(rng, 100)) for name in setup.server_names]
+    faults = (*_bait(rng, cue, at, setup.server_names), ambush, *(slow if rng.below(4) == 0 else ()))
+    if cue in (*_OF_SNAPSHOTS, Cue.COMPACTS_ITS_LOG):
+        setup = replace(setup, snapshot_entries=one(rng, SNAPSHOTS[:3]), snapshot_part=one(rng, (128, 512)))
+    more = replace(plan, faults=(*plan.faults, *faults), setup=setup)
+    return more if is_covered(more) else plan
+
+
+def _bait(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
+    """Draw what makes a server give a cue, where it does not in its daily work."""
+    server, away = one(rng, servers), rng.between(*ELECTION_MS)
+    lags: tuple[Fault, ...] = Partition(at, away, (server,)), Kill(at, away, server), LostDisk(at, 100, server)
+    falls: tuple[Fault, ...] = Partition(at, away), Partition(at, away), Kill(at, away)
+    if cue in _OF_SNAPSHOTS + _OF_ELECTIONS:
+        return (one(rng, lags if cue in _OF_SNAPSHOTS else falls),)
+    baits: dict[Cue, Fault] = {
+        Cue.STARTS: Kill(at + 1, any_size(rng, 100), server),
+        Cue.TRUNCATES_A_FILE: PowerFailure(at, 100, servers, Fate.TORN, any_size(rng, 8)),
+        Cue.HANDS_OVER: StepDown(at, 300, 100),
+        Cue.CHANGES_MEMBERS: Reshape(at, away, shuffled(rng, servers)[: rng.between(1, len(servers))]),
+        Cue.REFILLS_ITS_LOG: LostDisk(at, 100, server),
+    }
+    return (baits[cue],) if cue in baits else ()
+
+
 def is_covered(plan: Plan) -> bool:
     """Tell whether the promise covers the faults of a plan."""
     if not can_be_operated(plan):
@@ -319,7 +384,7 @@ def publish(rng: Rng, scope: Scope, name: str, stream: str, **given: object) -> 
 
 def _clients(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
     """Draw streams, consumers and clients for them, and a few things more that clients do."""
-    special = {0: _two_paces, 1: _too_slow}.get(rng.below(12))
+    special = {0: _two_paces, 1: _too_slow, 2: _brim}.get(rng.below(12))
     actions = _mixture(rng, setup, heal_ms) if special is None else special(rng, setup.servers)
     plan = Plan(heal_ms, heal_ms + 1, (), actions, setup)
     for _ in range(rng.below(5)):
@@ -355,6 +420,27 @@ def _too_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
         Publish(0, "p1", 12, 100, stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}"),
         replace(Work(0, "q1", one(rng, (1, 1, 3)), term_one_in=5, stream=stream, consumer=consumer), **late),
         Inspect(0, "i1", 200, stream),
+    )
+
+
+def _brim(rng: Rng, servers: int) -> tuple[Action, ...]:
+    """Draw a stream that is full again and again, for a client or the age of its messages makes room."""
+    stream, consumer, age = _STREAMS[0], _CONSUMERS[0], one(rng, (100, 300)) * MILLISECOND
+    most = rng.between(4, 20)
+    limits: tuple[dict[str, object], ...] = (
+        {"max_msgs": most},
+        {"max_bytes": 150 * most},
+        {"max_msgs": 2 * most, "max_msgs_per_subject": most},
+    )
+    drains: tuple[dict[str, object], ...] = {"max_age": age, "duplicate_window": age}, {"retention": "workqueue"}
+    config = one(rng, limits) | one(rng, drains) | {"discard": one(rng, ("new", "new", "old")), "allow_atomic": True}
+    return (
+        AddStream(BEGIN_MS, stream, one(rng, (1, min(3, servers))), config=config),
+        AddConsumer(BEGIN_MS, stream, consumer, {"ack_wait": 500 * MILLISECOND}),
+        Publish(0, "p1", 60, 30, again_one_in=5, stream=stream, subject=f"{stream.lower()}.{_TOKENS[0]}"),
+        Burst(0, "b1", 30, 50, rng.between(2, 5), atomic=True, stream=stream, together=rng.below(2) == 0),
+        Work(0, "q1", 2, work_ms=one(rng, (20, 50)), stream=stream, consumer=consumer),
+        Inspect(0, "i1", 50, stream),
     )
 
 

@@ -13,7 +13,7 @@ from typing import Annotated, Final, TypeAlias, TypeVar, final, get_args, get_or
 import msgspec
 
 from refjs.types.rng import Rng
-from sim.faults import LEADER, Fault, HandOver
+from sim.faults import LEADER, Fate, Fault, HandOver
 
 ELECTION_MS: Final = 600, 2_000
 """About so long a leader of a quick cluster must be away until another one leads."""
@@ -125,7 +125,8 @@ _KNOWN: Final[Mapping[str, Draw]] = {
     "back": lambda rng, scope: shuffled(rng, scope.servers),
     "client": lambda rng, scope: one(rng, scope.clients),
     "stream": lambda rng, scope: one(rng, scope.streams),
-    "writes": _upto(60),
+    "writes": lambda rng, _scope: any_size(rng, one(rng, (4, 60))),
+    "fate": _of(*Fate, Fate.TORN),
     "by_ms": lambda rng, _scope: rng.between(-5_000, 5_000),
     "drift_ppm": lambda rng, _scope: rng.between(-300_000, 300_000),
     "loss_ppm": lambda rng, _scope: rng.below(300_000),
@@ -134,6 +135,9 @@ _KNOWN: Final[Mapping[str, Draw]] = {
     "step_us": _upto(5_000),
     "sync_ms": _upto(2_000),
     "delay_ms": _upto(1_500),
+    "times": _of(1, 1, 2, 5),
+    "skip": _of(0, 0, 1, 2, 5),
+    "late_ms": _of(0, 0, 0, 1, 3, 20),
     "down_ms": _upto(1_000, 50),
     "remove_ms": _upto(6_000),
     "max_storage": _upto(200_000, 500),

@@ -37,7 +37,7 @@ from sim.faults import (
 from sim.histories.history import History
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
-from sim.scenarios.drawing import is_covered, with_loose_contact
+from sim.scenarios.drawing import is_covered, with_ambush, with_loose_contact
 from sim.scenarios.drawn_fields import Scope, any_size, drawn, once_more, one, soon_after
 from sim.scenarios.everything import chaos
 from sim.scenarios.scenario import Scenario
@@ -56,6 +56,7 @@ _KINDS: Final[tuple[type[Fault], ...]] = (
     *_OFTEN,
     *_OFTEN,
     Partition,
+    BitFlips,
     BitFlips,
     Bridge,
     Clog,
@@ -138,7 +139,10 @@ def _draw(rng: Rng, servers: tuple[str, ...]) -> Plan:
     plan = Plan(_HEAL_MS, _END_MS, (), clients, setup)
     scope = Scope(setup.server_names, (), (), (), _BEGIN_MS, _HEAL_MS - 1)
     kinds = [one(rng, _KINDS) for _ in range(rng.between(2, 6))]
-    for _ in range(rng.between(4, _FAULTS_MAX)):
+    ambushes = one(rng, (0, 1, 2, 3))
+    for _ in range(ambushes):
+        plan = with_ambush(rng, plan, _BEGIN_MS)
+    for _ in range(any_size(rng, _FAULTS_MAX) if ambushes else rng.between(4, _FAULTS_MAX)):
         kind = one(rng, kinds)
         fault: Fault = drawn(rng, kind, scope, **_timing(rng, plan.faults), **_slowness(rng, kind))
         if plan.faults and rng.below(4) == 0:

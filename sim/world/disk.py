@@ -5,7 +5,7 @@ is durable on return, as that of real files is, and overtakes what was written b
 waits for a sync all the same.  A killed process loses what it still had in a buffer of its own: nothing, as refjs
 writes, or with ``Habits`` the last writes.  A power failure loses what was not synced, and its ``Fate`` says how much
 of that had reached the platter by accident: nothing, some of the writes in their order, or also a part of the next one
-(a torn write).
+(a torn write), behind which the file may have zeros.
 
 The disk can also be full, slow, lost, or damaged behind the server's back (``sim.world.disk_corruption``).
 """
@@ -20,6 +20,7 @@ from typing import Final, TypeAlias, assert_never, final
 from refjs.storage.disk import DiskError
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos
+from sim.world.cues import Cue
 from sim.world.dice import Dice
 from sim.world.world import World
 
@@ -216,6 +217,7 @@ class SimDisk:
         "is_sound",
         "jitter_ns",
         "left",
+        "server",
         "sync_ns",
         "written",
     )
@@ -238,6 +240,8 @@ class SimDisk:
         """Whether the drive has kept all that it was given where it belongs."""
         self.left = -1
         """After how many more writes and syncs the power fails, with a ``PowerCut``; below 0: never."""
+        self.server = ""
+        """Whose disk it is."""
         self.written = 0
         self._world = world
         self._dice = Dice(rng)
@@ -259,6 +263,8 @@ class SimDisk:
 
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to ``name``, creating it first where it does not exist."""
+        if name not in self._visible:
+            self._cue(Cue.CREATES_A_FILE)
         self._write(_Append(name, data))
 
     def read(self, name: str) -> bytes:
@@ -280,11 +286,13 @@ class SimDisk:
 
     def truncate(self, name: str, size: int) -> None:
         """Cut ``name`` to ``size`` bytes."""
+        self._cue(Cue.TRUNCATES_A_FILE)
         self._write(_Truncate(name, size))
 
     def replace(self, name: str, data: bytes) -> None:
         """Put ``data`` in the place of ``name``'s content, whole or not at all."""
         before = self.read(name)
+        self._cue(Cue.REPLACES_A_FILE)
         self._write(_Replace(name, data))
         if self._habits == Habits() and self._has_directory_of(name):
             self._overtake(name, before)
@@ -296,6 +304,7 @@ class SimDisk:
 
     def remove(self, name: str) -> None:
         """Remove ``name``; nothing happens where it does not exist."""
+        self._cue(Cue.REMOVES_A_FILE)
         self._write(_Remove(name))
 
     def list(self, prefix: str) -> list[str]:
@@ -319,6 +328,7 @@ class SimDisk:
 
     def sync(self, done: Callable[[], None]) -> None:
         """Make durable all that was written so far, then call ``done``, unless the power fails first."""
+        self._cue(Cue.SYNCS)
         delay = self.sync_ns + self._dice.below(self.jitter_ns + 1)
         self._world.after(delay, _Sync(self, done))
 
@@ -368,6 +378,9 @@ class SimDisk:
         self.is_sound = False
         self._settle(self.written)
         self._durable[name], self._visible[name] = _File(data), _File(data)
+
+    def _cue(self, cue: Cue) -> None:
+        self._world.cues.give(cue, self.server)
 
     def _write(self, write: _Write) -> None:
         if self.full and isinstance(write, _Append | _Replace):
@@ -435,12 +448,17 @@ class SimDisk:
         del self._unsynced[:settled]
 
     def _tear(self, write: _Write) -> None:
-        """Let a part of an append reach the platter, often its first bytes or all but its last; the rest is atomic."""
+        """Let a part of an append reach the platter, often its first bytes or all but its last; the rest is atomic.
+
+        The file's new length may get there without the bytes, which then read as zeros.
+        """
         if isinstance(write, _Append) and write.data:
             size = len(write.data)
             few = self._dice.below(min(size, _EDGE))
-            kept = (self._dice.below(size), few, size - 1 - few)[self._dice.below(3)]
-            _perform(self._durable, _Append(write.name, write.data[:kept]))
+            some = self._dice.below(size)
+            ways = (some, 0), (few, 0), (size - 1 - few, 0), (0, size), (some, size), (size - 1 - few, size)
+            kept, length = ways[self._dice.below(len(ways))]
+            _perform(self._durable, _Append(write.name, write.data[:kept].ljust(length, b"\0")))
 
 
 @final

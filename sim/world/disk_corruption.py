@@ -16,6 +16,8 @@ from sim.world.disk import VOTES, SimDisk
 
 CHUNK: Final = 4096
 """How much comes back at once, in bytes: a page."""
+_LAST: Final = 64
+"""About so many bytes has a ballot, or a short record."""
 _LOG: Final = "/log"
 _META: Final = "_meta_/"
 _BODIES: Final = "/shelf/"
@@ -58,12 +60,27 @@ def flip_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
     """Turn over ``bits`` bits in each file of the class; return the files."""
     names = files_of(disk, kind)
     for name in names:
-        data = bytearray(disk.read(name))
-        for _ in range(bits):
-            bit = rng.below(8 * len(data))
-            data[bit // 8] ^= 1 << bit % 8
-        disk.tamper(name, bytes(data))
+        _flip(disk, rng, name, bits)
     return names
+
+
+def flip_last_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
+    """Turn over ``bits`` bits of what was written last to one file of the class; return that file, if there is one."""
+    names = files_of(disk, kind)
+    names = [names[rng.below(len(names))]] if names else []
+    for name in names:
+        _flip(disk, rng, name, bits, _LAST)
+    return names
+
+
+def _flip(disk: SimDisk, rng: Rng, name: str, bits: int, last: int = 0) -> None:
+    """Turn over bits anywhere in a file, or in so many ``last`` bytes."""
+    data = bytearray(disk.read(name))
+    begin = max(0, len(data) - last) if last else 0
+    for _ in range(bits):
+        bit = rng.below(8 * (len(data) - begin))
+        data[begin + bit // 8] ^= 1 << bit % 8
+    disk.tamper(name, bytes(data))
 
 
 def cut_short(disk: SimDisk, rng: Rng, kind: FileClass, most: int) -> list[str]:

@@ -16,6 +16,7 @@ from typing import Generic, TypeVar, final
 from refjs.storage.disk import DiskError
 from refjs.types.units import Nanos
 from sim.world.clock import Clock
+from sim.world.cues import Cue
 from sim.world.disk import Fate, PowerCut, SimDisk
 from sim.world.world import NEVER, World
 
@@ -44,6 +45,10 @@ class Machine(ABC, Generic[E]):
     @abstractmethod
     def stopped(self, *, power: bool) -> None:
         """Take notice that the process is gone: peers see its connections break, or, without power, see nothing."""
+
+    def take(self, waiting: deque[E]) -> E:
+        """Take from the events that have had to wait what the node gets in its next step."""
+        return waiting.popleft()
 
     def watch(self) -> None:
         """Look at the node after a step, to know more than what it asks for."""
@@ -84,6 +89,7 @@ class Server(Generic[E]):
         self.name = name
         self.clock = clock
         self.disk = disk
+        disk.server = name
         self.life = Life.DOWN
         self.steps = 0
         self.step_ns: Nanos = 0
@@ -113,6 +119,7 @@ class Server(Generic[E]):
             return
         assert self._machine is not None, "a server needs its software before it starts"
         self.life = Life.RUNNING
+        self._world.cues.give(Cue.STARTS, self.name)
         try:
             self._machine.boot(self.now())
         except PowerCut:
@@ -173,7 +180,7 @@ class Server(Generic[E]):
             return
         self.life = Life.RUNNING
         while self._waiting and self.life is Life.RUNNING and not self.step_ns:
-            self._step(self._waiting.popleft())
+            self._catch_up()
         self._work()
         self._arm()
 
@@ -201,8 +208,12 @@ class Server(Generic[E]):
             return
         self._busy = False
         if self._waiting and self.life is Life.RUNNING:
-            self._step(self._waiting.popleft())
+            self._catch_up()
         self._work()
+
+    def _catch_up(self) -> None:
+        assert self._machine is not None
+        self._step(self._machine.take(self._waiting))
 
     def _stop(self, *, power: bool) -> None:
         if self.life is Life.DOWN:

@@ -17,6 +17,7 @@ from typing import Final, TypeAlias, final
 
 from refjs.types.rng import Rng
 from refjs.types.units import Nanos
+from sim.world.cues import Cues
 
 Action: TypeAlias = Callable[[], None]
 
@@ -56,13 +57,14 @@ class World:
     moves to make room for it.
     """
 
-    __slots__ = ("_agenda", "_at_once", "_until", "actions", "now", "seed")
+    __slots__ = ("_agenda", "_at_once", "_until", "actions", "cues", "now", "seed")
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self.now: Nanos = 0
         """The simulated time that has passed, in ns."""
         self.actions = 0
+        self.cues = Cues()
         self._at_once = 0
         self._agenda: list[_Due] = []
         self._until: Nanos = 0

@@ -84,7 +84,7 @@ def test_each_fault_is_a_line_of_a_plan_and_a_sentence() -> None:
     plan = Plan(10, 20, tuple(kind(1, 2, **needed.get(kind, {})) for kind in kinds))
 
     assert parse_plan(plan.dump()) == plan
-    assert len({faults.describe(fault) for fault in plan.faults}) == len(kinds) == 34
+    assert len({faults.describe(fault) for fault in plan.faults}) == len(kinds) == 35
 
 
 @pytest.mark.parametrize(

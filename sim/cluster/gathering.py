@@ -1,0 +1,46 @@
+"""What a server that was busy or stopped takes in one turn: a served one reads all that a socket has."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from itertools import takewhile
+
+from refjs.cluster.events import NodeEvent, PeerReceived, PeersReceived, SyncsDone
+from refjs.cluster.messages import PeerMessage
+from refjs.engine.events import DeadlineReached, DiskSynced, Received
+
+
+def gathered(waiting: deque[NodeEvent]) -> NodeEvent:
+    """Take the first event that waits, and as one with it those of its kind that need not wait for any between."""
+    first = waiting.popleft()
+    if isinstance(first, PeerReceived | PeersReceived):
+        told = [each for each in _ahead(waiting) if isinstance(each, PeerReceived | PeersReceived)]
+        _drop(waiting, told)
+        return PeersReceived([message for each in (first, *told) for message in _messages(each)])
+    if isinstance(first, DiskSynced):
+        syncs = [each for each in _ahead(waiting) if isinstance(each, DiskSynced)]
+        _drop(waiting, syncs)
+        return SyncsDone([each.ticket for each in (first, *syncs)])
+    if isinstance(first, Received):
+        reads = [each for each in _ahead(waiting) if isinstance(each, Received) and each.conn == first.conn]
+        _drop(waiting, reads)
+        return Received(first.conn, [operation for each in (first, *reads) for operation in each.operations])
+    return first
+
+
+def _ahead(waiting: deque[NodeEvent]) -> list[NodeEvent]:
+    """Return what waits before the first event that nothing may overtake, such as the end of a connection."""
+    usual = PeerReceived, PeersReceived, DiskSynced, Received, DeadlineReached
+    return list(takewhile(lambda event: isinstance(event, usual), waiting))
+
+
+def _drop(waiting: deque[NodeEvent], taken: Sequence[NodeEvent]) -> None:
+    gone = {id(event) for event in taken}
+    left = [event for event in waiting if id(event) not in gone]
+    waiting.clear()
+    waiting.extend(left)
+
+
+def _messages(event: PeerReceived | PeersReceived) -> list[PeerMessage]:
+    return [event.message] if isinstance(event, PeerReceived) else event.messages
