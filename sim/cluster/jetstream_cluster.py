@@ -15,7 +15,16 @@ from typing import Final, assert_never, final
 
 from refjs.broker.broker import Broker
 from refjs.cluster import codec
-from refjs.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, PeersReceived, SendPeer
+from refjs.cluster.events import (
+    NodeEffect,
+    NodeEvent,
+    PeerFound,
+    PeerLost,
+    PeerReceived,
+    PeersReceived,
+    Retiring,
+    SendPeer,
+)
 from refjs.cluster.group import Group
 from refjs.cluster.logs import META
 from refjs.cluster.messages import GroupMessage, PeerMessage
@@ -457,7 +466,9 @@ class JetStreamCluster(Served):
         self._workforce.scale(self._workforce.stream, min(len(members), _REPLICAS_MAX))
 
     def retire(self, server: str) -> None:
-        """Tell a server to be a lame duck, as its operator's signal does."""
+        """Tell a server to be a lame duck, as its operator's signal does; a served one lets others lead first."""
+        if self.as_served:
+            self._servers[server].receive(Retiring())
         self._servers[server].receive(Announced(Announcement(lame_duck=True)))
 
     def configure(self, server: str, settings: Settings) -> None:

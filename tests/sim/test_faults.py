@@ -292,6 +292,18 @@ def test_damage_strikes_the_files_of_its_class_only() -> None:
         assert disk.read(LOG) != before[LOG]
 
 
+def test_the_last_bits_of_one_file_flip() -> None:
+    """The other copy of the vote, and the log, stay as they are."""
+    stage = Stage((faults.BitFlips(BEGIN, LASTING, "n1", FileClass.VOTES, bits=1, last=True),)).at(BEGIN)
+    disk = stage.group.servers["n1"].disk
+    before = {name: disk.read(name) for name in disk.list("")}
+    stage.at(BEGIN + 1)
+    (changed,) = [name for name, data in before.items() if disk.read(name) != data]
+
+    assert "ballot" in changed
+    assert disk.read(changed)[:-64] == before[changed][:-64]
+
+
 def test_an_old_piece_comes_back_where_it_stood() -> None:
     """What was remembered stands there again at the end of the fault, whatever was written since."""
     stage = Stage((faults.StaleRestore(BEGIN, LASTING, "n1", FileClass.VOTES),)).at(BEGIN + 1)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
 from pathlib import Path
 from typing import Literal
@@ -10,19 +11,22 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.raft.config import RaftRules
+from sim import SCENARIOS
 from sim.analysis.divergence import first_divergence
 from sim.checkers.catalogue import PROPERTY_IDS
+from sim.checkers.evidence import Evidence
 from sim.checkers.verdict import Kind
 from sim.commands.plan_commands import follow, judge_again
 from sim.faults import Kill, LostDisk
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed, Quieted
-from sim.plans.actions import Publish
+from sim.plans.actions import AddConsumer, AddStream, Publish, Pull
 from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.scenarios.judgement import FOLLOWS, STANDS
 from sim.scenarios.raft_group import raft_group
 from sim.scenarios.scenario import Run, run
 from sim.scenarios.shrink import Failure, NothingToShrinkError, shrink, size
+from sim.world.setup import Setup
 from tests.sim.histories import acked, history, holds
 
 LOST = """
@@ -237,3 +241,40 @@ def test_bad_input_gets_one_sentence(capsys: pytest.CaptureFixture[str], words: 
     told = capsys.readouterr().err
     assert says in told
     assert told.strip().count("\n") == 0
+
+
+def test_a_stream_goes_with_all_that_use_it() -> None:
+    """Of a short plan's two streams the one is left that the failure needs, without needless settings."""
+    clients = tuple(
+        action
+        for name in ("S1", "S2")
+        for action in (
+            AddStream(1_200, name, 1, config={"max_msgs": 50, "compression": "s2"}),
+            AddConsumer(1_200, name, "c"),
+            Publish(0, f"p{name}", 5, 20, stream=name),
+            Pull(0, f"q{name}", stream=name, consumer="c"),
+        )
+    )
+
+    def holds_nothing(evidence: Evidence) -> list[str]:
+        """No message is published to S2."""
+        return [str(each) for each in evidence.publishes.get("S2", ()) if each.outcome == "ok"]
+
+    scenario = dataclasses.replace(SCENARIOS["anything"], checkers=(holds_nothing,))
+    failing = run(scenario, 1, Plan(3_000, 11_000, (Kill(2_000, 100),), clients, Setup(1)))
+    *_, last = shrink(failing, lambda plan: run(scenario, plan.seed or 0, plan))
+    small = last.best.plan
+
+    assert [(type(each), getattr(each, "config", {})) for each in small.clients or ()] == [
+        (AddStream, {}),
+        (Publish, {}),
+    ]
+    assert (small.faults, small.end_ms - small.heal_ms) == ((), 8_000)
+
+
+def test_nothing_smaller_is_tried_when_the_time_is_over(lost: Path) -> None:
+    """The run that was given is the result."""
+    failing = follow(load_plan(lost))
+    *_, last = shrink(failing, lambda _: pytest.fail("nothing is to be run"), is_over=lambda: True)
+
+    assert last.best is failing

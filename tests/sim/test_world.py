@@ -274,9 +274,20 @@ class TestDisk:
         tested.fail_power(fate)
         left = tested.read("log")
 
-        assert b"aaaabbbbcccc".startswith(left)
+        assert b"aaaabbbbcccc".startswith(left.rstrip(b"\0") if fate is Fate.TORN else left)
         assert fate is Fate.TORN or len(left) % 4 == 0
         assert fate is not Fate.LOST or left == b""
+
+    def test_a_torn_write_may_leave_zeros(self) -> None:
+        """The file has its new length, and none of the new bytes, or the first ones."""
+        left: set[bytes] = set()
+        for seed in range(200):
+            _, tested = disk(seed)
+            tested.append("log", b"aa")
+            tested.fail_power(Fate.TORN)
+            left.add(tested.read("log"))
+
+        assert left == {b"", b"a", b"aa", b"\0\0", b"a\0"}
 
 
 @dataclass

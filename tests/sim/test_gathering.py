@@ -1,0 +1,57 @@
+"""A server that has had to wait reads all that each socket has, and nothing overtakes the end of a connection."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from refjs.cluster.events import NodeEvent, PeerLost, PeerReceived, PeersReceived, SyncsDone
+from refjs.cluster.messages import InterestRequest, PeerMessage
+from refjs.engine.events import ConnectionClosed, DiskSynced, Received
+from refjs.types.units import ConnId, ServerId
+from refjs.wire.operations import Operation
+from refjs.wire.parser import Parser
+from sim.cluster.gathering import gathered
+
+ONE, OTHER = ConnId(1), ConnId(2)
+PEER = ServerId("n2")
+
+
+def published(subject: bytes) -> list[Operation]:
+    return Parser().feed(b"PUB %b 0\r\n\r\n" % subject)
+
+
+def test_each_kind_is_taken_at_once_in_its_order() -> None:
+    """Messages of servers, reads of one client, and syncs; another client has its own turn."""
+    told: list[PeerMessage] = [InterestRequest(PEER) for _ in range(3)]
+    first, second, others = published(b"a"), published(b"b"), Received(OTHER, published(b"c"))
+    waiting = deque[NodeEvent](
+        [
+            PeerReceived(told[0]),
+            Received(ONE, first),
+            DiskSynced(1),
+            others,
+            PeersReceived(told[1:]),
+            DiskSynced(2),
+            Received(ONE, second),
+        ]
+    )
+    heard, read, synced, last = (gathered(waiting) for _ in range(4))
+
+    assert isinstance(heard, PeersReceived)
+    assert heard.messages == told
+    assert isinstance(read, Received)
+    assert (read.conn, read.operations) == (ONE, first + second)
+    assert isinstance(synced, SyncsDone)
+    assert synced.tickets == [1, 2]
+    assert isinstance(last, Received)
+    assert (last.conn, len(waiting)) == (OTHER, 0)
+
+
+def test_nothing_overtakes_an_end() -> None:
+    """What comes behind it may be of another life of that server or client."""
+    for end in (PeerLost(PEER), ConnectionClosed(ONE)):
+        late = PeerReceived(InterestRequest(PEER))
+        waiting = deque[NodeEvent]([PeerReceived(InterestRequest(PEER)), end, late])
+        gathered(waiting)
+
+        assert list(waiting) == [end, late]
