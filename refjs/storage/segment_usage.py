@@ -43,6 +43,8 @@ class SegmentUsage:
         self._dead: list[int] = []
         self.released = 0
         """How many bytes have become unused since the waste was last summed up."""
+        self._used_then = 0
+        """And how many were in use then."""
 
     def __contains__(self, number: int) -> bool:
         return number in self._uses
@@ -136,11 +138,16 @@ class SegmentUsage:
         self.released = 0
         uses = self._uses.values()
         waste = sum([use.size - use.used for use in uses if use.is_dead() or use.is_sparse()])
-        return waste > max(least, sum([use.used for use in uses]) // _WASTED)
+        self._used_then = sum([use.used for use in uses])
+        return waste > max(least, self._used_then // _WASTED)
 
     def put_up_with_waste(self) -> None:
-        """Note that what could be given back was: what is left, as what cannot be read, is no reason to try again."""
-        self.released = 0
+        """Note that what could be given back was: what is left, as what cannot be read, is no reason to try again.
+
+        What was removed meanwhile is one: it may have been moved just before.
+        """
+        removed = self._used_then - sum([use.used for use in self._uses.values()])
+        self.released = _UNKNOWN if removed * _WASTED > self._used_then else max(removed, 0)
 
     def used(self) -> dict[int, int]:
         """Return how many bytes are in use of each segment that is needed, or may be."""

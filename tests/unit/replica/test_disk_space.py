@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from refjs.engine.events import DiskSynced, Received, SyncDisk
+from refjs.engine.events import DiskSynced, Effect, Received, SyncDisk
 from refjs.storage.disk import Disk
 from refjs.storage.memory import MemoryDisk
 from refjs.testing.virtual import VirtualServer
@@ -114,3 +114,27 @@ def test_replicas_give_the_disk_back(how: str) -> None:
     net.run(SECOND)
     assert net.digests("S") == digests
     assert net.connect("n2").api("STREAM.INFO.S")["state"]["messages"] == left
+
+
+def test_what_is_removed_while_it_is_moved_is_given_back_too() -> None:
+    """The segments that the first removal has had written are nearly unused when they are done."""
+    server = VirtualServer(disk=(disk := MemoryDisk()))
+    client = connect(server)
+    ask(client, "STREAM.CREATE.S", CONFIG)
+    for number in range(COUNT):
+        subject = b"s.first" if number % 5 < 3 else b"s.second" if number % 20 != 19 else b"s.kept"
+        client.send(wire.pub(subject, bytes(SIZE)))
+
+    def purge(subject: bytes) -> list[Effect]:
+        asked = Parser().feed(wire.pub(b"$JS.API.STREAM.PURGE.S", b'{"filter":"%b"}' % subject, b"in"))
+        return server.broker.step(Received(client.conn, asked), server.now)
+
+    written, effects, is_purged = set(disk.list("")), purge(b"s.first"), False
+    while syncs := [effect for effect in effects if isinstance(effect, SyncDisk)]:
+        effects = [each for sync in syncs for each in server.broker.step(DiskSynced(sync.ticket), server.now)]
+        if not is_purged and sum(len(disk.read(name)) for name in set(disk.list("")) - written) > 24 * MIB:
+            effects, is_purged = [*effects, *purge(b"s.second")], True
+    server.advance(MINUTE)
+
+    assert len(bodies(server)) == COUNT // 20
+    assert taken(disk) < COUNT // 20 * SIZE + 10 * MIB
