@@ -349,6 +349,8 @@ class Witness:
             self._history.add(CutBack(self._history.now, seen.server, seen.name, agreed, seen.committed, leading))
             seen.cut_to(agreed)
             self._cues.give(Cue.CUTS_ITS_LOG, seen.server)
+        elif agreed == memory_log.base_index:  # a snapshot may have taken the place of a longer log
+            seen.cut_to(agreed)
         if agreed < memory_log.last_index:
             seen.chain.add(memory_log.slice(agreed + 1, memory_log.last_index))
             if raft.state.members.last_change > agreed:

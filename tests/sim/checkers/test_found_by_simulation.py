@@ -16,6 +16,7 @@ from sim.faults import (
     Bridge,
     ClockDrift,
     ClockJump,
+    Clog,
     DiskFull,
     LameDuck,
     LostDisk,
@@ -31,7 +32,17 @@ from sim.faults import (
 )
 from sim.histories.history import History
 from sim.histories.records import Logged
-from sim.plans.actions import AddConsumer, AddStream, DeleteMessages, PauseConsumer, Publish, Pull, Scale, Update
+from sim.plans.actions import (
+    AddConsumer,
+    AddStream,
+    DeleteMessages,
+    PauseConsumer,
+    Publish,
+    Pull,
+    Scale,
+    Update,
+    appending,
+)
 from sim.plans.plan import Plan
 from sim.scenarios.judgement import judge_run
 from sim.scenarios.registry import SCENARIOS
@@ -254,3 +265,23 @@ def test_a_failure_whose_cause_was_never_raised_is_told(monkeypatch: pytest.Monk
     outcome = run(SCENARIOS["anything"], 1, Plan(1, 2_000, (), (AddStream(0, replicas=1),), Setup(1)))
 
     assert "the core is broken" in outcome.judgement.verdicts[0].findings[0]
+
+
+def test_a_snapshot_may_take_the_place_of_a_longer_log() -> None:
+    """What a deposed leader had synced behind the snapshot's index counts as a copy no more.
+
+    Found by ``raft_anything``: the witness looked for a checksum behind the end of the new log.
+    """
+    faults = (
+        Partition(3_902, 6, ("n1", "n2", "n3"), heard=True),
+        Clog(3_909, 113, ("n1",)),
+        Partition(3_904, 1_477),
+        Clog(3_907, 7),
+        Partition(5_384, 1_477),
+        StepDown(5_558, 54, 50),
+        Clog(3_968, 7),
+    )
+    setup = Setup(3, 5_000_000, snapshot_entries=20)
+    plan = Plan(6_000, 20_000, faults, appending(publishers=4, every_ms=20, count=100), setup)
+
+    assert run(SCENARIOS["raft_anything"], 3_923_002_265, plan).judgement.kind is Kind.OK
