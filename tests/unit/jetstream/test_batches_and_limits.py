@@ -66,6 +66,18 @@ def test_a_batch_beyond_the_limit_stores_nothing(end: bytes) -> None:
     assert _stored(client) == 0
 
 
+@pytest.mark.req("STR-BAT-017", "STR-LIM-007")
+def test_a_batch_beyond_what_its_subject_has_left_stores_nothing() -> None:
+    """The subject has room for the batch, and for the message before it, but not for both."""
+    client = _client()
+    limit = {"discard": "new", "discard_new_per_subject": True, "max_msgs_per_subject": 2}
+    config = {"name": "B", "subjects": ["b"], "storage": "memory", "allow_atomic": True} | limit
+    client.send(wire.pub(b"$JS.API.STREAM.UPDATE.B", json.dumps(config).encode()) + wire.pub(b"b", b"x"))
+    assert b'"err_code"' not in _atomic(client, 1, 1)
+    assert b"maximum messages per subject exceeded" in _atomic(client, 2, 1, b"1")
+    assert _stored(client) == 1
+
+
 @pytest.mark.req("STR-FST-011", "ERR-10002")
 def test_a_fast_message_beyond_the_limit_is_refused() -> None:
     """It is refused like any publish, and its place in the batch is still to be taken."""

@@ -102,6 +102,34 @@ def cases() -> Iterator[Case]:
                     script.create(storage=storage, **config)
                     fill(script)
                     yield _read(script, filling, policy, filters)
+    for policy in _POLICIES[:5]:
+        for most in (1, 2, 4):
+            yield _held_back(policy, most, pushed=False)
+            yield _held_back(policy, most, pushed=True)
+
+
+def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
+    """Let the messages that a consumer begins with meet its limit, and acknowledge them one by one."""
+    script, config = Script(), {**policy, "filter_subject": "%.*", "max_ack_pending": most}
+    script.create()
+    publish(script, "abcabca")
+    if pushed:
+        script.subscribe("%out")
+        config["deliver_subject"] = "%out"
+    create_consumer(script, config)
+    publish(script, "ab")
+    if not pushed:
+        pull(script, 9)
+    for nth in (1, 2):
+        info(script)
+        script.ack("%S.C", nth)
+    info(script)
+    return script.case(
+        f"consumers/positions/held-back/{told(policy)}/{most}/{'push' if pushed else 'pull'}",
+        f"A consumer with deliver policy {policy['deliver_policy']} has no more than {most} messages unanswered.",
+        "CON-DLV-007",
+        _RULES[str(policy["deliver_policy"])],
+    )
 
 
 def _read(script: Script, filling: str, policy: Object, filters: Object) -> Case:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import product, starmap
 from typing import Final
 
 from refjs.conform.families.script import Case, Object, Script
@@ -28,6 +29,19 @@ _CONFIGS: Final[Mapping[str, Object]] = {
     "small": {"max_msg_size": 3},
     "interest": {"retention": "interest"},
 }
+_BRIMS: Final[Mapping[str, Object]] = {
+    "messages": {"max_msgs": 4},
+    "subject": {"max_msgs": 9, "max_msgs_per_subject": 3, "discard_new_per_subject": True},
+}
+"""Limits that a batch of three just meets, with the message that is there before it."""
+_REFUSALS: Final[Mapping[str, Mapping[str, str]]] = {
+    "another-stream": {"Nats-Expected-Stream": "other"},
+    "another-sequence": {"Nats-Expected-Last-Subject-Sequence": "9"},
+    "ttl": {"Nats-TTL": "1h"},
+    "rollup": {"Nats-Rollup": "sub"},
+}
+"""Headers for which a plain stream refuses a message."""
+_THIRD: Final = 3
 
 
 def cases() -> Iterator[Case]:
@@ -46,6 +60,10 @@ def cases() -> Iterator[Case]:
                 yield _atomic("1!", config, storage)
                 yield _fast("1.0 2.1 3.2", "fail", 10, config, storage)
                 yield _fast("1.0 2.1 3.2", "ok", 1, config, storage)
+    for config, size in product(_BRIMS, (2, 3, 4)):
+        if (config, size) != ("subject", 4):  # nats-server stores a part of that batch (STR-BAT-017)
+            yield _to_the_brim(config, size)
+    yield from starmap(_refused, product(_REFUSALS, ("atomic", "fail", "ok")))
     yield _two_at_a_time()
     yield _disabled()
 
@@ -95,6 +113,33 @@ def _fast(steps: str, gaps: str, flow: int, config: str, storage: str) -> Case:
     title = f"A fast batch, {steps}, flow {flow}, gaps {gaps}, is published to a stream that is {config}, {storage}."
     rules = ("STR-FST-004", "STR-FST-005", "STR-FST-006", "STR-FST-002", "STR-FST-003")
     return script.case(f"publish/batches/fast/{steps}/{gaps}/{flow}/{config}/{storage}", title, *rules)
+
+
+def _to_the_brim(config: str, size: int) -> Case:
+    script = Script()
+    script.create(allow_direct=True, allow_atomic=True, discard="new", **_BRIMS[config])
+    script.publish("%.a", "old")
+    for sequence in range(1, size + 1):
+        publish_atomic(script, "b", f"{sequence}!" if sequence == size else str(sequence))
+    _end(script)
+    title = f"An atomic batch of {size} is published to a stream that discards new and has room for three."
+    return script.case(f"publish/batches/atomic/brim/{config}/{size}", title, "STR-BAT-002", "STR-LIM-004")
+
+
+def _refused(refusal: str, way: str) -> Case:
+    """Let the second of three messages be refused; ``way`` is ``atomic``, or what a fast batch does about gaps."""
+    script = _begin("plain", "memory", allow_atomic=True, allow_batched=True)
+    for sequence, headers in enumerate(({}, _REFUSALS[refusal], {}), 1):
+        if way == "atomic":
+            batch = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(sequence)}
+            commit = {"Nats-Batch-Commit": "1"} if sequence == _THIRD else {}
+            script.publish("%.b", f"m{sequence}", headers={**batch, **headers, **commit})
+        else:
+            script.publish_fast("%.b", f"m{sequence}", f"b.10.{way}.{sequence}.{sequence - 1}", headers=headers)
+    _end(script)
+    title = f"The second message of a batch ({way}) is refused: {refusal}."
+    rule = "STR-BAT-015" if way == "atomic" else "STR-FST-006"
+    return script.case(f"publish/batches/refused/{refusal}/{way}", title, rule)
 
 
 def _two_at_a_time() -> Case:
