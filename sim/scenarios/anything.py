@@ -41,6 +41,7 @@ from sim.scenarios.drawing import (
     draw,
     random_script,
     scope_of,
+    with_ambush,
     with_fault,
 )
 from sim.scenarios.drawn_fields import any_size, drawn, one, some, vectors
@@ -174,7 +175,7 @@ def _meddling(rng: Rng, servers: tuple[str, ...]) -> Plan:
         plan = replace(plan, faults=(drawn(rng, Quota, scope_of(plan)),))
     for _ in range(rng.below(4)):
         plan = with_fault(rng, plan)
-    return plan
+    return with_ambush(rng, plan, BEGIN_MS) if rng.below(2) else plan
 
 
 def _damaging(rng: Rng, servers: tuple[str, ...]) -> Plan:

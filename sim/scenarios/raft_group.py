@@ -19,10 +19,13 @@ from sim.cluster.profiles import SAFE
 from sim.cluster.raft_group import RaftGroup
 from sim.cluster.raft_steps import RaftSteps
 from sim.faults import (
+    Ambush,
     BadWeather,
     BitFlips,
+    Blow,
     Bridge,
     Clog,
+    Cue,
     Fault,
     Kill,
     LostDisk,
@@ -150,7 +153,15 @@ def _draw(rng: Rng, servers: tuple[str, ...]) -> Plan:
         more = replace(plan, faults=(*plan.faults, fault))
         if fault.at_ms < _HEAL_MS and is_covered(more):
             plan = more
+    if rng.below(8) == 0:
+        plan = replace(plan, faults=(*plan.faults, _short_reigns(rng)))
     return with_loose_contact(rng, plan, _BEGIN_MS) if rng.below(4) == 0 else plan
+
+
+def _short_reigns(rng: Rng) -> Ambush:
+    """Draw the end of one leader after the other, with entries that it alone has: logs are cut again and again."""
+    away, reign = rng.between(2 * _ELECTION_MS, 3 * _ELECTION_MS), rng.between(20, _ELECTION_MS)
+    return Ambush(0, _HEAL_MS, Cue.WINS, Blow.PARTITION, down_ms=away, times=_FAULTS_MAX, late_ms=reign)
 
 
 def _slowness(rng: Rng, kind: type[Fault]) -> dict[str, int]:

@@ -184,10 +184,9 @@ class _Search:
                 return
 
     def settled(self, quiet_ms: int) -> Progress:
-        """Give the run its time after the heal again, where it is blamed for what it may only have had no time for."""
+        """Give the run its time after the heal again, or it is blamed for more, and a mended core is, too."""
         plan = self.best.plan
-        blamed = {verdict.property_id for verdict in self.best.judgement.verdicts if not verdict.ok}
-        if plan.end_ms < plan.heal_ms + quiet_ms and not blamed <= AT_ONCE:
+        if plan.end_ms < plan.heal_ms + quiet_ms:
             outcome = self._run(replace(plan, end_ms=plan.heal_ms + quiet_ms))
             self.best = outcome if self.failure.seen_in(outcome.judgement) else self.best
         return self.progress
