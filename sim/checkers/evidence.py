@@ -275,6 +275,8 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
         elif isinstance(record, Completed):
             ended = running.pop(record.operation)
             _complete(ended, record)
+            if isinstance(ended, Request) and _may_have_met_itself(evidence, ended):
+                ended.outcome, ended.completed = Outcome.UNKNOWN, NEVER
             if without_deleted and isinstance(ended, Request) and ended.outcome is Outcome.OK:
                 _forget(evidence, ended.record)
                 _forget_late_deliveries(evidence, ended)
@@ -289,6 +291,13 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
         else:
             _note(evidence, record)
     return evidence
+
+
+def _may_have_met_itself(evidence: Evidence, request: Request) -> bool:
+    """Tell whether a deletion found nothing when leaders changed: it may have gone to two, and the first did it."""
+    if request.record.action not in DELETIONS or not request.error.endswith("not found"):
+        return False
+    return any(mark.mark is Mark.LED and mark.at >= request.invoked for mark in evidence.marks)
 
 
 def _asked_at(request: Request) -> Nanos:

@@ -18,6 +18,7 @@ from sim.faults import (
     ClockJump,
     Clog,
     DiskFull,
+    Kill,
     LameDuck,
     LostDisk,
     Partition,
@@ -31,10 +32,11 @@ from sim.faults import (
     StepDown,
 )
 from sim.histories.history import History
-from sim.histories.records import Logged
+from sim.histories.records import Completed, Logged
 from sim.plans.actions import (
     AddConsumer,
     AddStream,
+    Delete,
     DeleteMessages,
     PauseConsumer,
     Publish,
@@ -285,3 +287,27 @@ def test_a_snapshot_may_take_the_place_of_a_longer_log() -> None:
     plan = Plan(6_000, 20_000, faults, appending(publishers=4, every_ms=20, count=100), setup)
 
     assert run(SCENARIOS["raft_anything"], 3_923_002_265, plan).judgement.kind is Kind.OK
+
+
+def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there() -> None:
+    """The leader that was cut off carries it out when it is back, and the next one answers (CLU-PUB-005).
+
+    Found by ``anything``: M1 and W2 took the refusal to mean that the consumer was still there.
+    """
+    clients = (
+        AddStream(1_200, "S1", config={"retention": "interest"}),
+        AddConsumer(1_200, "S1", "d"),
+        Publish(0, "p1", 2, 20, stream="S1", subject="s1.a"),
+        Delete(3_794, "S1", "d"),
+    )
+    faults = (
+        Partition(3_301, 1_625),
+        StepDown(4_927, 150, 100),
+        Kill(1_738, 381, "n1"),
+        Partition(2_145, 1_684, ("n3",)),
+    )
+    setup = Setup(5, routes_end=True, quicker=8, snapshot_entries=20, snapshot_part=512)
+    outcome = run(SCENARIOS["anything"], 1_758_286_447, Plan(5_238, 13_238, faults, clients, setup))
+
+    assert "consumer not found" in [each.error for each in outcome.history.of(Completed)]
+    assert outcome.judgement.kind is Kind.OK
