@@ -218,9 +218,12 @@ class ConsumerHost(Worker):
             self.account.unsubscribe(subscription)
         self._subscriptions = []
         self._watch(b"")
+        decision, self._in_flight = self._in_flight, None
+        if decision is not None:  # requests that were to have their fill wait again, and are told like the others
+            for place in range(len(decision.messages)):
+                self.service.give_back(decision, place)
         self.service.close(reason)
         self.engine.timers.set(self._alarm, None)
-        self._in_flight = None
 
     def delete(self, answer: acks.Answer | None = None) -> None:
         """Propose that the consumer goes; another of its name is made only then, lest it gets what was for this one."""

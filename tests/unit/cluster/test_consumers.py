@@ -205,6 +205,21 @@ def test_who_waits_is_told_that_the_leader_went(net: ClusterNet, clients: list[C
     assert [message.headers.split(b"\r\n")[0] for message in client.messages] == [b"NATS/1.0 409 Leadership Change"]
 
 
+@pytest.mark.req("CLU-CON-002", "CON-PUL-017")
+@pytest.mark.parametrize("batch", [1, 3, 20])
+def test_who_was_about_to_be_served_is_told_too(net: ClusterNet, clients: list[Client], batch: int) -> None:
+    """The leader has chosen messages for the request, and goes before their delivery is committed."""
+    consume(clients[0])
+    leader = net.leader(STREAM)
+    client = next(client for client in clients if client.server == leader)
+    net.isolate(leader)
+    client.sub("waiting")
+    client.pub(NEXT, json.dumps({"batch": batch, "expires": 60 * SECOND}).encode(), "waiting")
+    net.run(30 * SECOND)
+
+    assert [message.headers.split(b"\r\n")[0] for message in client.messages] == [b"NATS/1.0 409 Leadership Change"]
+
+
 @pytest.mark.req("CLU-CON-001", "CON-PSH-001", "CON-PSH-002")
 def test_a_push_consumer_delivers_to_wherever_somebody_listens(net: ClusterNet, clients: list[Client]) -> None:
     """Messages are pushed to a subscriber on any server, from the time it is there, also by the next leader."""
