@@ -376,6 +376,8 @@ class ClusterLogs(Logs):
                 self._disk.replace(_left(group), b"%d" % revision)
             for name in files:
                 self._disk.remove(name)
+            if files:  # a power failure would bring them back, and the metadata may not name them any more by then
+                self._disk.sync_now()
 
     def forget_left(self) -> None:
         """Forget which groups we left: the metadata on the disk do not lead back to the time before that any more."""
@@ -422,6 +424,12 @@ class ClusterLogs(Logs):
         members, before = self.groups[META].raft.members.everybody(), self.short.get(assignment.group, [])
         had_it = [*before, *_servers(assignment.holders())]
         self.short[assignment.group] = [each for each in members if each in had_it and each not in assignment.peers]
+
+    def has_kept(self, assignment: AssignStream) -> bool:
+        with suppress(NotAllowed, Unreadable):  # then it stays, as where the revision is damaged
+            since = self._disk.read(_since(assignment)) if assignment.revision > 1 else b""
+            return since.isdigit() and int(since) < assignment.revision
+        return False
 
     def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
         if self._options.me in assignment.holders():

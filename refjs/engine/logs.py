@@ -62,6 +62,10 @@ class Logs(ABC):
     def clear_unborn(self, known: set[str]) -> None:  # noqa: B027 - as above
         """Remove what is left of logs that were announced so and whose groups are not ``known``: the server ended."""
 
+    def has_kept(self, assignment: AssignStream) -> bool:
+        """Tell whether the disk has a replica that this server came to keep in an earlier revision of the stream."""
+        return False
+
     def drop_deleted(self, known: set[str]) -> None:  # noqa: B027 - a lone server misses no deletion
         """Remove the logs of streams that were deleted while this server was down: a snapshot has ``known`` groups."""
 

@@ -243,6 +243,8 @@ class JetStream(AccountWatcher):
             for known in list(streams.assignments.values()):
                 if known.group not in wanted:
                     self._remove(RemoveStream(known.account, known.name))
+        for known in [each for each in self._dormant.values() if each.group not in wanted]:
+            self._delete_dormant(known)
         for group in [group for group in self._asleep if group not in wanted]:
             self._asleep.pop(group).delete()
         self._engine.logs.drop_deleted(set(wanted))
@@ -306,9 +308,7 @@ class JetStream(AccountWatcher):
                 removed = self._dormant.pop(key, None) if known is not None and entry.means(known) else None
                 if removed is not None:
                     self._forget_subjects(removed)
-                host = self._asleep.pop(removed.group, None) if removed is not None else None
-                if host is not None:
-                    host.delete()
+                    self._delete_dormant(removed)
             case _:
                 assert_never(entry)
         return None
@@ -328,6 +328,14 @@ class JetStream(AccountWatcher):
         taken = self._taken.setdefault(assignment.account, Interest())
         for subject in _subjects_of(assignment.config):
             taken.insert(subject, assignment.name)
+
+    def _delete_dormant(self, assignment: AssignStream) -> None:
+        """Remove what this server has of a sleeping stream: a replica, or files that it has not opened."""
+        host = self._asleep.pop(assignment.group, None)
+        if host is None:
+            self._engine.logs.drop_group(assignment)
+        else:
+            host.delete()
 
     def _let_go(self, assignment: AssignStream) -> None:
         """Remove the replica of a sleeping stream that others keep by now."""
@@ -369,9 +377,17 @@ class JetStream(AccountWatcher):
             return table.STREAM_SUBJECT_OVERLAP
         streams.assign(entry, config)
         self._engine.logs.placed(entry, 1)
-        if self._engine.logs.keeps(entry):
-            self._host(streams, entry, config)
+        self._take_up(streams, entry, config)
         return None
+
+    def _take_up(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
+        """Keep a replica where this server is to; one that it has from before is opened, to see whether it may go."""
+        logs = self._engine.logs
+        if logs.keeps(assignment) or logs.has_kept(assignment):
+            self._host(streams, assignment, config)
+            host = streams.hosts.get(assignment.name)
+            if host is not None and not logs.keeps(assignment, host.replica.revision):
+                self._forget(streams, host)
 
     def _host(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
         """Keep a replica of the stream on this server."""
@@ -452,8 +468,7 @@ class JetStream(AccountWatcher):
         streams.assign(assignment, config)
         host = streams.hosts.get(assignment.name)
         if host is None:
-            if self._engine.logs.keeps(assignment):
-                self._host(streams, assignment, config)
+            self._take_up(streams, assignment, config)
         elif self._engine.logs.keeps(assignment, host.replica.revision):
             self._engine.logs.follow(assignment)
             host.reassign(assignment, reply, kind)

@@ -1,4 +1,4 @@
-"""A stream that is deleted while a server is down leaves that server's disk, however it hears of it."""
+"""A stream that is deleted or moved while a server is down leaves that server's disk, however it hears of it."""
 
 from __future__ import annotations
 
@@ -49,13 +49,12 @@ def test_a_snapshot_of_the_metadata_tells_of_a_deletion() -> None:
 
 
 @pytest.mark.req("STR-DEL-001", "CLU-REC-001")
-def test_a_replica_that_was_given_up_meanwhile_goes_with_its_stream() -> None:
-    """The snapshot has the stream on other servers, so this one does not open its files."""
+def test_a_replica_that_was_given_up_meanwhile_goes() -> None:
+    """The snapshot has the stream on other servers, and no entry says that this one has left."""
     net, client, away = away_from_two_streams()
     client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["S"], "num_replicas": 1})
     net.run(20 * SECOND)
     outdate_the_log(net, client, away)
-    assert client.api("STREAM.DELETE.S")["success"]
-    net.run(SECOND)
 
     assert files(net, away, "S") == []
+    assert client.api("STREAM.INFO.S")["state"]["messages"] == 1
