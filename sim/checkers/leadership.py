@@ -223,8 +223,12 @@ def leader_due(evidence: Evidence, group: str = "") -> Nanos:
 
 
 def has_settled(evidence: Evidence) -> bool:
-    """Tell whether there was time after the heal to take servers in, to remove others, and to move their streams."""
-    return leader_due(evidence, META) + evidence.bounds.answer_ns <= evidence.ended_at
+    """Tell whether there was time after the heal to take servers in, to remove others, and to move their streams.
+
+    That begins anew with a rescue, for which the operator must wait until the old leader has given up.
+    """
+    rescues = [mark.at + evidence.bounds.leader_ns for mark in evidence.marks if mark.detail.startswith("rescued")]
+    return max([leader_due(evidence, META), *rescues]) + evidence.bounds.answer_ns <= evidence.ended_at
 
 
 def led_by_two(evidence: Evidence, stream: str, since: Nanos, until: Nanos) -> bool:

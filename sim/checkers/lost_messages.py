@@ -19,6 +19,8 @@ from sim.checkers.verdict import Kind, Verdict, conclude, seconds
 from sim.histories.records import Action, Conversed, Listed, Mark, Marked, Observed, Outcome, Position
 from sim.wording import counted
 
+ELSEWHERE: Final = "it was published to"
+"""What a finding of P4 says of another stream's message."""
 P3: Final = "no acknowledged publish is lost or altered, on any server"
 P4: Final = "every stored message was attempted, and not refused"
 P12: Final = "a copy has each message of its origin once, in its order"
@@ -81,13 +83,19 @@ def no_phantoms(evidence: Evidence) -> Verdict:
             recovered |= held & unacked
             if not held <= attempted:
                 findings += [
-                    f"{node.server} holds {value!r} as sequence {seq} of {stream}: nobody published it"
+                    f"{node.server} holds {value!r} as sequence {seq} of {stream}: {_whence(evidence, stream, value)}"
                     for seq, value in node.messages
                     if value not in attempted
                 ]
             if len(held) < len(node.messages):
                 findings += _held_too_often(node, publishes, evidence.sent_one_way(stream))
     return conclude("P4", P4, findings, examined=examined, note=_told_of(recovered))
+
+
+def _whence(evidence: Evidence, stream: str, value: str) -> str:
+    """Return where a value belongs that a stream should not hold."""
+    others = [name for name, all_of in evidence.publishes.items() if any(each.value == value for each in all_of)]
+    return next((f"{ELSEWHERE} {name}" for name in others if name != stream), "nobody published it")
 
 
 def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[str]:

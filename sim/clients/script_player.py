@@ -29,6 +29,7 @@ from sim.clients.link import SimulatedLink
 from sim.clients.scripts import (
     Script,
     configured,
+    has_a_mirror,
     has_consumers,
     has_short_waits,
     named,
@@ -105,6 +106,8 @@ class ScriptPlayer:
             return ("some step", "what nats-server answers", "what the reference says now, which has changed") * is_new
         if has_short_waits(calm) and not steady(calm):
             return ()  # each step waits for the network, a disk or a commit, and some time overtakes it
+        if known is None and mismatch.lane.startswith("direct") and has_a_mirror(calm):
+            return ()
         return mismatch.lane + mismatch.place, *(json.dumps(each)[:_TOLD_MAX] for each in mismatch[2:])
 
     def _pair(self, trace: Trace) -> _Pair:

@@ -36,8 +36,9 @@ _IN_MEMORY: Final = re.compile(
     rb'\+NXT|"mem_storage":true|"persist_mode":"async"|pinned_client|"flow_control"|STREAM\.RESTORE|STREAM\.SNAPSHOT'
 )
 """What may leave something behind that a server does not keep on disk."""
-_OF_ONE_SERVER: Final = re.compile(rb'"async"|num_replicas|"placement"|\{@|(LEADER|PEER|SERVER|META)\.')
-"""What a cluster answers otherwise: it has replicas and leaders, and its clocks are not the client's."""
+_OF_ONE_SERVER: Final = re.compile(rb'"async"|num_replicas|"placement"|\{@| 0 0 1 JAN|(LEADER|PEER|SERVER|META)\.')
+"""What a cluster answers otherwise: it has replicas and leaders, its clocks are not the client's, and
+its restarts take long enough for a schedule of the year's first minute, in which runs begin."""
 
 
 class Script(NamedTuple):
@@ -95,6 +96,11 @@ def suits_a_cluster(trace: Trace) -> bool:
 def has_consumers(trace: Trace) -> bool:
     """Tell whether something is delivered in a trace, to a client or to a stream that copies."""
     return _CONSUMING.search(msgspec.json.encode(trace)) is not None
+
+
+def has_a_mirror(trace: Trace) -> bool:
+    """Tell whether a stream mirrors another: chance may decide which of them answers a direct get."""
+    return b'"mirror"' in msgspec.json.encode(trace)
 
 
 def has_short_waits(trace: Trace) -> bool:

@@ -42,6 +42,7 @@ from refjs.engine.events import (
     Send,
     SyncDisk,
 )
+from refjs.engine.router import RouteTo
 from refjs.jetstream.api.jetstream import JetStream
 from refjs.raft.config import RaftRules
 from refjs.raft.messages import Members, Snapshot
@@ -94,6 +95,8 @@ class _Way:
         self.pipe = pipe
         self.messages: list[PeerMessage] = []
         """What is told in one turn, and goes together."""
+        self.generation = 0
+        """Which process of the server the pipe led to when it was last open."""
 
 
 @final
@@ -353,6 +356,13 @@ def _written_and_read(messages: list[PeerMessage]) -> list[PeerMessage]:
     return [codec.decode(b"".join(codec.pieces_of(message, writing)), reading) for message in messages]
 
 
+def _arrive_late(server: Server[NodeEvent], generation: int, messages: list[PeerMessage]) -> None:
+    """Hand over what a route has held up; messages of clients are lost with the process that they were meant for."""
+    left = [each for each in messages if server.generation == generation or not isinstance(each, RouteTo)]
+    if left:
+        server.receive(PeersReceived(left))
+
+
 def _send(way: _Way, event: NodeEvent) -> None:
     """Let a server notice something of a route, in order with what comes over it."""
     assert way.pipe is not None
@@ -471,6 +481,11 @@ class JetStreamCluster(Served):
             self._servers[server].receive(Retiring())
         self._servers[server].receive(Announced(Announcement(lame_duck=True)))
 
+    def operate(self, server: str, *, up: bool) -> None:
+        """Conversations count on what served ones do: the others notice at once that a process has ended."""
+        self._routes_end = True
+        super().operate(server, up=up)
+
     def configure(self, server: str, settings: Settings) -> None:
         """Change the configuration of a server."""
         if isinstance(settings, AccountSettings):
@@ -569,6 +584,11 @@ class JetStreamCluster(Served):
             messages = _written_and_read(messages)
         event = PeerReceived(messages[0]) if len(messages) == 1 else PeersReceived(messages)
         deliver: Deliver = Arrival(way.server, event)
+        if self.as_served and way.pipe is not None:
+            if way.link.cuts or way.link.clogs:
+                deliver = partial(_arrive_late, way.server, way.generation, messages)
+            else:
+                way.generation = way.server.generation
         if self.footage is not None:
             for message in messages:
                 deliver = self.footage.follow(way.source, way.server.name, of_peer(message), deliver)

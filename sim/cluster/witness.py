@@ -97,6 +97,7 @@ class Seen:
         "noted",
         "raft",
         "saved",
+        "saved_by",
         "server",
         "syncing",
         "term",
@@ -120,6 +121,7 @@ class Seen:
         self.durable = 0
         self.syncing: dict[int, int] = {}  # up to where each sync under way reaches
         self.ballot = self.saved = _NO_BALLOT  # as it was last seen, and as the disk has it
+        self.saved_by = 0  # the sync that has put it there
         self.due: dict[int, int] = {}  # what was committed in each term when its disk was found to lack something
 
     def cut_to(self, index: int) -> None:
@@ -147,7 +149,8 @@ class _Syncing:
         for seen in self._late:
             seen.durable = max(seen.durable, seen.syncing.pop(self._number, 0))
         for seen, ballot in self._ballots:
-            seen.saved = ballot
+            if self._number > seen.saved_by:  # of two syncs the earlier may end last
+                seen.saved, seen.saved_by = ballot, self._number
         self._done()
 
 

@@ -8,12 +8,14 @@ from typing import Final, TypeAlias
 
 from sim.checkers.catalogue import PROPERTY_IDS, judge
 from sim.checkers.evidence import Bounds, Evidence, collect
+from sim.checkers.lost_messages import ELSEWHERE
 from sim.checkers.verdict import Judgement, Kind, Verdict, conclude
 from sim.clients.administrator import FLOOR_EVERY_NS
 from sim.clients.puller import LATE_NS
+from sim.faults import MisdirectedWrites
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed
-from sim.plans.plan import plan_of
+from sim.plans.plan import Plan, plan_of
 from sim.scenarios.survivable_faults import survivable
 from sim.world.setup import Setup
 
@@ -79,10 +81,10 @@ def _judge(history: History, properties: Iterable[str]) -> Judgement:
     if plan is None:
         return judgement
     cover = survivable(plan, plan.setup or Setup())
-    if cover.survivable or not any(not v.ok and v.property_id in LOSSES for v in judgement.verdicts):
+    if cover.survivable or not any(_is_a_loss(verdict, plan) for verdict in judgement.verdicts):
         return judgement
     why = "; ".join(cover.reasons)
-    return Judgement(tuple(_excused(verdict, why) for verdict in judgement.verdicts))
+    return Judgement(tuple(_excused(verdict, why, plan) for verdict in judgement.verdicts))
 
 
 def _bounds(history: History) -> Bounds:
@@ -105,7 +107,18 @@ def _bounds(history: History) -> Bounds:
     return bounds
 
 
-def _excused(verdict: Verdict, why: str) -> Verdict:
-    if verdict.ok or verdict.property_id not in FOLLOWS:
+def _is_a_loss(verdict: Verdict, plan: Plan) -> bool:
+    return not verdict.ok and (verdict.property_id in LOSSES or _is_misdirected(verdict, plan))
+
+
+def _is_misdirected(verdict: Verdict, plan: Plan) -> bool:
+    """Tell whether a lone server holds messages of other streams, which its disk may have put there unnoticeably."""
+    is_alone = (plan.setup or Setup()).servers == 1
+    strays = is_alone and any(isinstance(fault, MisdirectedWrites) for fault in plan.faults)
+    return strays and verdict.property_id == "P4" and all(ELSEWHERE in finding for finding in verdict.findings)
+
+
+def _excused(verdict: Verdict, why: str, plan: Plan) -> Verdict:
+    if verdict.ok or (verdict.property_id not in FOLLOWS and not _is_misdirected(verdict, plan)):
         return verdict
     return replace(verdict, kind=Kind.ALLOWED_LOSS, note=why)

@@ -109,6 +109,11 @@ class Server(Generic[E]):
         """Put the software on the server."""
         self._machine = machine
 
+    @property
+    def generation(self) -> int:
+        """How often its process has ended."""
+        return self._generation
+
     def now(self) -> Nanos:
         """Return what the server's clock shows."""
         return self.clock.shows(self._world.now)

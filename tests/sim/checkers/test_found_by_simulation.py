@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import groupby
+from pathlib import Path
 from typing import final
 
 import pytest
@@ -12,6 +13,7 @@ from refjs.types.units import SECOND, ServerId
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
 from sim.cluster.witness import Seen, Witness
+from sim.commands.plan_commands import follow
 from sim.faults import (
     Bridge,
     ClockDrift,
@@ -45,7 +47,7 @@ from sim.plans.actions import (
     Update,
     appending,
 )
-from sim.plans.plan import Plan
+from sim.plans.plan import Plan, load_plan
 from sim.scenarios.judgement import judge_run
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
@@ -311,3 +313,12 @@ def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there() -> 
 
     assert "consumer not found" in [each.error for each in outcome.history.of(Completed)]
     assert outcome.judgement.kind is Kind.OK
+
+
+FOUND = sorted(Path(__file__).with_name("found").glob("*.yaml"))
+
+
+@pytest.mark.parametrize("path", FOUND, ids=lambda path: path.stem)
+def test_what_an_exploration_objected_to_holds(path: Path) -> None:
+    """Each plan is the small one of an objection; its first line says what was wrong, with the core or a judge."""
+    assert follow(load_plan(path)).judgement.kind in {Kind.OK, Kind.ALLOWED_LOSS}
