@@ -51,8 +51,9 @@ class SnapshotTransfer:
         """Take what was not answered for lost.
 
         Where the last answer told of fewer parts than an earlier one, the follower was restarted and has lost them.
+        Where it told of all, its acceptance is lost, and the last part asks for another.
         """
-        self.sent = self.held = self._told
+        self.sent = self.held = min(self._told, self.parts - 1)
 
     def fork(self) -> SnapshotTransfer:
         """Return an independent copy, which shares the snapshot."""
