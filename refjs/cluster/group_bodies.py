@@ -89,8 +89,9 @@ class GroupBodies(BodyStore):
         version = reader.u64()
         if version != _VERSION:  # nothing was changed yet
             raise DiskError(f"the log of a stream begins with a state of version {version}, known: {_VERSION}")
-        replica = Replica.from_index(reader.blob(), profile, self)
-        self.segments.resume(reader)
+        index = reader.blob()
+        self.segments.resume(reader)  # first: where a part of the index is lost, its other pages are written anew
+        replica = Replica.from_index(index, profile, self)
         self._saved = replica.stream.store.last_seq
         return replica
 
