@@ -163,13 +163,25 @@ def _abandoned(evidence: Evidence, interest: Interest, due: list[Publish]) -> li
     given, led = _unanswered(evidence, interest), leader_due(evidence)
     limit, bound = evidence.ended_at - interest.terms.longest_wait(), evidence.bounds.leader_ns
     overdue = {seq: each.last for seq, each in given.items() if max(each.heard_at + bound, led) < limit}
-    over = given_up(evidence, interest, overdue)
+    over = given_up(evidence, interest, overdue) | _in_line(evidence, interest, overdue)
     return [
         f"{publish} was delivered to {interest.name} at {seconds(overdue[publish.seq].at)}, never acknowledged, and "
         "never delivered again"
         for publish in due
         if publish.seq in overdue and publish.seq not in over
     ]
+
+
+def _in_line(evidence: Evidence, interest: Interest, overdue: dict[Seq, Delivered]) -> set[Seq]:
+    """Return what has not had its turn: until the end, slow clients were given again what had been due before it."""
+    previous: dict[Seq, Delivered] = {}
+    turn = NEVER
+    for each in evidence.delivered:
+        if each.consumer == interest.name:
+            if each.seq in previous and each.at >= evidence.ended_at - STILL_AT_WORK_NS:
+                turn = previous[each.seq].consumer_seq
+            previous[each.seq] = each
+    return {seq for seq, last in overdue.items() if last.consumer_seq > turn}
 
 
 def given_up(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered]) -> set[Seq]:
