@@ -130,7 +130,8 @@ def test_a_folder_holds_what_was_new_and_takes_one_exploration_at_a_time(tmp_pat
 
 def test_the_command_explores_and_goes_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """It ends when its budget is spent, and a second one knows the plans of the first."""
-    words = ["sim", "explore", "--runs", "3", "--jobs", "1", "--seed", "1", "--out", str(tmp_path / "found")]
+    budget = "--runs", "3", "--jobs", "1", "--seed", "1"
+    words = ["sim", "explore", "--scenario", "raft_anything", *budget, "--out", str(tmp_path / "found")]
 
     main(words)
     first = capsys.readouterr()

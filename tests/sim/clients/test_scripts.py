@@ -61,9 +61,9 @@ def test_neither_a_loss_of_power_nor_one_of_a_disk_changes_an_answer(ending: End
 
 
 def test_a_plan_is_shrunk_to_the_script_that_goes_wrong() -> None:
-    """Here the first, for all of them count bytes."""
+    """Here the first, for all of them tell when the last message came."""
     scripts = ACKS, "streams/requests/delete-99/full/memory", WAITING
-    with swapped(left_out("refjs.stream.store", "self.bytes += ")):
+    with swapped(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         *_, last = shrink(played(1, *scripts), lambda plan: run(SCENARIOS["scripts"], plan.seed or 0, plan))
 
     assert [action.scripts for action in last.best.plan.clients or () if isinstance(action, Play)] == [(ACKS,)]
@@ -79,7 +79,7 @@ def test_what_only_a_restart_shows_is_found() -> None:
 
 def test_a_reference_that_goes_wrong_does_not_take_the_judge_along() -> None:
     """Where the simulated server and the reference have the same fault, what was recorded tells it."""
-    with swapped(left_out("refjs.stream.store", "self.bytes += ")):
+    with swapped(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         (finding,) = findings(played(1, "streams/requests/delete-99/full/memory"))
 
     assert "what nats-server answers" in finding
