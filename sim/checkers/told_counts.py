@@ -215,13 +215,14 @@ def _places(deliveries: list[Delivered]) -> list[tuple[Delivered, Seq, Seq]]:
     first = NEVER
     for delivered in reversed(deliveries):
         following.append(first)
-        first = delivered.seq if delivered.delivery == 1 else first
+        first = min(first, delivered.seq) if delivered.delivery == 1 else first
     places: list[tuple[Delivered, Seq, Seq]] = []
     highest = 0
     for delivered, after in zip(deliveries, reversed(following), strict=True):
         if delivered.delivery == 1:
             highest = delivered.seq
-        places.append((delivered, highest, highest if delivered.delivery == 1 else max(highest, after - 1)))
+        ends = highest, highest if delivered.delivery == 1 else after - 1  # whether it may go back is for C1 to say
+        places.append((delivered, min(ends), max(ends)))
     return places
 
 

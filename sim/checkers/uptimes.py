@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, final
 
-from refjs.types.units import Nanos
+from refjs.types.units import MILLISECOND, Nanos
 from sim.histories.records import Mark, Marked
+from sim.world.world import NEVER
 
 _BEGINS: Final = frozenset({Mark.STARTED, Mark.LEFT})
 _ENDS: Final = frozenset({Mark.KILLED, Mark.POWER_FAILED, Mark.WIPED})
+_RESENT_NS: Final[Nanos] = 250 * MILLISECOND
+"""So long after a cut is healed TCP has sent again what it held up."""
 
 
 @final
@@ -48,20 +51,28 @@ def overtaken_and_back(marks: Iterable[Marked], stream: str, before: Nanos) -> l
     """Return the times from when a leader of a stream was overtaken without knowing it, until it led again.
 
     Each begins so long ``before`` the other one's election.  What was published then may have been on its way to both,
-    and the first takes it if it leads again when it arrives (CLU-PUB-005).
+    and the first takes it if it leads again when it arrives (CLU-PUB-005).  So does one that hands over while
+    what a cut has held up is still on its way: then the time begins with that cut.
     """
     leading: dict[str, Nanos | None] = {}  # since when each that believes it leads is overtaken
     deposed: dict[str, Nanos] = {}
     found: list[tuple[Nanos, Nanos]] = []
+    cuts: dict[str, tuple[Nanos, Nanos]] = {}  # when each was last cut off, and until when that holds anything up
     for mark in marks:
         if mark.mark in _ENDS:
             leading.pop(mark.server, None)
+        elif mark.mark is Mark.CUT:
+            cuts[mark.server] = mark.at, NEVER
+        elif mark.mark is Mark.HEALED and mark.server in cuts:
+            cuts[mark.server] = cuts[mark.server][0], mark.at + _RESENT_NS
         elif f"/{stream}-" not in mark.group:
             continue
         elif mark.mark is Mark.LED:
             leading = {server: since or mark.at for server, since in leading.items()} | {mark.server: None}
             if mark.server in deposed:
                 found.append((deposed.pop(mark.server) - before, mark.at))
-        elif mark.mark is Mark.DEPOSED and (since := leading.pop(mark.server, None)):
-            deposed[mark.server] = since
+        elif mark.mark is Mark.DEPOSED:
+            cut, until = cuts.get(mark.server, (0, 0))
+            if since := leading.pop(mark.server, None) or (cut if mark.at < until else 0):
+                deposed[mark.server] = since
     return found

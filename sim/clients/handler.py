@@ -116,6 +116,8 @@ class Handler:
 
     def _answer(self, reply: Subject, delivery: int) -> None:
         """Answer a message when the work on it is done; what comes again is soon done, so that there is an end."""
+        if reply not in self._in_hand:  # a server that had lost the delivery has made the same one again
+            return
         seq, first = self._in_hand.pop(reply), delivery == 1
         kind: Reply = "ack"
         if _is_one_in(self._action.ignore_one_in, seq) or (first and _is_one_in(self._action.forget_one_in, seq)):
