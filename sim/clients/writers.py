@@ -87,6 +87,7 @@ class Burster:
         self._action = action
         self._session = app.session(action.client, self._connected, number)
         self._connections = 0
+        self._under_way: set[int] = set()
         self._count = 0
         self._stopped = False
 
@@ -104,6 +105,8 @@ class Burster:
         """End without a word; what is under way is of unknown outcome."""
         self.up = False
         self._session.crash()
+        for operation in sorted(self._under_way):
+            self._ended(operation, NoAnswer.DISCONNECTED)
 
     def _connected(self) -> None:
         self._connections += 1
@@ -151,18 +154,21 @@ class Burster:
         self._app.history.add(
             Invoked(now, client, operation, self._action.stream, value, batch=batch, connection=connection)
         )
+        self._under_way.add(operation)
         return value, operation
 
     def _subject(self) -> bytes:
         return f"{self._action.stream.lower()}.burst".encode()
 
     def _ended(self, operation: int, answer: Answer) -> None:
+        self._under_way.remove(operation)
         outcome, seq, error = outcome_of(answer)
         self._app.history.complete(self._action.client, operation, outcome, seq=seq, error=error)
 
     def _committed(self, operations: list[int], answer: Answer) -> None:
         """Record what became of a batch; its acknowledgement names the sequence of its last message."""
         outcome, seq, error = outcome_of(answer)
+        self._under_way.difference_update(operations)
         for behind, operation in enumerate(reversed(operations)):
             place = seq - behind if seq else 0
             self._app.history.complete(self._action.client, operation, outcome, seq=place, error=error)
