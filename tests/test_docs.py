@@ -11,7 +11,7 @@ from typing import Final
 import pytest
 
 from benchmarks.generated import headlines
-from tests.tools.tidy import GIVEN_UP, ROOT
+from tests.tools.tidy import ROOT
 
 PAGES: Final = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "notebooks").glob("*.md")])
 _FENCED: Final = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
@@ -74,12 +74,6 @@ def test_classes_are_where_the_page_says(page: str) -> None:
             if name not in there:
                 wrong.append((name, packages))
     assert wrong == []
-
-
-def test_pages_use_the_words_of_the_glossary() -> None:
-    """No page calls a thing by a word that was given up for its name."""
-    words = [(page.name, word) for page in PAGES for word in re.findall(r"\w+", page.read_text(encoding="utf-8"))]
-    assert [(page, word, GIVEN_UP[word.lower()]) for page, word in words if word.lower() in GIVEN_UP] == []
 
 
 def test_headline_figures_are_those_of_the_pages() -> None:

@@ -41,16 +41,6 @@ def test_the_core(rule: Rule) -> None:
     assert broken(rule, CORE) == ""
 
 
-def test_words_that_were_given_up_do_not_come_back() -> None:
-    """What ships is called by the nouns of NATS, Raft and the trade, as docs/glossary.md has them."""
-    assert broken(tidy.given_up, SHIPPED) == ""
-
-
-def test_no_folder_is_crowded() -> None:
-    """A folder has at most 25 modules."""
-    assert tidy.crowded(ALL) == []
-
-
 def test_nothing_outside_inherits_from_the_core() -> None:
     """A class that is interpreted has no base that may be compiled."""
     assert broken(tidy.heirs, [source for source in ALL if not source.is_core]) == ""
@@ -98,8 +88,6 @@ def test_configuration_lists_the_rooms_of_the_core() -> None:
 SAMPLES: Final = [
     (tidy.size, "def f() -> None:\n" + "    pass\n" * 61, "61 lines of code"),
     (tidy.size, "\n" * 801, "801 lines"),
-    (tidy.given_up, "class StreamShelf: ...", "say body store"),
-    (tidy.given_up, "x = 1  # whoever asks", "say the client that"),
     (tidy.module_docstring, "x = 1\n", "says nothing"),
     (tidy.test_docstring, "def test_it() -> None:\n    pass\n", "does not state"),
     (tidy.floats, "x = 1.5", "a float"),

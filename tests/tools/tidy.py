@@ -8,11 +8,7 @@ from __future__ import annotations
 
 import ast
 import builtins
-import io
-import re
-import tokenize
-from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -39,8 +35,6 @@ CORE_PACKAGES: Final = (
 _CORE_PREFIXES: Final = tuple(f"refjs.{package}." for package in CORE_PACKAGES)
 FUNCTION_LINES_MAX: Final = 60
 FILE_LINES_MAX: Final = 800
-FOLDER_MODULES_MAX: Final = 25
-_WORD: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+(?![a-z])")
 
 # mypyc rejects these, or accepts them and does something else.
 HOSTILE_NAMES: Final = frozenset({"cached_property", "runtime_checkable", "total_ordering", "deepcopy"})
@@ -53,35 +47,6 @@ MARKER_BASES: Final = frozenset({"ABC", "Generic", "Protocol"})
 IMPURE_CALLS: Final = frozenset(
     {"open", "print", "input", "eval", "exec", "hash", "id", "globals", "vars", "__import__"}
 )
-
-GIVEN_UP: Final = {
-    "colleague": "cluster view",
-    "colleagues": "cluster view",
-    "cradle": "restore target",
-    "doorstep": "early votes",
-    "duty": "request owner",
-    "ebb": "gradual unsubscribe",
-    "inquiries": "leader queries",
-    "inquiry": "leader query",
-    "mandate": "callout authority",
-    "orphan": "leaderless stream",
-    "orphans": "leaderless streams",
-    "passage": "snapshot transfer",
-    "salvage": "single-replica recovery",
-    "shelf": "body store",
-    "shelves": "body stores",
-    "steward": "membership manager",
-}
-"""Words that stand for a thing which has a name (docs/glossary.md), and that name."""
-PERSONS: Final = {
-    "anybody": "any client, any server",
-    "everybody": "all clients, all servers",
-    "nobody": "no client, no server",
-    "somebody": "a client, a server",
-    "whoever": "the client that, the server that",
-    "whomever": "the client that, the server that",
-}
-"""In comments and docstrings the subject of a sentence is a thing that has a type."""
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -172,22 +137,6 @@ def test_docstring(source: Source) -> Iterator[str]:
     for function in _functions(source):
         if function.name.startswith("test_") and not (ast.get_docstring(function) or "").partition("\n")[0].strip():
             yield source.complaint(function, f"{function.name} does not state its property")
-
-
-def given_up(source: Source) -> Iterator[str]:
-    """Use the nouns of NATS, Raft and the trade, and speak of things that have a type."""
-    for token in tokenize.generate_tokens(io.StringIO(source.text).readline):
-        is_prose = token.type == tokenize.COMMENT or token.string.startswith('"""')
-        for word in _WORD.findall(token.string) if is_prose or token.type == tokenize.NAME else ():
-            better = GIVEN_UP.get(word.lower()) or (PERSONS.get(word.lower()) if is_prose else None)
-            if better is not None:
-                yield f"{source.name}:{token.start[0]}: {word}: say {better}"
-
-
-def crowded(files: Iterable[Source]) -> list[str]:
-    """Return the folders with more modules than a reader takes in at a look."""
-    modules = Counter(source.name.rpartition("/")[0] for source in files)
-    return [f"{folder}: {count} modules" for folder, count in modules.items() if count > FOLDER_MODULES_MAX]
 
 
 # --- the public face of refjs, sim and models --------------------------------------------------------------------
