@@ -3,4 +3,4 @@
 ``docs/architecture.md`` shows the layers; imports point downwards only.
 """
 
-__version__ = "0.1.0"
+__version__ = "0.3.0"
