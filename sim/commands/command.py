@@ -1,7 +1,15 @@
 """``refjs sim``: run a scenario, run many, judge a recorded history.
 
-Exit codes: 0 every property held, 2 the input was bad, 3 a safety property was violated, 4 only a liveness property
-was; 130 after an interrupt, with what had been done by then.
+Exit codes:
+
+- 0: every checked property held.
+- 1: ``replay`` or ``diff`` found that two histories differ.
+- 2: the input was invalid.
+- 3: a safety property was violated.
+- 4: only liveness properties were violated.
+- 5: the run was stuck: simulated time stopped advancing, or the clients could never start.
+- 6: acknowledged messages were lost to faults that no cluster of that size can survive.
+- 130: the command was interrupted; the work completed so far is kept.
 """
 
 from __future__ import annotations
@@ -83,6 +91,7 @@ def _add_plan_commands(commands: SubParsers) -> None:
     again = _command(commands, "replay", "run what was kept again: does it come to the same?", "replay plan.yaml")
     again.add_argument("file", type=Path, metavar="FILE", help="a plan or a history")
     again.add_argument("--json", action="store_true", help="print the verdicts as one JSON object")
+    _verbose(again)
     again.set_defaults(sim_run=_later("plan_commands", "replay"))
     less = _command(commands, "shrink", "make a failing plan as small as it goes", "shrink failing.yaml")
     which = "a plan, a history, or with --seed a scenario, your own as FILE.py:NAME"
@@ -149,6 +158,11 @@ def _output(parser: ArgumentParser) -> None:
     parser.add_argument("--picture", type=Path, metavar="FILE", help="draw the run (.png, .svg or .pdf)")
     parser.add_argument("--report", type=Path, metavar="FILE", help="write a page that shows everything (.html)")
     parser.add_argument("--story", action="store_true", help="tell what happened in a few sentences")
+    _verbose(parser)
+
+
+def _verbose(parser: ArgumentParser) -> None:
+    parser.add_argument("-v", "--verbose", action="store_true", help="also print the verdict on every property")
 
 
 def _profile(parser: ArgumentParser) -> None:

@@ -97,7 +97,7 @@ def replay(args: Namespace) -> int:
         print(as_json(outcome.judgement, outcome.history, **more))
     else:
         console = Console(highlight=False)
-        show(console, outcome.judgement)
+        show(console, outcome.judgement, verbose=args.verbose)
         if same:
             console.print(f"the same history, byte for byte: {kept.fingerprint[:16]}")
         elif kept.fingerprint:

@@ -10,18 +10,20 @@ from typing import Final
 from rich.console import Console
 from rich.text import Text
 
+from refjs.types.units import SECOND
 from sim.bad_input import BadInputError
-from sim.checkers.verdict import Judgement, seconds
+from sim.checkers.verdict import Judgement
 from sim.commands.plan_commands import judge_again, with_result
 from sim.commands.verdict_table import as_json, show
 from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
-from sim.histories.records import Ended
+from sim.histories.records import Ended, Invoked
 from sim.pictures import story
 from sim.plans.plan import BadPlanError, load_plan
 from sim.report import page
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, complete, draw_plan, run, with_profile
+from sim.wording import counted
 
 _PICTURES: Final = (".png", ".svg", ".pdf")
 _OUTPUTS: Final = ("save_plan", "history", "picture", "report")
@@ -49,7 +51,7 @@ def run_one(args: Namespace) -> int:
     if args.json:
         print(as_json(outcome.judgement, outcome.history, scenario=outcome.scenario, seed=outcome.seed))
     else:
-        _tell(scenario, outcome)
+        _print_run(scenario, outcome, verbose=args.verbose)
         _narrate(args, outcome.history, outcome.judgement)
     return outcome.judgement.exit_code
 
@@ -63,7 +65,7 @@ def judge_file(args: Namespace) -> int:
     if args.json:
         print(as_json(judgement, history))
     else:
-        show(Console(highlight=False), judgement)
+        show(Console(highlight=False), judgement, verbose=args.verbose)
         _narrate(args, history, judgement)
     return judgement.exit_code
 
@@ -97,6 +99,7 @@ def _check_outputs(args: Namespace) -> None:
 
 def _narrate(args: Namespace, history: History, judgement: Judgement) -> None:
     if args.story:
+        print()
         for paragraph in story.tell(history, judgement):
             Console(highlight=False).print(paragraph, markup=False)
 
@@ -112,15 +115,24 @@ def _keep(args: Namespace, history: History, judgement: Judgement, question: str
         page.save(history, args.report, judgement, question)
 
 
-def _tell(scenario: Scenario, outcome: Run) -> None:
-    console = Console(highlight=False)
-    console.print(Text.assemble((f"{outcome.scenario}, seed {outcome.seed}: ", "bold"), scenario.question))
-    for fault in outcome.plan.faults:
-        never = "" if fault.at_ms < outcome.plan.heal_ms else " (never: all is mended by then)"
-        console.print(f"  {describe(fault)}{never}", style="dim")
-    show(console, outcome.judgement)
+def _print_run(scenario: Scenario, outcome: Run, *, verbose: bool) -> None:
+    """Print the verdict and a short summary; ``verbose`` adds the property table and the faults."""
+    console, plan = Console(highlight=False), outcome.plan
+    show(console, outcome.judgement, verbose=verbose)
+    heading = Text.assemble((f"{outcome.scenario}, seed {outcome.seed}: ", "bold"), scenario.question)
+    console.print(heading, soft_wrap=True)
+    for fault in plan.faults:
+        is_skipped = fault.at_ms >= plan.heal_ms
+        if verbose or is_skipped:
+            why = " (skipped: it is scheduled at or after heal_ms)" if is_skipped else ""
+            console.print(Text(f"  {describe(fault)}{why}", style="dim"), soft_wrap=True)
+    sizes = [
+        counted((plan.setup or scenario.setup).servers, "server"),
+        counted(sum(fault.at_ms < plan.heal_ms for fault in plan.faults), "fault"),
+        counted(sum(1 for _ in outcome.history.of(Invoked)), "publish"),
+    ]
+    speed = f"{outcome.simulated_ns / SECOND:,.0f} s simulated in {outcome.cpu_seconds:.2f} s of CPU time"
+    console.print(f"{', '.join(sizes)}; {speed}", style="dim", soft_wrap=True)
     ended = next(outcome.history.of(Ended), None)
-    unseed = "" if ended is None else f", unseed {ended.unseed}"
-    speed = f"{outcome.cpu_seconds:.2f} s of one core, {outcome.speed:,.0f} times real time"
-    same = f"history {outcome.history.fingerprint()[:16]}{unseed}"
-    console.print(f"{seconds(outcome.simulated_ns)} in {speed}; {same}", style="dim")
+    unseed = f", unseed {ended.unseed}" if verbose and ended is not None else ""
+    console.print(f"history fingerprint {outcome.history.fingerprint()[:16]}{unseed}", style="dim")

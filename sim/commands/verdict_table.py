@@ -9,11 +9,9 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.scope import is_judged, not_judged, summary, why_not
 from sim.checkers.verdict import Judgement, Kind, Verdict
 from sim.histories.history import History
-from sim.wording import listed
 
 COLORS: Final = {
     Kind.OK: "green",
@@ -24,27 +22,33 @@ COLORS: Final = {
 }
 
 
-_NAMED: Final = 5
-"""How many properties without a row are named; the JSON has all."""
+def show(console: Console, judgement: Judgement, *, verbose: bool = False) -> None:
+    """Print the verdict, the violations and a count of the checked properties; ``verbose`` adds the property table."""
+    console.print(Text.assemble("verdict: ", (judgement.kind.value, COLORS[judgement.kind])))
+    for verdict in judgement.verdicts:
+        for finding in verdict.findings:
+            console.print(Text.assemble((f"{verdict.property_id}: ", COLORS[verdict.kind]), finding), soft_wrap=True)
+    for note in dict.fromkeys(v.note for v in judgement.verdicts if v.kind is Kind.ALLOWED_LOSS and v.note):
+        console.print(Text(f"No cluster could prevent this loss: {note}."), soft_wrap=True)
+    if verbose:
+        console.print(_table(judgement))
+    hint = "" if verbose else " (--verbose lists them)"
+    counts = summary(judgement)
+    console.print(Text(f"{counts[0].upper()}{counts[1:]}{hint}."), soft_wrap=True)
 
 
-def show(console: Console, judgement: Judgement) -> None:
-    """Print a judgement: a line for each property, then what was found, then the verdict."""
+def _table(judgement: Judgement) -> Table:
+    """Return a row for every property, including those that the run did not check."""
     table = Table(box=None, pad_edge=False)
     for title in ("property", "verdict", "examined", "what must hold"):
         table.add_column(title, justify="right" if title == "examined" else "left")
     for verdict in judgement.verdicts:
-        table.add_row(verdict.property_id, _word(verdict), f"{verdict.examined:,}", _title(verdict))
-    console.print(table)
-    for verdict in judgement.verdicts:
-        for finding in verdict.findings:
-            console.print(Text.assemble((f"{verdict.property_id}: ", COLORS[verdict.kind]), finding))
-    said, absent = summary(judgement), not_judged(judgement).keys() - {v.property_id for v in judgement.verdicts}
-    without = [name for name in PROPERTY_IDS if name in absent]
-    names = listed(without) if 0 < len(without) <= _NAMED else f"{len(without)} of them"
-    why = f" ({names}: {not_judged(judgement)[without[0]]})" if without else ""
-    console.print(f"{said[0].upper()}{said[1:]}{why}.")
-    console.print(Text.assemble("verdict: ", (judgement.kind.value, COLORS[judgement.kind])))
+        table.add_row(Text(verdict.property_id), _word(verdict), f"{verdict.examined:,}", Text(_title(verdict)))
+    present = {verdict.property_id for verdict in judgement.verdicts}
+    for name, reason in not_judged(judgement).items():
+        if name not in present:
+            table.add_row(name, Text("not judged", style="dim"), "0", f"({reason})")
+    return table
 
 
 def _word(verdict: Verdict) -> Text:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from refjs.cli.main import main
+from sim.checkers.catalogue import PROPERTY_IDS
 from sim.faults import Kill, Partition
 from sim.histories.history import load
 from sim.plans.plan import Plan, parse_plan
@@ -70,6 +71,21 @@ def test_a_run_keeps_its_history_its_plan_and_its_picture(
     assert main(["sim", "judge", str(history), "--json"]) == 0
     again = {verdict["id"]: verdict for verdict in json.loads(capsys.readouterr().out)["properties"]}
     assert [again[verdict["id"]] for verdict in told["properties"]] == told["properties"]
+
+
+def test_the_verdict_comes_first_and_the_table_needs_verbose(quick: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The default output is a few lines; ``--verbose`` adds a row for every property and a line for every fault."""
+    words = ["sim", "run", "raft_group", "--plan", str(quick)]
+    assert main(words) == 0
+    short = capsys.readouterr().out.splitlines()
+    assert (short[0], len(short)) == ("verdict: ok", 5)
+    assert short[3].startswith("3 servers, 2 faults, ")
+
+    assert main([*words, "--verbose"]) == 0
+    full = capsys.readouterr().out
+    assert full.startswith("verdict: ok\n")
+    assert {line.split()[0] for line in full.splitlines() if line.strip()} >= PROPERTY_IDS.keys()
+    assert "n2 is killed" in full
 
 
 def test_a_bad_history_is_told_by_the_exit_code(tmp_path: Path, quick: Path) -> None:

@@ -28,7 +28,7 @@ def test_the_example_is_judged_as_the_page_says(tmp_path: Path) -> None:
     judgement = judge(load(tmp_path / "history.jsonl"))
 
     said = [f"{v.property_id}: {finding}" for v in judgement.verdicts for finding in v.findings]
-    assert [*said, f"verdict: {judgement.kind}"] == output.splitlines()[1:]
+    assert [f"verdict: {judgement.kind}", *said] == output.splitlines()[1:]
 
 
 def test_the_list_of_the_readme_is_caught(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
