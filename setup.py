@@ -1,33 +1,40 @@
-"""Builds refjs: its core in C where there is a C compiler, and otherwise in Python, which does the same more slowly.
+"""Build refjs, with a compiled core if a C compiler is available.
 
-``REFJS_CORE=compiled`` or ``REFJS_CORE=python`` asks for one of them.  mypyc compiles what ``[tool.refjs.core]`` in
-``pyproject.toml`` names; the sources are installed, too, for readers and type checkers.  An editable installation runs
-the sources, which would otherwise not be what runs.
+The interpreted core behaves the same, but more slowly.  ``REFJS_CORE=compiled`` or ``REFJS_CORE=python`` selects one
+of the two.  mypyc compiles the modules that ``[tool.refjs.core]`` in ``pyproject.toml`` lists.  The sources are
+always installed, for readers and type checkers.  An editable installation is never compiled, so that edits take effect.
 
-After a change only those files are compiled that it makes look different in C.
+A rebuild compiles only the files whose generated C code has changed.
 """
 
 from __future__ import annotations
 
 import os
 import platform
+import shlex
 import shutil
+import subprocess
 import sysconfig
+import tempfile
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, final
 
-from setuptools import Distribution, Extension, setup
+from setuptools import Distribution, Extension, find_packages, setup
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
 
 ROOT: Final = Path(__file__).resolve().parent
 CORE: Final = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["refjs"]["core"]
 TRANSLATED: Final = Path("build/mypyc")
-TRANSLATOR: Final = ["mypy[mypyc]>=2.4,<2.5", "msgspec", "simpy"]  # the last two for their types
+TRANSLATOR: Final = ["mypy[mypyc]>=2.4,<2.5", "msgspec", "simpy"]  # mypyc needs the last two's types
 WANTED: Final = os.environ.get("REFJS_CORE", "")
+
+LINKED: Final = {"refjs.models": "models", "refjs.conform.spec": "docs/spec"}
+"""The packages that are symbolic links in a clone, and the folders that they point to."""
 
 _FLAGS: Final = [
     "-fcommon",
@@ -36,15 +43,17 @@ _FLAGS: Final = [
     "-fno-semantic-interposition",
     "-fno-plt",
 ]
-"""The first since a header of mypyc defines the same variable for each file of a library, the second for what
-``_write_header`` keeps apart.  The others since no other program calls the core's functions in C: calls between them
-need no detour, and may be inlined."""
+"""Each flag is passed only if the compiler accepts it.
+
+``-fcommon`` is needed because a mypyc header defines the same variable in every file of a library.
+``-freorder-functions`` moves the functions that ``_write_header`` marks as cold out of the way.  The other flags allow
+direct calls and inlining, which is safe because no other program calls the core's C functions."""
 
 _ALWAYS_LOADED: Final = ("account", "broker", "engine", "storage", "subject", "types", "wire")
-"""The packages of which a server loads nearly everything before it has a stream."""
+"""The packages that a server loads almost completely at startup."""
 
 _RELATIVE_RELOCATIONS: Final = (2, 36)
-"""The glibc that reads a short form of them, a megabyte less to be read with the core."""
+"""The first glibc version that supports packed relocations, which make the core a megabyte smaller."""
 
 _FREED_AT_ONCE: Final = """\
 #include <Python.h>
@@ -63,23 +72,51 @@ extern PyObject *CPyInitOnly_MODULE(void) __attribute__((cold));
 """
 
 
+def compiler() -> list[str]:
+    """Return the command of the C compiler that setuptools will use."""
+    return shlex.split(os.environ.get("CC") or str(sysconfig.get_config_var("CC") or "cc"))
+
+
 def missing() -> str:
-    """Return what keeps the core from being compiled here, nothing if it can be."""
-    compiler = (os.environ.get("CC") or str(sysconfig.get_config_var("CC") or "cc")).split()[0]
-    if shutil.which(compiler) is None:
-        return f"there was no C compiler ({compiler}) when refjs was installed (on Debian: apt install gcc)"
+    """Return the reason why the core cannot be compiled here, or an empty string if it can."""
+    program = compiler()[0]
+    if shutil.which(program) is None:
+        return f"there was no C compiler ({program}) when refjs was installed (on Debian: apt install gcc)"
     if not Path(sysconfig.get_path("include"), "Python.h").is_file():
-        return "there were no headers of Python when refjs was installed (on Debian: apt install python3-dev)"
+        return "the Python headers were missing when refjs was installed (on Debian: apt install python3-dev)"
     return ""
 
 
+@cache
+def accepts(flag: str) -> bool:
+    """Return whether the compiler accepts ``flag`` without a warning."""
+    with tempfile.TemporaryDirectory() as folder:
+        source = Path(folder, "probe.c")
+        source.write_text("int probe;\n", encoding="ascii")
+        command = [*compiler(), "-Werror", flag, "-c", str(source), "-o", str(source.with_suffix(".o"))]
+        return subprocess.run(command, capture_output=True, check=False).returncode == 0  # noqa: S603 - the user's CC
+
+
+def layout() -> tuple[list[str], dict[str, str]]:
+    """Return the packages to install, and the folders of the packages that are not under their own name.
+
+    In a clone made with ``core.symlinks=false``, each link in ``LINKED`` is a text file.  Those packages are then read
+    from the link's target.
+    """
+    unlinked = {name: target for name, target in LINKED.items() if not Path(*name.split(".")).is_dir()}
+    packages = {*find_packages(include=["refjs", "refjs.*", "sim", "sim.*"]), *LINKED}
+    for name, target in unlinked.items():
+        packages.update(f"{name}.{inner}" for inner in find_packages(target))
+    return sorted(packages), unlinked
+
+
 def wants_core() -> bool:
-    """Tell whether the core is to be compiled."""
+    """Return whether to compile the core."""
     return WANTED != "python" and (WANTED == "compiled" or not missing())
 
 
 def core_modules() -> list[str]:
-    """Return the files to compile, from the root: the core without what packages say in ``__init__``."""
+    """Return the files to compile, relative to the root.  No ``__init__.py`` is compiled."""
     return sorted(_modules(CORE["compiled"]) - _modules(CORE["interpreted"]))
 
 
@@ -89,20 +126,20 @@ def _modules(names: list[str]) -> set[str]:
 
 
 def libraries(modules: list[str]) -> list[tuple[list[str], str | None]]:
-    """Return which modules become one library: those of the server, and those of the simulator."""
+    """Group the modules into shared libraries: one for the server and one for the simulator."""
     packages = sorted({module.partition("/")[0] for module in modules})
     return [([module for module in modules if module.startswith(f"{name}/")], f"{name}.core") for name in packages]
 
 
 def extensions() -> list[Extension]:
-    """Let mypyc read, check and translate the core; return what is to be compiled."""
-    from mypyc.build import mypycify  # noqa: PLC0415 - only a build that compiles has it
+    """Translate the core to C with mypyc, and return the extensions to compile."""
+    from mypyc.build import mypycify  # noqa: PLC0415 - installed only for a compiling build
 
     modules = core_modules()
     options = [f"--config-file={ROOT / 'benchmarks/mypyc.ini'}", *modules]
     made = mypycify(
         options,
-        opt_level="1",  # as fast as 2 within the noise, and a fifth of the build less
+        opt_level="1",  # runs as fast as level 2, and builds in a fifth less time
         debug_level="0",
         multi_file=True,
         separate=libraries(modules),
@@ -112,34 +149,34 @@ def extensions() -> list[Extension]:
     helpers = {str(path) for path in TRANSLATED.glob("*_extra_ops.c")}
     for extension in made:
         extension.include_dirs.append(str(TRANSLATED.joinpath(*extension.name.split(".")[:-1])))
-        extension.extra_compile_args = [*extension.extra_compile_args, *_FLAGS]
+        extension.extra_compile_args = [*extension.extra_compile_args, *filter(accepts, _FLAGS)]
         extension.extra_link_args = [*extension.extra_link_args, *_link_flags()]
-        if extension.name.endswith("__mypyc"):  # the others only load it
+        if extension.name.endswith("__mypyc"):  # the other extensions only load this library
             extension.extra_compile_args += ["-include", str(header)]
-            # mypyc forgets what is needed by modules that it did not translate anew
-            extension.sources = sorted({*map(str, extension.sources), *helpers}, key=_place)
+            # mypyc omits the helper files of modules that it took from its cache.
+            extension.sources = sorted({*map(str, extension.sources), *helpers}, key=_link_order)
     return [extension for extension in made if isinstance(extension, Extension)]
 
 
-def _place(source: str | os.PathLike[str]) -> tuple[bool, str]:
-    """Return what sorts the files of a library as they are linked: what every server needs is read in one piece."""
+def _link_order(source: str | os.PathLike[str]) -> tuple[bool, str]:
+    """Return a sort key that links the code that every server needs into one contiguous block."""
     name = str(source)
     return not any(f"refjs___{package}___" in name for package in _ALWAYS_LOADED), name
 
 
 def _link_flags() -> list[str]:
-    """Return what the linker is told; one that is older than a word behind ``-z`` warns and goes on."""
+    """Return the linker flags.  An older linker only warns about an unknown ``-z`` keyword."""
     library, version = platform.libc_ver()
     known = library == "glibc" and tuple(map(int, version.split(".")[:2])) >= _RELATIVE_RELOCATIONS
     return ["-Wl,-z,pack-relative-relocs"] if known else []
 
 
 def _write_header(modules: list[str]) -> Path:
-    """Write what every file of the core is told first.
+    """Write the header that is included first in every C file of the core.
 
-    What loads a module is kept apart from what works: a server then has less in memory.  And what the collector of
-    garbage does not know of (``benchmarks/reuse.py``) is always freed at once: where much is freed from within, Python
-    keeps the rest for later, in a list for which such objects have no room, as mypyc forgets.
+    The header marks module initialisation as cold code, which reduces a server's resident memory.  It also bypasses
+    Python's deferred deallocation for objects that the garbage collector does not track (``benchmarks/reuse.py``).
+    Those objects have no room for the list pointers that deferred deallocation needs, and mypyc does not check this.
     """
     names = [module.removesuffix(".py").replace("/", "___") for module in modules]
     text = _FREED_AT_ONCE + "".join([_ONCE.replace("MODULE", name) for name in names])
@@ -155,16 +192,16 @@ def _newest(names: list[str]) -> float:
 
 @final
 class Everything(Distribution):
-    """What is built; with the core compiled it runs on this kind of machine only."""
+    """The distribution, which is platform-specific if the core is compiled."""
 
     def has_ext_modules(self) -> bool:
-        """Tell whether the core is to be compiled."""
+        """Return whether to compile the core."""
         return wants_core()
 
 
 @final
 class BuildCore(build_ext):
-    """Compiles as many files at a time as the machine has processors, and only those that have changed."""
+    """Compiles the changed files in parallel, one per processor."""
 
     def run(self) -> None:
         """Compile the core, unless this is an editable installation."""
@@ -179,11 +216,11 @@ class BuildCore(build_ext):
         except (Exception, SystemExit) as error:  # mypycify exits
             if WANTED == "compiled":
                 raise
-            self.warn(f"the core is not compiled, but works, for the compiler failed: {error}")
-            _explain(self.build_lib, "the compiler failed when refjs was installed (pip install -v shows its words)")
+            self.warn(f"the compiler failed, so the interpreted core is installed: {error}")
+            _explain(self.build_lib, "the compiler failed when refjs was installed (pip install -v shows its output)")
 
     def _forget_others(self) -> None:
-        """Remove, beside the sources, what was compiled of modules that are gone, or interpreted now."""
+        """After an in-place build, remove the libraries of modules that are no longer compiled."""
         wanted = {Path(self.get_ext_fullpath(extension.name)).resolve() for extension in self.extensions}
         packages = {extension.name.partition(".")[0] for extension in self.extensions} if self.inplace else ()
         for found in (path.resolve() for name in packages for path in Path(name).rglob("*.so")):
@@ -201,7 +238,7 @@ class BuildCore(build_ext):
             list(pool.map(self.build_extension, self.extensions))
 
     def _compiled(self, source: str, extension: Extension) -> str:
-        """Return the object file of ``source``, which is compiled when it, a header or this file is newer."""
+        """Return the object file of ``source``, compiling it if it or a dependency has changed."""
         (made,) = self.compiler.object_filenames([source], output_dir=self.build_temp)
         read = [source, *extension.depends, __file__]
         if not Path(made).exists() or _newest(read) > _newest([made]):
@@ -215,20 +252,20 @@ class BuildCore(build_ext):
 
 
 def _explain(build_lib: str, reason: str) -> None:
-    """Leave word in what is installed why the core is not compiled; ``refjs --version`` tells it."""
+    """Record in the package why the core is not compiled.  ``refjs --version`` prints the reason."""
     Path(build_lib, "refjs", "interpreted.txt").write_text(reason, encoding="utf-8")
 
 
 @final
-class BuildAnew(build_py):
+class BuildClean(build_py):
     """Copies the packages into an empty folder.
 
-    ``pip install .`` builds in ``build/lib``, and setuptools leaves there what the last build put in.  After a
-    ``git pull`` modules and vectors that have moved would be installed under their old names, too.
+    ``pip install .`` builds in ``build/lib``, and setuptools never cleans that folder.  After a ``git pull``, modules
+    and vectors that have moved would otherwise also be installed under their old names.
     """
 
     def run(self) -> None:
-        """Remove what an earlier build has left, and build."""
+        """Remove the output of any earlier build, then build."""
         if not self.editable_mode:
             shutil.rmtree(self.build_lib, ignore_errors=True)
         super().run()
@@ -236,14 +273,17 @@ class BuildAnew(build_py):
             _explain(self.build_lib, missing() or "REFJS_CORE asked for that when refjs was installed")
 
     def get_source_files(self) -> list[str]:
-        """Return what a source distribution needs, which may be compiled elsewhere."""
+        """Return the files of a source distribution, including those needed to compile it."""
         sources: list[str] = super().get_source_files()  # type: ignore[no-untyped-call]
         return [*sources, "benchmarks/mypyc.ini", "benchmarks/reuse.py"]
 
 
 if __name__ == "__main__":
+    names, folders = layout()
     setup(
+        packages=names,
+        package_dir=folders,
         distclass=Everything,
-        cmdclass={"build_py": BuildAnew, "build_ext": BuildCore},
+        cmdclass={"build_py": BuildClean, "build_ext": BuildCore},
         setup_requires=TRANSLATOR if wants_core() and find_spec("mypyc") is None else [],
     )
