@@ -8,10 +8,12 @@ import pytest
 
 from tests.tools.readme_commands import check, commands
 
+pytestmark = pytest.mark.needs("git", "bash")
+
 README = """
 ```console
 $ git clone https://example.org/refjs.git
-$ cd refjs
+$ cd refjs  # a comment
 Cloning is fast.
 $ test -f pyproject.toml && \\
     X=1

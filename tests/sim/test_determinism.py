@@ -12,6 +12,7 @@ import pytest
 
 from sim.histories.records import Mark, Marked
 from tests.sim.determinism import short_run
+from tests.support import missing_tools
 
 ROOT = Path(__file__).parents[2]
 SEEDS = 1_000
@@ -42,7 +43,7 @@ def other_python() -> str:
         told = subprocess.run([path, "-c", NEEDED], capture_output=True, text=True, check=False).stdout.split()
         if told and told != [str(part) for part in sys.version_info[:2]]:
             return path
-    pytest.skip("no other Python with simpy, networkx, msgspec, numpy and pyyaml (REFJS_OTHER_PYTHON names one)")
+    pytest.skip(missing_tools.reason("python"))
 
 
 @pytest.mark.slow

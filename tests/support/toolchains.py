@@ -15,6 +15,8 @@ from typing import Final
 
 import pytest
 
+from tests.support.missing_tools import reason, require
+
 PROGRAMS: Final = Path(__file__).parents[1] / "interop" / "programs"
 BUILD: Final = Path(__file__).parents[2] / "build" / "interop"
 NATS_COMMAND: Final = "github.com/nats-io/natscli/nats@v0.5.1"
@@ -30,12 +32,6 @@ _NO_NETWORK: Final = re.compile(
 """What npm, go, cargo and mvn say where a registry does not answer."""
 
 _CUT_OFF: Final[set[tuple[str, ...]]] = set()
-
-
-def _need(*tools: str) -> None:
-    missing = [tool for tool in tools if shutil.which(tool) is None]
-    if missing:
-        pytest.skip(f"{' and '.join(missing)} is not installed here")
 
 
 def _run(*command: str, cwd: Path, **environment: str) -> None:
@@ -73,28 +69,28 @@ def _python() -> list[str]:
 
 
 def _javascript() -> list[str]:
-    _need("node", "npm")
+    require("node", "npm")
     home = _copy("javascript")
     _run("npm", "ci", "--no-audit", "--no-fund", "--silent", cwd=home)
     return ["node", str(home / "main.mjs")]
 
 
 def _go() -> list[str]:
-    _need("go")
+    require("go")
     binary = BUILD / "go" / "interop"
     _run("go", "build", "-o", str(binary), ".", cwd=_copy("go"))
     return [str(binary)]
 
 
 def _rust() -> list[str]:
-    _need("cargo")
+    require("cargo")
     home = _copy("rust")
     _run("cargo", "build", "--quiet", "--locked", cwd=home)
     return [str(home / "target" / "debug" / "interop")]
 
 
 def _java() -> list[str]:
-    _need("java", "mvn")
+    require("java", "mvn")
     home = _copy("java")
     _run("mvn", "--quiet", "--batch-mode", "compile", "dependency:copy-dependencies", cwd=home)
     return ["java", "-cp", f"{home}/target/classes:{home}/target/dependency/*", "interop.Main"]
@@ -119,7 +115,7 @@ def program(language: str) -> list[str]:
 
 def node() -> str:
     """Return the command that runs JavaScript; skip the test where it is missing."""
-    _need("node")
+    require("node")
     return "node"
 
 
@@ -140,7 +136,7 @@ def _installed(name: str, module: str) -> str:
     found = shutil.which(name)
     if found is not None:
         return found
-    _need("go")
+    require("go")
     BUILD.mkdir(parents=True, exist_ok=True)
     _run("go", "install", module, cwd=BUILD, GOBIN=str(BUILD))
     return str(BUILD / name)
@@ -149,7 +145,7 @@ def _installed(name: str, module: str) -> str:
 @cache
 def build_page() -> Path:
     """Return the page for browsers, its scripts bundled into one file; skip the test where Node.js is missing."""
-    _need("node", "npm")
+    require("node", "npm")
     BUILD.mkdir(parents=True, exist_ok=True)
     home = _copy("browser")
     _run("npm", "ci", "--no-audit", "--no-fund", "--silent", cwd=home)
@@ -166,8 +162,8 @@ def chromium() -> str:
     if found is not None:
         return found
     if (sys.platform, platform.machine()) != ("linux", "x86_64"):
-        pytest.skip("no chromium is installed here")
-    _need("node", "npm")
+        pytest.skip(reason("chromium"))
+    require("node", "npm")
     BUILD.mkdir(parents=True, exist_ok=True)
     home = _copy("chromium")
     _run("npm", "ci", "--no-audit", "--no-fund", "--silent", cwd=home)

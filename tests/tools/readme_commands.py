@@ -1,14 +1,14 @@
-"""``make readme-check``: a newcomer's first hour, typed from README.md into an empty directory.
+"""``make readme-check``: run the commands of README.md as a newcomer would, on a bare machine.
 
-Every line ``$ command`` of a fenced block ``console`` runs, in order, in one shell, as a reader would type it: a
-directory entered stays entered, a server started with ``&`` stays up, until the end.  Where the first command is
-``git clone``, its address stands for this repository and the shell starts in an empty directory; otherwise it starts in
-a fresh clone.  A command fails when its exit code is not 0 or when it takes longer than ``COMMAND_SECONDS``.  Blocks
-that are not meant to be run have another name (``text``, ``sh``).
+Every ``$ command`` line of a ``console`` block runs, in order, in one shell.  The shell has the restricted environment
+of ``tests.tools.newcomer``.  If the first command is ``git clone``, its URL stands for this repository and the shell
+starts in an empty directory.  Otherwise the shell starts in a fresh clone.  A command fails if its exit code is not 0
+or if it takes longer than ``COMMAND_SECONDS``.  Blocks in other languages (``text``, ``sh``) are not run.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import re
 import selectors
@@ -17,17 +17,17 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import IO, Final
 
+from tests.tools import newcomer
+
 ROOT: Final = Path(__file__).parents[2]
-COMMAND_SECONDS: Final = 600
+COMMAND_SECONDS: Final = 1200
 _BLOCK: Final = re.compile(r"^```console[^\n]*\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _CLONE: Final = re.compile(r"^git clone (\S+)")
 _DONE: Final = "--- done:"
-# What a developer's shell and this virtual environment would lend a newcomer who has neither.
-_NOT_PASSED: Final = ("VIRTUAL_ENV", "PYTHONPATH", "MAKEFLAGS", "MAKELEVEL", "MFLAGS", "PYTEST_ADDOPTS")
 
 
 class StuckError(Exception):
@@ -35,11 +35,11 @@ class StuckError(Exception):
 
 
 def commands(readme: str) -> Iterator[str]:
-    """Yield the commands of ``readme`` in order; a line that ends in a backslash goes on in the next."""
+    """Yield the commands of ``readme`` in order; join continuation lines and drop trailing comments."""
     for block in _BLOCK.findall(readme):
         for line in block.replace("\\\n", " ").splitlines():
             if line.startswith("$ "):
-                yield line.removeprefix("$ ").strip()
+                yield line.removeprefix("$ ").partition("  #")[0].strip()
 
 
 class Shell:
@@ -96,14 +96,9 @@ def _arriving(stream: IO[bytes], deadline: float) -> Iterator[str]:
             yield data.decode(errors="replace")
 
 
-def _environment(clone_address: str) -> dict[str, str]:
-    """Return our environment without our virtual environment; ``clone_address``, if any, stands for ``ROOT``."""
-    environment = {name: value for name, value in os.environ.items() if name not in _NOT_PASSED}
-    here = str(Path(sys.executable).parent)
-    environment["REFJS_CORE"] = "python"  # `make package-check` compiles what is installed, which takes minutes
-    environment["PATH"] = os.pathsep.join(
-        folder for folder in environment.get("PATH", os.defpath).split(os.pathsep) if folder != here
-    )
+def _environment(folder: Path, clone_address: str) -> dict[str, str]:
+    """Return a newcomer's environment.  If ``clone_address`` is given, Git is available and maps it to ``ROOT``."""
+    environment = newcomer.environment(folder / "machine", *(["git"] if clone_address else []))
     if clone_address:
         environment |= {
             "GIT_CONFIG_COUNT": "1",
@@ -113,17 +108,18 @@ def _environment(clone_address: str) -> dict[str, str]:
     return environment
 
 
-def check(readme: str, folder: Path, seconds: float = COMMAND_SECONDS) -> tuple[int, int]:
-    """Run the commands of ``readme`` in ``folder``, up to the first that fails; return how many passed and failed."""
-    typed = list(commands(readme))
+def check(readme: str, folder: Path, seconds: float = COMMAND_SECONDS, skip: Collection[str] = ()) -> tuple[int, int]:
+    """Run the commands of ``readme`` in ``folder``, up to the first failure.  Return how many passed and failed."""
+    typed = [command for command in commands(readme) if command not in skip]
     clone = _CLONE.match(typed[0]) if typed else None
+    environment = _environment(folder, "" if clone is None else clone[1])
     if clone is None:
-        subprocess.run(["git", "clone", "--quiet", str(ROOT), str(folder / "refjs")], check=True)
-        folder /= "refjs"
-    shell = Shell(folder, _environment("" if clone is None else clone[1]))
+        folder = newcomer.clone(folder)
+    shell = Shell(folder, environment)
     try:
         for passed, command in enumerate(typed):
             print(f"$ {command}", flush=True)
+            started = time.monotonic()
             try:
                 code = shell.run(command, seconds)
             except StuckError:
@@ -132,6 +128,7 @@ def check(readme: str, folder: Path, seconds: float = COMMAND_SECONDS) -> tuple[
             if code:
                 print(f"\nFAILED with exit code {code}: {command}")
                 return passed, 1
+            print(f"--- took {time.monotonic() - started:.1f} s: {command}", flush=True)
     finally:
         shell.close()
     return len(typed), 0
@@ -139,11 +136,11 @@ def check(readme: str, folder: Path, seconds: float = COMMAND_SECONDS) -> tuple[
 
 def main() -> int:
     """Check README.md; return the exit code."""
-    if not (ROOT / "README.md").is_file():
-        print("there is no README.md to try", file=sys.stderr)
-        return 1
+    parser = argparse.ArgumentParser(description="Run the commands of README.md in a fresh clone on a bare machine.")
+    parser.add_argument("--skip", action="append", default=[], metavar="COMMAND", help="do not run this command")
+    skip = parser.parse_args().skip
     with tempfile.TemporaryDirectory(prefix="refjs-readme-") as folder:
-        passed, failed = check((ROOT / "README.md").read_text(encoding="utf-8"), Path(folder))
+        passed, failed = check((ROOT / "README.md").read_text(encoding="utf-8"), Path(folder), skip=skip)
     print(f"README commands: {passed} passed, {failed} failed")
     return failed or int(passed == 0)
 
