@@ -16,11 +16,14 @@ from refjs.stream.entries import (
     DeleteMessage,
     Expire,
     Fire,
-    Lose,
+    MessageLost,
     Publish,
     PublishEncoder,
     Purge,
-    StreamEntry,
+    PurgeRange,
+    Removal,
+    TrimPerSubject,
+    TrimRange,
     read_stream_entry,
     write_stream_entry,
 )
@@ -99,29 +102,38 @@ class CreateConsumer:
 
 @final
 class DeleteConsumer:
-    """Delete a consumer.
+    """Delete the consumer ``name``."""
 
-    Where it has a ``start``, it is a part of that, and others follow: the consumer stays, and what only it needs from
-    there up to ``seq`` goes.
+    __slots__ = ("name",)
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+
+@final
+class ReleaseForConsumer:
+    """One step before the deletion of a consumer: remove the messages in ``[start, end)`` that no other one needs.
+
+    The consumer ``name`` stays until the ``DeleteConsumer`` that follows the last step.
     """
 
-    __slots__ = ("name", "seq", "start")
+    __slots__ = ("end", "name", "start")
 
-    def __init__(self, name: str, seq: Seq = 0, start: Seq = 0) -> None:
+    def __init__(self, name: str, start: Seq, end: Seq) -> None:
         self.name = name
-        self.seq = seq
         self.start = start
+        self.end = end
 
 
 @final
 class LetGo:
-    """Interest retention is about to come into force: what no consumer needs from ``start`` up to ``seq`` goes."""
+    """One step before a change to interest retention: remove the messages in ``[start, end)`` that nobody needs."""
 
-    __slots__ = ("seq", "start")
+    __slots__ = ("end", "start")
 
-    def __init__(self, seq: Seq, start: Seq) -> None:
-        self.seq = seq
+    def __init__(self, start: Seq, end: Seq) -> None:
         self.start = start
+        self.end = end
 
 
 @final
@@ -135,35 +147,23 @@ class ForConsumer:
         self.entry = entry
 
 
-_OtherEntry: TypeAlias = (
-    StreamEntry
-    | PublishBatch
-    | Adopt
-    | Refill
-    | CreateConsumer
-    | DeleteConsumer
-    | LetGo
-    | ForConsumer
-    | Copied
-    | PassOver
-)
-GroupEntry: TypeAlias = _OtherEntry | Publishes
 RareEntry: TypeAlias = (
     PublishBatch
     | CreateConsumer
     | DeleteConsumer
+    | ReleaseForConsumer
     | LetGo
     | Expire
-    | Purge
-    | DeleteMessage
-    | Lose
+    | Removal
     | Configure
     | Adopt
     | Refill
     | Fire
     | PassOver
 )
-"""What does not come with every message."""
+"""The entries that do not occur once per message."""
+_OtherEntry: TypeAlias = Publish | ForConsumer | Copied | RareEntry
+GroupEntry: TypeAlias = _OtherEntry | Publishes
 
 _STREAM: Final = 1
 _CREATE_CONSUMER: Final = 2
@@ -175,7 +175,7 @@ _REFILL: Final = 7
 _COPIED: Final = 8
 _PASS_OVER: Final = 9
 _PUBLISHES: Final = 10
-_DELETE_CONSUMER_PART: Final = 11
+_RELEASE_FOR_CONSUMER: Final = 11
 _LET_GO: Final = 12
 
 
@@ -210,7 +210,18 @@ class GroupCodec:
 def _write_rare(writer: Writer, entry: _OtherEntry) -> None:
     """Append an entry of those kinds that do not come by the thousand."""
     match entry:
-        case Publish() | Expire() | Purge() | DeleteMessage() | Lose() | Configure() | Fire():
+        case (
+            Publish()
+            | Expire()
+            | Configure()
+            | Fire()
+            | Purge()
+            | PurgeRange()
+            | DeleteMessage()
+            | MessageLost()
+            | TrimRange()
+            | TrimPerSubject()
+        ):
             writer.u64(_STREAM)
             write_stream_entry(writer, entry)
         case PublishBatch():
@@ -230,7 +241,7 @@ def _write_rare(writer: Writer, entry: _OtherEntry) -> None:
             writer.text(entry.name)
             writer.blob(entry.config)
             writer.i64(entry.stamp)
-        case DeleteConsumer() | LetGo():
+        case DeleteConsumer() | ReleaseForConsumer() | LetGo():
             _write_removal(writer, entry)
         case ForConsumer():
             writer.u64(_FOR_CONSUMER)
@@ -246,15 +257,22 @@ def _write_rare(writer: Writer, entry: _OtherEntry) -> None:
             assert_never(entry)
 
 
-def _write_removal(writer: Writer, entry: DeleteConsumer | LetGo) -> None:
-    if isinstance(entry, LetGo):
-        writer.u64(_LET_GO)
-    else:
-        writer.u64(_DELETE_CONSUMER_PART if entry.start else _DELETE_CONSUMER)
-        writer.text(entry.name)
-    if entry.start:
-        writer.u64(entry.seq)
-        writer.u64(entry.start)
+def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | LetGo) -> None:
+    match entry:
+        case DeleteConsumer():
+            writer.u64(_DELETE_CONSUMER)
+            writer.text(entry.name)
+        case ReleaseForConsumer():
+            writer.u64(_RELEASE_FOR_CONSUMER)
+            writer.text(entry.name)
+            writer.u64(entry.end)
+            writer.u64(entry.start)
+        case LetGo():
+            writer.u64(_LET_GO)
+            writer.u64(entry.end)
+            writer.u64(entry.start)
+        case _:
+            assert_never(entry)
 
 
 def _write_refill(writer: Writer, entry: Refill) -> None:
@@ -274,7 +292,7 @@ def _read_entry(reader: Reader) -> GroupEntry:
         return read_stream_entry(reader)
     if kind == _CREATE_CONSUMER:
         return CreateConsumer(reader.text(), reader.blob(), reader.i64())
-    if kind in {_DELETE_CONSUMER, _DELETE_CONSUMER_PART, _LET_GO}:
+    if kind in {_DELETE_CONSUMER, _RELEASE_FOR_CONSUMER, _LET_GO}:
         return _read_removal(reader, kind)
     if kind == _FOR_CONSUMER:
         return ForConsumer(reader.text(), read_consumer_entry(reader))
@@ -294,12 +312,14 @@ def _read_entry(reader: Reader) -> GroupEntry:
     raise CorruptData(f"unknown kind of group entry: {kind}")
 
 
-def _read_removal(reader: Reader, kind: int) -> DeleteConsumer | LetGo:
-    if kind == _LET_GO:
-        return LetGo(reader.u64(), reader.u64())
+def _read_removal(reader: Reader, kind: int) -> DeleteConsumer | ReleaseForConsumer | LetGo:
     if kind == _DELETE_CONSUMER:
         return DeleteConsumer(reader.text())
-    return DeleteConsumer(reader.text(), reader.u64(), reader.u64())
+    if kind == _RELEASE_FOR_CONSUMER:
+        name, end = reader.text(), reader.u64()
+        return ReleaseForConsumer(name, reader.u64(), end)
+    end = reader.u64()
+    return LetGo(reader.u64(), end)
 
 
 def _read_publish(reader: Reader) -> Publish:

@@ -27,6 +27,7 @@ from refjs.replica.entries import (
     Publishes,
     RareEntry,
     Refill,
+    ReleaseForConsumer,
 )
 from refjs.replica.late_counts import LateCounts
 from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, Judged
@@ -41,14 +42,18 @@ from refjs.stream.entries import (
     DeleteMessage,
     Expire,
     Fire,
-    Lose,
+    MessageLost,
     Outcome,
     Publish,
     Purge,
+    PurgeRange,
     Refused,
+    Removal,
     Removed,
     Skipped,
     Stored,
+    TrimPerSubject,
+    TrimRange,
 )
 from refjs.stream.schedules import target_of
 from refjs.stream.search import count_from, is_much_to_count, next_matching
@@ -120,8 +125,6 @@ class Replica:
                 return self._publish_batch(entry)
             case Fire():
                 return self._fire(entry)
-            case Purge() | Expire() | DeleteMessage() | Lose():
-                return self._clear(entry)
             case PassOver():
                 if entry.seq > self.stream.store.last_seq:
                     self.stream.store.pass_over(entry.seq + 1)
@@ -135,7 +138,20 @@ class Replica:
             case CreateConsumer():
                 return self._create_consumer(entry)
             case DeleteConsumer():
-                return self._free_for(entry) if entry.start else self._delete_consumer(entry.name)
+                return self._delete_consumer(entry.name)
+            case _:
+                return self._apply_removal(entry)
+
+    def _apply_removal(self, entry: Removal | Expire | ReleaseForConsumer | LetGo) -> Outcome:
+        match entry:
+            case Purge():
+                return self._purge(entry)
+            case PurgeRange():
+                return self._remove_purged(entry)
+            case Expire() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
+                return self._remove(entry)
+            case ReleaseForConsumer():
+                return self._release_for_consumer(entry)
             case LetGo():
                 return self._let_go(entry)
             case _:
@@ -248,19 +264,29 @@ class Replica:
             self._tell_purged(entry.subject)
         return outcome
 
-    def _clear(self, entry: Purge | Expire | DeleteMessage | Lose) -> Outcome:
-        if isinstance(entry, Purge) and self.stream.is_emptied_by(entry):
+    def _purge(self, entry: Purge) -> Outcome:
+        if self.stream.is_emptied_by(entry):
             return self._empty(entry)
+        outcome = self._remove_purged(entry)
+        if isinstance(outcome, Removed):
+            self._tell_purged(entry.subject)
+        return outcome
+
+    def _remove_purged(self, entry: Purge | PurgeRange) -> Outcome:
+        """Remove the messages that a purge selects, without moving the consumers forward."""
+        outcome = self.stream.apply(entry)
+        self._tell_removed(purged=True)
+        if isinstance(outcome, Removed):
+            self.is_emptied |= outcome.count > 0 and not len(self.stream.store)
+        return outcome
+
+    def _remove(self, entry: Expire | DeleteMessage | MessageLost | TrimRange | TrimPerSubject) -> Outcome:
         doomed = self.stream.store.get(entry.seq) if isinstance(entry, DeleteMessage) and entry.erases else None
         outcome = self.stream.apply(entry)
         if doomed is not None and isinstance(outcome, Removed):
             self.erased.append(doomed)
-        self._tell_removed(purged=isinstance(entry, Purge))
+        self._tell_removed()
         if isinstance(outcome, Removed):
-            if isinstance(entry, Purge):
-                self.is_emptied |= outcome.count > 0 and not len(self.stream.store)
-                if not entry.start:
-                    self._tell_purged(entry.subject)
             self._tell_marked(outcome.markers)
         return outcome
 
@@ -383,10 +409,9 @@ class Replica:
         delivered = [message for seq in consumer.outstanding() if (message := store.get(seq)) is not None]
         return not all(consumer.wants(message.subject) for message in delivered)
 
-    def _free_for(self, entry: DeleteConsumer) -> Removed:
-        """Let go what only a consumer needs that is about to be deleted, in a part of the stream."""
+    def _release_for_consumer(self, entry: ReleaseForConsumer) -> Removed:
         store, before = self.stream.store, len(self.stream.store)
-        messages = store.between(entry.start, entry.seq, lambda _subject: True)
+        messages = store.between(entry.start, entry.end, lambda _subject: True)
         retention.let_go(self.stream, messages, self.without(entry.name))
         self._tell_removed()
         return Removed(before - len(store))
@@ -394,7 +419,7 @@ class Replica:
     def _let_go(self, entry: LetGo) -> Removed:
         """Do in a part of the stream what interest retention does when it comes into force."""
         before, all_go = len(self.stream.store), not self.consumers
-        messages = self.stream.store.between(entry.start, entry.seq, lambda each: all_go or bool(self.interested(each)))
+        messages = self.stream.store.between(entry.start, entry.end, lambda each: all_go or bool(self.interested(each)))
         retention.let_go(self.stream, messages, self.interested)
         self._tell_removed()
         return Removed(before - len(self.stream.store))

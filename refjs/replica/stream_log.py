@@ -25,7 +25,7 @@ from refjs.storage.log import Log
 from refjs.storage.records import OVERHEAD, Damage
 from refjs.storage.segments import Hole, Opened, Segments
 from refjs.stream.copied import Copied
-from refjs.stream.entries import Lose, Publish
+from refjs.stream.entries import MessageLost, Publish
 from refjs.types.config import StreamConfig
 from refjs.types.log_line import Level, LogLine
 from refjs.types.message import StoredMessage
@@ -119,7 +119,7 @@ class StreamLog(Log[GroupEntry]):
             messages = [message for seq in store.inside(number) if (message := store.get(seq)) is not None]
             lost = [message.seq for message in messages if message.find_loss() is not None]
             for seq in lost:
-                self.replica.apply(Lose(seq, self.replica.stream.stamp))
+                self.replica.apply(MessageLost(seq, self.replica.stream.stamp))
             if lost:
                 is_any = True
                 self._tell(Level.ERROR, f"{what}; {_messages(lost)} lost")

@@ -50,18 +50,33 @@ class Expire:
 
 @final
 class Purge:
-    """Remove what matches ``subject`` (empty: all), is below ``seq`` (0: all) and not of the newest ``keep``.
+    """Remove the messages that match ``subject`` (empty: any) and are below ``seq`` (0: no bound).
 
-    Where it has a ``start``, it is a part of a large purge: it looks at nothing before, and others follow.
+    The newest ``keep`` of those messages stay.
     """
 
-    __slots__ = ("keep", "seq", "stamp", "start", "subject")
+    __slots__ = ("keep", "seq", "stamp", "subject")
 
-    def __init__(self, subject: Subject, seq: Seq, keep: int, stamp: Nanos = 0, start: Seq = 0) -> None:
+    def __init__(self, subject: Subject, seq: Seq, keep: int, stamp: Nanos = 0) -> None:
         self.subject = subject
-        self.start = start
         self.seq = seq
         self.keep = keep
+        self.stamp = stamp
+
+
+@final
+class PurgeRange:
+    """One step of an incremental purge: remove the messages in ``[start, end)`` that match ``subject`` (empty: any).
+
+    The step does not move consumers forward.  The ``Purge`` that follows the last step does that.
+    """
+
+    __slots__ = ("end", "stamp", "start", "subject")
+
+    def __init__(self, subject: Subject, start: Seq, end: Seq, stamp: Nanos) -> None:
+        self.subject = subject
+        self.start = start
+        self.end = end
         self.stamp = stamp
 
 
@@ -94,19 +109,41 @@ class Fire:
 
 
 @final
-class Lose:
-    """The disk has lost the message at ``seq``: it goes, whatever the configuration forbids.
+class MessageLost:
+    """The disk has lost the message at ``seq``.  The message is removed even if the configuration denies deletes."""
 
-    So do all from ``start`` on, if there is one: limits that are about to be lowered have no room for them.  Where it
-    has a ``keep``, only those go that are so many too many on their subjects.
+    __slots__ = ("seq", "stamp")
+
+    def __init__(self, seq: Seq, stamp: Nanos) -> None:
+        self.seq = seq
+        self.stamp = stamp
+
+
+@final
+class TrimRange:
+    """One step towards a lower ``max_msgs``, ``max_bytes`` or ``max_age``: remove all messages in ``[start, end)``."""
+
+    __slots__ = ("end", "stamp", "start")
+
+    def __init__(self, start: Seq, end: Seq, stamp: Nanos) -> None:
+        self.start = start
+        self.end = end
+        self.stamp = stamp
+
+
+@final
+class TrimPerSubject:
+    """One step towards a ``max_msgs_per_subject`` of ``limit``.
+
+    For each message in ``[start, end)``, remove the oldest message of its subject if the subject is over the limit.
     """
 
-    __slots__ = ("keep", "seq", "stamp", "start")
+    __slots__ = ("end", "limit", "stamp", "start")
 
-    def __init__(self, seq: Seq, stamp: Nanos, start: Seq = 0, keep: int = 0) -> None:
-        self.seq = seq
+    def __init__(self, start: Seq, end: Seq, limit: int, stamp: Nanos) -> None:
         self.start = start
-        self.keep = keep
+        self.end = end
+        self.limit = limit
         self.stamp = stamp
 
 
@@ -121,7 +158,8 @@ class Configure:
         self.stamp = stamp
 
 
-StreamEntry: TypeAlias = Publish | Expire | Purge | DeleteMessage | Lose | Configure | Fire
+Removal: TypeAlias = Purge | PurgeRange | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
+StreamEntry: TypeAlias = Publish | Expire | Removal | Configure | Fire
 
 _PUBLISH: Final = 1
 _EXPIRE: Final = 2
@@ -129,12 +167,12 @@ _PURGE: Final = 3
 _DELETE: Final = 4
 _CONFIGURE: Final = 5
 _FIRE: Final = 6
-_LOSE: Final = 7
+_MESSAGE_LOST: Final = 7
 _FIRE_AT: Final = 8
 _ERASE: Final = 9
-_PURGE_PART: Final = 10
-_LOSE_MANY: Final = 11
-_LOSE_SURPLUS: Final = 12
+_PURGE_RANGE: Final = 10
+_TRIM_RANGE: Final = 11
+_TRIM_PER_SUBJECT: Final = 12
 
 
 def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
@@ -149,7 +187,7 @@ def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
         case Expire():
             writer.u64(_EXPIRE)
             writer.i64(entry.stamp)
-        case Purge() | DeleteMessage() | Lose():
+        case Purge() | PurgeRange() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
             _write_removal(writer, entry)
         case Configure():
             writer.u64(_CONFIGURE)
@@ -166,28 +204,42 @@ def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
             assert_never(entry)
 
 
-def _write_removal(writer: Writer, entry: Purge | DeleteMessage | Lose) -> None:
+def _write_removal(writer: Writer, entry: Removal) -> None:
     match entry:
         case Purge():
-            writer.u64(_PURGE_PART if entry.start else _PURGE)
+            writer.u64(_PURGE)
             writer.blob(entry.subject)
             writer.u64(entry.seq)
             writer.u64(entry.keep)
             writer.i64(entry.stamp)
+        case PurgeRange():
+            writer.u64(_PURGE_RANGE)
+            writer.blob(entry.subject)
+            writer.u64(entry.end)
+            writer.u64(0)  # The stored format has an unused field here.
+            writer.i64(entry.stamp)
+            writer.u64(entry.start)
         case DeleteMessage():
             writer.u64(_ERASE if entry.erases else _DELETE)
             writer.u64(entry.seq)
             writer.i64(entry.stamp)
-        case Lose():
-            writer.u64(_LOSE_SURPLUS if entry.keep else _LOSE_MANY if entry.start else _LOSE)
+        case MessageLost():
+            writer.u64(_MESSAGE_LOST)
             writer.u64(entry.seq)
             writer.i64(entry.stamp)
-            if entry.keep:
-                writer.u64(entry.keep)
+        case TrimRange():
+            writer.u64(_TRIM_RANGE)
+            writer.u64(entry.end - 1)  # Both trims store the last sequence of their range.
+            writer.i64(entry.stamp)
+            writer.u64(entry.start)
+        case TrimPerSubject():
+            writer.u64(_TRIM_PER_SUBJECT)
+            writer.u64(entry.end - 1)
+            writer.i64(entry.stamp)
+            writer.u64(entry.limit)
+            writer.u64(entry.start)
         case _:
             assert_never(entry)
-    if not isinstance(entry, DeleteMessage) and entry.start:
-        writer.u64(entry.start)
 
 
 @final
@@ -223,23 +275,31 @@ def read_stream_entry(reader: Reader) -> StreamEntry:
         return Publish(reader.blob(), reader.u64(), reader.blob(), reader.i64())
     if kind == _EXPIRE:
         return Expire(reader.i64())
-    if kind == _PURGE:
-        return Purge(reader.blob(), reader.u64(), reader.u64(), reader.i64())
-    if kind == _PURGE_PART:
-        return Purge(reader.blob(), reader.u64(), reader.u64(), reader.i64(), reader.u64())
-    if kind in {_DELETE, _ERASE}:
-        return DeleteMessage(reader.u64(), reader.i64(), erases=kind == _ERASE)
     if kind == _CONFIGURE:
         return Configure(reader.blob(), reader.i64())
     if kind == _FIRE:
         return Fire(reader.u64(), reader.blob(), reader.i64())
     if kind == _FIRE_AT:
         return Fire(reader.u64(), reader.blob(), reader.i64(), reader.blob())
-    if kind in {_LOSE, _LOSE_MANY}:
-        return Lose(reader.u64(), reader.i64(), reader.u64() if kind == _LOSE_MANY else 0)
-    if kind == _LOSE_SURPLUS:
-        seq, stamp, keep = reader.u64(), reader.i64(), reader.u64()
-        return Lose(seq, stamp, reader.u64(), keep)
+    return _read_removal(reader, kind)
+
+
+def _read_removal(reader: Reader, kind: int) -> Removal:
+    if kind == _PURGE:
+        return Purge(reader.blob(), reader.u64(), reader.u64(), reader.i64())
+    if kind == _PURGE_RANGE:
+        subject, end, _unused, stamp = reader.blob(), reader.u64(), reader.u64(), reader.i64()
+        return PurgeRange(subject, reader.u64(), end, stamp)
+    if kind in {_DELETE, _ERASE}:
+        return DeleteMessage(reader.u64(), reader.i64(), erases=kind == _ERASE)
+    if kind == _MESSAGE_LOST:
+        return MessageLost(reader.u64(), reader.i64())
+    if kind == _TRIM_RANGE:
+        last, stamp = reader.u64(), reader.i64()
+        return TrimRange(reader.u64(), last + 1, stamp)
+    if kind == _TRIM_PER_SUBJECT:
+        last, stamp, limit = reader.u64(), reader.i64(), reader.u64()
+        return TrimPerSubject(reader.u64(), last + 1, limit, stamp)
     raise CorruptData(f"unknown kind of stream entry: {kind}")
 
 

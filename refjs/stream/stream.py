@@ -23,16 +23,19 @@ from refjs.stream.entries import (
     Duplicate,
     Expire,
     Fire,
-    Lose,
+    MessageLost,
     Outcome,
     Publish,
     PublishOutcome,
     Purge,
+    PurgeRange,
     Refused,
     Removed,
     Skipped,
     Stored,
     StreamEntry,
+    TrimPerSubject,
+    TrimRange,
     made_from,
 )
 from refjs.stream.expiry import INVALID, NO_TTL, Expiry
@@ -199,8 +202,14 @@ class Stream:
                 return self._expire(entry.stamp)
             case Purge():
                 return self._purge(entry)
-            case Lose():
-                return self._lose(entry)
+            case PurgeRange():
+                return self._purge_range(entry)
+            case MessageLost():
+                return self._remove_lost(entry)
+            case TrimRange():
+                return self._trim_range(entry)
+            case TrimPerSubject():
+                return self._trim_per_subject(entry)
             case DeleteMessage():
                 return self._delete(entry)
             case Configure():
@@ -371,37 +380,46 @@ class Stream:
         self._enforce_stream_limits()
         markers.append(Stored(marker, previous=gone.seq))
 
-    def _purge(self, entry: Purge) -> Outcome:
-        self.stamp = max(self.stamp, entry.stamp)
+    def _check_purge(self) -> Refused | None:
         if self.config.sealed:
             return Refused(table.STREAM_SEALED)
         if self.config.deny_purge:
             return Refused(table.STREAM_PURGE_FAILED.filled("stream purge not permitted"))
-        seq = entry.seq
+        return None
+
+    def _purge(self, entry: Purge) -> Outcome:
+        self.stamp = max(self.stamp, entry.stamp)
+        seq, refused = entry.seq, self._check_purge()
+        if refused is not None:
+            return refused
         if self.is_emptied_by(entry):
             if seq > LAST_START:
                 return Refused(table.STREAM_PURGE_FAILED.filled(START_TOO_FAR))
             self.schedules = Schedules()
             return Removed(self.store.clear(seq))
-        if entry.start or (entry.subject in _EVERY_SUBJECT and seq and not entry.keep):
-            return self._remove_all(self._between(entry.start, seq or self.store.last_seq + 1, entry.subject))
+        if entry.subject in _EVERY_SUBJECT and seq and not entry.keep:
+            return self._remove_all(self._between(0, seq, entry.subject))
         doomed = self._matching(entry.subject, seq)
         return self._remove_all(doomed[: max(len(doomed) - entry.keep, 0)])
 
-    def _lose(self, entry: Lose) -> Outcome:
+    def _purge_range(self, entry: PurgeRange) -> Outcome:
         self.stamp = max(self.stamp, entry.stamp)
-        if entry.keep:
-            return self._lose_surplus(entry)
-        if entry.start:
-            return self._remove_all(self._between(entry.start, entry.seq + 1, b""))
+        return self._check_purge() or self._remove_all(self._between(entry.start, entry.end, entry.subject))
+
+    def _remove_lost(self, entry: MessageLost) -> Removed:
+        self.stamp = max(self.stamp, entry.stamp)
         self.remove(entry.seq)
         return Removed(1)
 
-    def _lose_surplus(self, entry: Lose) -> Removed:
-        """Let one message go for each in a part of the stream whose subject has too many: the oldest of them."""
+    def _trim_range(self, entry: TrimRange) -> Removed:
+        self.stamp = max(self.stamp, entry.stamp)
+        return self._remove_all(self._between(entry.start, entry.end, b""))
+
+    def _trim_per_subject(self, entry: TrimPerSubject) -> Removed:
+        self.stamp = max(self.stamp, entry.stamp)
         count = 0
-        for chain in self.store.chains_of(entry.start, entry.seq + 1):
-            if chain.count > entry.keep:
+        for chain in self.store.chains_of(entry.start, entry.end):
+            if chain.count > entry.limit:
                 self._remove(chain.oldest)
                 count += 1
         return Removed(count)
@@ -426,7 +444,7 @@ class Stream:
 
     def is_emptied_by(self, entry: Purge) -> bool:
         """Tell whether a purge removes everything, unless it is refused."""
-        is_whole = entry.subject in _EVERY_SUBJECT and not entry.keep and not entry.start
+        is_whole = entry.subject in _EVERY_SUBJECT and not entry.keep
         return is_whole and (entry.seq == 0 or entry.seq > max(self.store.last_seq, 1))
 
     def _matching(self, pattern: Subject, end: Seq = 0) -> list[StoredMessage]:

@@ -24,7 +24,7 @@ from refjs.consumer.entries import (
     Terminate,
 )
 from refjs.raft.messages import Entry, EntryKind
-from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupCodec, Publishes
+from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupCodec, Publishes, ReleaseForConsumer
 from refjs.replica.replica import Replica
 from refjs.stream.entries import Publish
 from refjs.types.config import AckPolicy, ConsumerConfig, Retention
@@ -164,7 +164,7 @@ class Ledger:
         if entry.kind is not EntryKind.NORMAL:
             return
         match _CODEC.decode(entry.data):
-            case Publish() | Publishes():
+            case Publish() | Publishes() | ReleaseForConsumer():
                 pass
             case ForConsumer() as told:
                 if told.name in self._accounts:
@@ -177,8 +177,7 @@ class Ledger:
                 else:
                     self._accounts[created.name] = _Account(config)
             case DeleteConsumer() as deleted:
-                if not deleted.start:
-                    self._accounts.pop(deleted.name, None)
+                self._accounts.pop(deleted.name, None)
             case _:
                 self._removes = True
 

@@ -93,7 +93,7 @@ def _forgets_limits(configure: Function) -> Function:
 def _keeps_one_more(purge: Function) -> Function:
     def faulty(stream: Stream, entry: Purge) -> Outcome:
         keep = entry.keep + (entry.keep > 0)
-        outcome: Outcome = purge(stream, Purge(entry.subject, entry.seq, keep, entry.stamp, entry.start))
+        outcome: Outcome = purge(stream, Purge(entry.subject, entry.seq, keep, entry.stamp))
         return outcome
 
     return faulty

@@ -17,7 +17,7 @@ from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.codec import Reader, Writer, digest
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
-from refjs.stream.entries import Configure, DeleteMessage, Expire, Publish, Purge, StreamEntry
+from refjs.stream.entries import Configure, DeleteMessage, Expire, Publish, Purge, PurgeRange, StreamEntry
 from refjs.stream.missing import MissingSeqs
 from refjs.stream.search import count_from, last_matching, next_matching
 from refjs.stream.snapshot import fork, read_stream, write_stream
@@ -82,7 +82,7 @@ class StreamIsAList(RuleBasedStateMachine):
             verdict = verdict_of(self.stream.publish(entry, wanted=wanted))
             assert verdict_of(self.twin.publish(copy, wanted=wanted)) == verdict
         else:
-            assert isinstance(copy, Expire | Purge | DeleteMessage | Configure)
+            assert isinstance(copy, Expire | Purge | PurgeRange | DeleteMessage | Configure)
             verdict = verdict_of(self.stream.apply(entry))
             assert verdict_of(self.twin.apply(copy)) == verdict
         return verdict
@@ -136,7 +136,7 @@ class StreamIsAList(RuleBasedStateMachine):
     def purge_a_part(self, subject: str, start: int, size: int) -> None:
         """Purge what matches between two sequences."""
         first = max(self.model.first_seq, 1) + start - 2 or 1
-        verdict = self.apply(Purge(subject.encode(), first + size, 0, 0, first))
+        verdict = self.apply(PurgeRange(subject.encode(), first, first + size, 0))
         assert verdict == self.model.purge(subject, first + size, 0, first)
 
     @rule(beyond=st.integers(1, 3))

@@ -43,6 +43,7 @@ from refjs.replica.entries import (
     Publishes,
     RareEntry,
     Refill,
+    ReleaseForConsumer,
 )
 from refjs.replica.metadata_entries import AssignStream
 from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, Judged, replaces_others
@@ -57,13 +58,16 @@ from refjs.stream.entries import (
     Duplicate,
     Expire,
     Fire,
-    Lose,
+    MessageLost,
     Publish,
     Purge,
+    PurgeRange,
     Refused,
     Removed,
     Skipped,
     Stored,
+    TrimPerSubject,
+    TrimRange,
 )
 from refjs.stream.store import stored_size
 from refjs.types.config import StorageKind, StreamConfig
@@ -368,7 +372,7 @@ class StreamHost(SweptStream):
         """Say that the disk has lost a message, and go on without it where no other server has it."""
         self.engine.tell(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
         if not self.engine.logs.gives_up(self.assignment):
-            self.propose(Lose(loss.seq, self.stamp()))
+            self.propose(MessageLost(loss.seq, self.stamp()))
 
     def _ring(self, now: Nanos) -> None:
         """Propose that time has passed."""
@@ -433,7 +437,7 @@ class StreamHost(SweptStream):
                     self._acks.settle(index, outcome, is_counter=self.replica.stream.config.allow_msg_counter)
                 if isinstance(entry, Adopt):
                     self._adopted(entry)
-                elif isinstance(entry, (Purge, DeleteConsumer)):
+                elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
                     self.engine.free(self.replica.stream.store.discarded)
             committed = self.log.take_committed()
         while self.replica.erased:
@@ -516,15 +520,11 @@ class StreamHost(SweptStream):
                         self._stored(stored)
             case CreateConsumer():
                 assert isinstance(outcome, ConsumerMade)
-                if entry.name not in self.consumers:
-                    self.leader_advisories().won_consumer(outcome.consumer)
-                    self.advisories.consumer_action(entry.name, "create")
-                self._serve(outcome.consumer)
+                self._consumer_created(outcome.consumer)
             case DeleteConsumer():
-                gone = None if entry.start else self.consumers.pop(entry.name, None)
-                if gone is not None:
-                    gone.stop_serving("Consumer Deleted")
-                    self.advisories.consumer_action(entry.name, "delete")
+                self._consumer_deleted(entry.name)
+            case ReleaseForConsumer():
+                pass
             case Expire():
                 self._expiring = False
                 self._listen_anew(entry)
@@ -532,10 +532,24 @@ class StreamHost(SweptStream):
                     self._marked(outcome.markers)
             case Fire():
                 self._fired(entry.seq, outcome)
-            case Purge() | DeleteMessage() | Lose() | LetGo() | Configure() | Adopt() | Refill() | PassOver():
+            case Purge() | PurgeRange() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject() | LetGo():
+                self._listen_anew(entry)
+            case Configure() | Adopt() | Refill() | PassOver():
                 self._listen_anew(entry)
             case _:
                 assert_never(entry)
+
+    def _consumer_created(self, consumer: Consumer) -> None:
+        if consumer.name not in self.consumers:
+            self.leader_advisories().won_consumer(consumer)
+            self.advisories.consumer_action(consumer.name, "create")
+        self._serve(consumer)
+
+    def _consumer_deleted(self, name: str) -> None:
+        gone = self.consumers.pop(name, None)
+        if gone is not None:
+            gone.stop_serving("Consumer Deleted")
+            self.advisories.consumer_action(name, "delete")
 
     def _judged(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
         """Answer the publishers of an entry's messages, and tell consumers and importers of those that were stored."""
@@ -603,7 +617,7 @@ class StreamHost(SweptStream):
 
     def _tell_terminated(self, entry: GroupEntry, outcome: GroupOutcome) -> None:
         """Say which deliveries ended because their message left the stream, but by no purge (CON-PRG-004)."""
-        purged = isinstance(entry, (Purge, DeleteConsumer)) or replaces_others(outcome)
+        purged = isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)) or replaces_others(outcome)
         for name, ended in self.replica.terminated:
             host = self.consumers.get(name)
             if host is not None:

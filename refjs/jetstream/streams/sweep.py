@@ -15,11 +15,11 @@ from refjs.engine.engine import Engine
 from refjs.engine.timers import Alarm
 from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.streams.group_restore import RestoringGroup
-from refjs.replica.entries import DeleteConsumer, GroupEntry, LetGo
+from refjs.replica.entries import DeleteConsumer, GroupEntry, LetGo, ReleaseForConsumer
 from refjs.replica.outcomes import GroupOutcome
 from refjs.replica.replica import Replica
 from refjs.replica.retention import unneeded
-from refjs.stream.entries import Lose, Purge, Removed
+from refjs.stream.entries import Purge, PurgeRange, Removed, TrimPerSubject, TrimRange
 from refjs.stream.store import MessageStore, size_of
 from refjs.stream.stream import Stream
 from refjs.types.config import Discard, Retention, StreamConfig
@@ -115,7 +115,7 @@ def purge(stream: SweptStream, entry: Purge, answer: Answer) -> None:
         stream.propose(Purge(entry.subject, end, entry.keep, stream.stamp()), tell)
 
     def make(start: Seq, end: Seq) -> GroupEntry:
-        return Purge(entry.subject, end, 0, stream.stamp(), start)
+        return PurgeRange(entry.subject, start, end, stream.stamp())
 
     Sweep(stream, make, lambda: len(store) - entry.keep, finish, entry.seq).go_on(stream.engine.now)
 
@@ -159,7 +159,7 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
         stream.propose(DeleteConsumer(name), answer)
 
     def make(start: Seq, end: Seq) -> GroupEntry:
-        return DeleteConsumer(name, end, start)
+        return ReleaseForConsumer(name, start, end)
 
     is_shared = replica.stream.config.retention is Retention.INTEREST and len(replica.consumers) > 1
     may_be_large = stream.engine.options.in_parts and is_shared and len(replica.stream.store) > FEW
@@ -193,14 +193,14 @@ def make_room(stream: SweptStream, config: StreamConfig, finish: Callable[[], No
     store, limit = stream.replica.stream.store, config.max_msgs_per_subject
 
     def lose(start: Seq, end: Seq) -> GroupEntry:
-        return Lose(end - 1, stream.stamp(), start)
+        return TrimRange(start, end, stream.stamp())
 
     def lose_surplus(start: Seq, end: Seq) -> GroupEntry:
-        return Lose(end - 1, stream.stamp(), start, limit)
+        return TrimPerSubject(start, end, limit, stream.stamp())
 
     def let_go_of_unneeded() -> None:
         is_large = _is_much_unneeded(stream.replica, config)
-        _sweep(stream, lambda start, end: LetGo(end, start), lambda: len(store), finish, is_large=is_large)
+        _sweep(stream, LetGo, lambda: len(store), finish, is_large=is_large)
 
     def let_age() -> None:
         is_large = _too_old(stream, config, FEW + 1) > FEW

@@ -13,14 +13,17 @@ from refjs.stream.entries import (
     Configure,
     DeleteMessage,
     Duplicate,
-    Lose,
+    MessageLost,
     Publish,
     Purge,
+    PurgeRange,
     Refused,
     Removed,
     Skipped,
     Stored,
     StreamEntry,
+    TrimPerSubject,
+    TrimRange,
 )
 from refjs.stream.snapshot import fork
 from refjs.stream.stream import Stream
@@ -73,7 +76,7 @@ def test_a_purge_in_parts_is_a_purge(seed: int) -> None:
     before = held(stream)
     doomed = [(seq, name) for seq, name in before if first <= seq < end and (not pattern or matches(pattern, name))]
     stream.store.append(b"a", 0, b"new", 2)
-    parts = [Purge(pattern, min(start + part, end), 0, 3, start) for start in range(first, end, part)]
+    parts = [PurgeRange(pattern, start, min(start + part, end), 3) for start in range(first, end, part)]
 
     whole = fork(stream)
     assert applied(stream, parts) == len(doomed)
@@ -104,9 +107,9 @@ def test_what_is_too_much_for_a_lower_limit_goes_in_parts(seed: int) -> None:
     before = held(stream)
     newest = [each for each in before if each in [other for other in before if other[1] == each[1]][-keep:]]
     last = stream.store.last_seq
-    applied(stream, [Lose(min(start + part - 1, last), 5, start, keep) for start in range(1, last + 1, part)])
+    applied(stream, [TrimPerSubject(start, min(start + part, last + 1), keep, 5) for start in range(1, last + 1, part)])
     assert held(stream) == newest
-    applied(stream, [Lose(newest[0][0], 9), Lose(last, 7, newest[-2][0])])
+    applied(stream, [MessageLost(newest[0][0], 9), TrimRange(newest[-2][0], last + 1, 7)])
     assert (held(stream), stream.stamp) == (newest[1:-2], 9)
 
 
@@ -125,6 +128,7 @@ def _deleted(error: str) -> ApiError:
         (StreamConfig("S", sealed=True), Purge(b"", 0, 0, 9), table.STREAM_SEALED),
         (StreamConfig("S", sealed=True), DeleteMessage(3, 9), table.STREAM_SEALED),
         (StreamConfig("S", deny_purge=True), Purge(b"a", 0, 0, 9), _purged("stream purge not permitted")),
+        (StreamConfig("S", deny_purge=True), PurgeRange(b"a", 1, 4, 9), _purged("stream purge not permitted")),
         (StreamConfig("S", deny_delete=True), DeleteMessage(3, 9), _deleted("message delete not permitted")),
         (StreamConfig("S"), DeleteMessage(5, 9), _deleted("stream store EOF")),
         (StreamConfig("S"), DeleteMessage(0, 9), _deleted("no message found")),

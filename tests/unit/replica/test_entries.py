@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.replica.entries import DeleteConsumer, GroupCodec, GroupEntry, LetGo
+from refjs.replica.entries import DeleteConsumer, GroupCodec, GroupEntry, LetGo, ReleaseForConsumer
 from refjs.replica.metadata_entries import (
     AssignStream,
     MetadataCodec,
@@ -14,9 +14,9 @@ from refjs.replica.metadata_entries import (
     write_assignments,
 )
 from refjs.storage.codec import CorruptData
-from refjs.stream.entries import Lose, Purge
+from refjs.stream.entries import MessageLost, Purge, PurgeRange, TrimPerSubject, TrimRange
 
-FIELDS = ("name", "subject", "seq", "keep", "stamp", "start")
+FIELDS = ("name", "subject", "seq", "keep", "stamp", "start", "end", "limit")
 """Of entries that remove something; compiled, a class does not tell its own."""
 
 
@@ -40,10 +40,21 @@ def test_a_snapshot_of_the_metadata_keeps_in_which_term_a_stream_had_its_members
 
 
 @pytest.mark.parametrize(
-    "entry", [DeleteConsumer("C", 7, 3), LetGo(7, 3), Lose(7, 5, 3, 2), Lose(7, 5, 3), Purge(b"s.*", 7, 0, 5, 3)]
+    ("entry", "stored"),
+    [
+        (Purge(b"s", 7, 2, 5), "0103017307020a"),
+        (PurgeRange(b"s", 3, 7, 5), "010a017307000a03"),
+        (MessageLost(7, 5), "0107070a"),
+        (TrimRange(3, 8, 5), "010b070a03"),
+        (TrimPerSubject(3, 8, 2, 5), "010c070a0203"),
+        (DeleteConsumer("C"), "030143"),
+        (ReleaseForConsumer("C", 3, 7), "0b01430703"),
+        (LetGo(3, 7), "0c0703"),
+    ],
 )
-def test_a_part_of_a_removal_is_read_as_it_was_written(entry: GroupEntry) -> None:
-    """Every field of it comes back."""
-    read = GroupCodec().decode(GroupCodec().encode(entry))
+def test_removal_entries_keep_their_stored_format(entry: GroupEntry, stored: str) -> None:
+    """Each entry has the bytes that version 0.2.0 wrote for it, and decoding restores every field."""
+    assert GroupCodec().encode(entry).hex() == stored
+    read = GroupCodec().decode(bytes.fromhex(stored))
     assert type(read) is type(entry)
     assert [getattr(read, name, None) for name in FIELDS] == [getattr(entry, name, None) for name in FIELDS]

@@ -15,7 +15,7 @@ from refjs.jetstream.api.subject_counts import SubjectCounts
 from refjs.replica.stream_log import StreamLog
 from refjs.storage.body_store import SEGMENT_SHIFT
 from refjs.storage.memory import MemoryDisk
-from refjs.stream.entries import Lose, Publish
+from refjs.stream.entries import Publish, TrimRange
 from refjs.stream.store import Discarded, MessageStore, SubjectChain
 from refjs.subject.index import SubjectTree
 from refjs.testing.virtual import VirtualClient, VirtualServer
@@ -109,7 +109,7 @@ def _on_disk(count: int) -> StreamLog:
     return log
 
 
-def _commit(log: StreamLog, entry: Publish | Lose) -> None:
+def _commit(log: StreamLog, entry: Publish | TrimRange) -> None:
     log.propose(entry)
     for _, committed in log.take_committed():
         log.replica.apply(committed)
@@ -119,7 +119,7 @@ def _commit(log: StreamLog, entry: Publish | Lose) -> None:
 def test_the_oldest_messages_cost_no_more_to_remove_than_others() -> None:
     """Which message is the first one is not asked anew after each of a part."""
     replica = _on_disk(1000).replica
-    inner, oldest = (count_calls(partial(replica.apply, Lose(start + 199, 0, start))) for start in (501, 1))
+    inner, oldest = (count_calls(partial(replica.apply, TrimRange(start, start + 200, 0))) for start in (501, 1))
 
     assert oldest < 1.1 * inner
 
@@ -127,7 +127,7 @@ def test_the_oldest_messages_cost_no_more_to_remove_than_others() -> None:
 def test_a_turn_that_stores_little_moves_little() -> None:
     """Out of a segment with few messages left, one entry moves some dozens, and many entries as many as they are."""
     log = _on_disk(_MANY)
-    _commit(log, Lose(_MANY - 600, 0, 1))
+    _commit(log, TrimRange(1, _MANY - 599, 0))
     log.flush()
     for _ in range(3):
         log.checkpoint()
