@@ -14,8 +14,18 @@ from typing import Final, final
 from refjs.lazy_dataclass import dataclass
 
 ID: Final = re.compile(r"[A-Z]{2,4}(?:-[A-Z0-9]+)?-\d{3,5}")
-INSTALLED: Final = Path(__file__).parent / "spec"
-"""A link to ``docs/spec``; an installed package has the files themselves."""
+
+
+def installed(package: Path) -> Path:
+    """Return the catalogue's folder for the ``refjs.conform`` package in the folder ``package``.
+
+    A built package contains the files.  In a clone, ``spec`` is a symbolic link to ``docs/spec``, or a text file if
+    the clone was made without symbolic links.
+    """
+    return package / "spec" if (package / "spec").is_dir() else package.parents[1] / "docs" / "spec"
+
+
+INSTALLED: Final = installed(Path(__file__).parent)
 _ANCHOR: Final = r'(?:<a id="[^"]*"></a>)?'
 _ITEM: Final = re.compile(rf"- {_ANCHOR}\*\*({ID.pattern})\*\* +(.*)")
 _ROW: Final = re.compile(rf"\| {_ANCHOR}({ID.pattern}) \|(.*)\|")
@@ -83,7 +93,7 @@ def load(folder: Path) -> dict[str, Requirement]:
     for path in sorted(folder.glob("*.md")):
         for rule in parse(path.read_text(encoding="utf-8"), path.name):
             if rule.id in rules:
-                raise CatalogueError(f"{rule.id} stands in {rules[rule.id].file} and again in {path.name}")
+                raise CatalogueError(f"{rule.id} is defined in {rules[rule.id].file} and again in {path.name}")
             rules[rule.id] = rule
     if not rules:
         raise CatalogueError(f"no rules in {folder}")
@@ -118,7 +128,7 @@ def load_properties(folder: Path) -> dict[str, Property]:
         if row is None:
             continue
         if row[1] in properties:
-            raise CatalogueError(f"{row[1]} stands twice in {path.name}")
+            raise CatalogueError(f"{row[1]} is defined twice in {path.name}")
         properties[row[1]] = Property(row[1], row[2], row[3], tuple(ID.findall(row[4])))
     return properties
 

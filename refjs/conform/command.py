@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeAlias
 
 from rich.console import Console
 
@@ -20,9 +20,12 @@ from refjs.conform import corpus, report
 from refjs.conform.families.script import Case
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.judge import IN_PROCESS, judge, link_factory
+from refjs.conform.limits import MAX_JOBS, whole_number
 from refjs.conform.link import TargetError
 from refjs.conform.owned.bench import Bench
+from refjs.conform.redaction import Secrets, public_target, public_url, public_words
 from refjs.conform.releases import named
+from refjs.conform.report import counted
 from refjs.conform.reports import baseline, generated
 from refjs.conform.reports.as_vector import id_of
 from refjs.conform.reports.baseline import BaselineError
@@ -32,6 +35,7 @@ from refjs.conform.run import LOST, Report, Verdict, probe
 from refjs.conform.traces import command
 from refjs.conform.traces.trace import TraceError
 from refjs.conform.vector import VectorError
+from refjs.terminal import Progress, make_console, printable
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.profile import profile as profile_of_release
 
@@ -43,15 +47,13 @@ NOT_MET: Final = 1
 WRONG_USAGE: Final = 2
 UNREACHABLE: Final = 3
 _JOBS: Final = 24
-_MANY: Final = 1000
-"""So many vectors take a while to write."""
 
 _EXIT_CODES: Final = """
 exit codes:
-  0  every vector is met, skipped or excused by the baseline
-  1  a vector is not met
-  2  wrong usage, or a vector file that does not fit its schema
-  3  the target cannot be reached or does not speak NATS
+  0  every vector passed, was skipped or is excused by the baseline
+  1  a vector failed
+  2  usage error, or an invalid vector file
+  3  the target is unreachable or is not a NATS server
 """
 _RUN_EXAMPLES: Final = """
 examples:
@@ -76,37 +78,51 @@ examples:
   refjs conform compare refjs=in-process nats-server=nats://127.0.0.1:4222
 """
 _START_HELP: Final = (
-    "start the server with COMMAND, so that vectors may restart, kill and configure it; {port}, {store} and {config} in"
-    " it stand for a port, a folder and a configuration file of nats-server's kind, and then URL may be left out"
+    "start the server with COMMAND, so that vectors can restart, kill and reconfigure it. In COMMAND, {port}, {store}"
+    " and {config} are replaced with a port, a storage directory and a nats-server configuration file. URL is optional"
+    " if COMMAND has {port} or {config}"
 )
 _AS_HELP: Final = (
-    "judge by what this release of nats-server, or line, such as 2.12, was meant to do (default: the release that the"
-    " server says it is, and the newest one for any other server)"
+    "check against the intended behaviour of this nats-server release or release line, such as 2.12 (default: the"
+    " release that the server reports, or the newest one if it reports an unknown version)"
 )
+_URL_HELP: Final = "nats://[user:password@]host:port, or in-process to test refjs itself"
 
 
 class UsageError(Exception):
-    """The command line asks for what there is not; ``str(error)`` is one sentence."""
+    """The command line is invalid; ``str(error)`` is one sentence."""
+
+
+class _Parser(argparse.ArgumentParser):
+    """Keeps secrets and control characters out of usage errors, which quote the command line."""
+
+    def error(self, message: str) -> NoReturn:
+        super().error(printable(" ".join(public_words(message.split(" ")))))
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:  # noqa: ANN401 (overloaded)
+        parsed, unknown = super().parse_known_args(args, namespace)
+        return parsed, [printable(word) for word in public_words(unknown)]
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add ``conform`` with its commands; each parsed result is for ``run``."""
-    conform = _parser(subparsers, "conform", "judge a server by the conformance vectors", "")
+    """Add ``conform`` and its subcommands; pass the parsed arguments to ``run``."""
+    conform = _parser(subparsers, "conform", "test a NATS server for conformance", "")
+    conform.__class__ = _Parser  # add_parser cannot choose a class; the subcommands inherit this one
     commands = conform.add_subparsers(dest="conform_command", required=True, metavar="COMMAND")
-    running = _parser(commands, "run", "run vectors against a server", _RUN_EXAMPLES)
-    running.add_argument("url", nargs="?", metavar="URL", help="nats://host:port, or in-process for refjs itself")
+    running = _parser(commands, "run", "run the test vectors against a server", _RUN_EXAMPLES)
+    running.add_argument("url", nargs="?", metavar="URL", help=_URL_HELP)
     _add_choice(running)
     running.add_argument("--start", metavar="COMMAND", help=_START_HELP)
     add_report_flags(running)
-    running.add_argument("--list", action="store_true", help="list the chosen vectors and run nothing")
-    compare = _parser(commands, "compare", "put the verdicts on several servers side by side", _COMPARE_EXAMPLES)
-    compare.add_argument("urls", nargs="+", metavar="[NAME=]URL", help="a server, under a name of your choice")
+    running.add_argument("--list", action="store_true", help="list the selected vectors without running them")
+    compare = _parser(commands, "compare", "run the vectors against several servers and compare", _COMPARE_EXAMPLES)
+    compare.add_argument("urls", nargs="+", metavar="[NAME=]URL", help="a server, with an optional name for its column")
     _add_choice(compare)
-    export = _parser(commands, "export", "write all vectors, also the generated ones, as files", _EXPORT_EXAMPLES)
-    export.add_argument("folder", type=Path, metavar="DIR", help="where to, a folder for each area")
-    export.add_argument("--as", dest="release", metavar="RELEASE", help="with the answers of this release")
-    validate = _parser(commands, "validate", "check vector files against the schema", "")
-    validate.add_argument("files", nargs="+", type=Path, metavar="FILE")
+    export = _parser(commands, "export", "write all vectors to files, including the generated ones", _EXPORT_EXAMPLES)
+    export.add_argument("folder", type=Path, metavar="DIR", help="the output directory; each area gets a subdirectory")
+    export.add_argument("--as", dest="release", metavar="RELEASE", help="expect the responses of this release")
+    validate = _parser(commands, "validate", "check vector files against the schema and the size limits", "")
+    validate.add_argument("files", nargs="+", type=Path, metavar="FILE", help="a vector file")
     command.add_parser(commands)
     hunting_command.add_parser(commands)
 
@@ -122,13 +138,13 @@ def _parser(subparsers: SubParsers, name: str, text: str, examples: str) -> argp
 
 
 def _add_choice(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--as", dest="release", metavar="RELEASE", help=_AS_HELP)
-    parser.add_argument("--vector", action="append", default=[], metavar="GLOB", help="by id or path; may be repeated")
-    parser.add_argument("--requirement", action="append", default=[], metavar="ID", help="by rule; may be repeated")
-    parser.add_argument("--file", action="append", type=Path, metavar="FILE", help="run this vector instead of ours")
-    parser.add_argument(
-        "--jobs", type=positive_number, default=_JOBS, metavar="N", help="vectors at a time (default: %(default)s)"
-    )
+    add = parser.add_argument
+    add("--as", dest="release", metavar="RELEASE", help=_AS_HELP)
+    add("--vector", action="append", default=[], metavar="GLOB", help="select vectors by ID or path (repeatable)")
+    add("--requirement", action="append", default=[], metavar="ID", help="select vectors by rule (repeatable)")
+    add("--file", action="append", type=Path, help="run this vector file instead of the built-in ones (repeatable)")
+    jobs = f"run N vectors at a time (default: %(default)s, at most {MAX_JOBS:,})"
+    add("--jobs", type=whole_number(1, MAX_JOBS), default=_JOBS, metavar="N", help=jobs)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -146,11 +162,15 @@ def run(args: argparse.Namespace) -> int:
     try:
         for wanted in ("json", "junit", "html", "write_baseline"):
             _check_writable(getattr(args, wanted, None))
-        return commands[args.conform_command](args, Console())
+        return commands[args.conform_command](args, make_console())
     except (VectorError, UsageError, TraceError, BaselineError) as error:
         return _complain(str(error), WRONG_USAGE)
     except TargetError as error:
         return _complain(str(error), UNREACHABLE)
+    except BrokenPipeError:
+        raise
+    except OSError as error:  # such as a full disk, or too many open files
+        return _complain(f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE)
 
 
 def _check_writable(path: Path | None) -> None:
@@ -163,52 +183,52 @@ def _check_writable(path: Path | None) -> None:
         raise UsageError(f"{path}: cannot be written: {error.strerror}.") from error
 
 
-def positive_number(text: str) -> int:
-    """Return the number that a flag states; raise ``ValueError`` where it is below 1."""
-    number = int(text)
-    if number < 1:
-        raise ValueError(text)
-    return number
-
-
 def _complain(text: str, code: int) -> int:
-    sys.stderr.write(f"refjs conform: {text}\n")
+    sys.stderr.write(f"refjs conform: {printable(text)}\n")
     return code
 
 
 def _run(args: argparse.Namespace, console: Console) -> int:
-    written = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
     if args.list:
-        cases = _cases(args, DEFAULT)
-        lines = [f"{each.vector.id:18} {each.path:40} {each.vector.title}" for each in written]
-        lines += [f"{id_of(case):18} {case.name:40} {case.title}" for case in cases]
-        _check_chosen(args, lines)
-        console.print("\n".join(lines), highlight=False, markup=False, soft_wrap=True)
-        return MET
+        return _list(args, console)
+    written = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
     if args.url is None and args.start is None:
-        raise UsageError("A URL is wanted, such as nats://127.0.0.1:4222, or --start and a command.")
+        raise UsageError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
     excused = baseline.read(args.baseline)
-    profile = _profile(args)
-    cases = _cases(args, profile)
-    _check_chosen(args, [*written, *cases])
-    if len(cases) > _MANY:
-        sys.stderr.write(f"refjs conform: {len(cases)} more vectors are written while the first are judged.\n")
-    with generated.writing(cases, profile) as (entries, by_id):
-        verdicts = judge(
-            args.url,
-            written,
-            jobs=args.jobs,
-            baseline=excused,
-            start=args.start,
-            release=profile.release,
-            more=entries,
-        )
-    target = args.url or args.start
-    code = write_reports(args, deviations_of(verdicts, by_id), target=target, console=console, verdicts=verdicts)
+    with Progress("Preparing vectors") as progress:
+        profile = _profile(args)
+        cases = _cases(args, profile)
+        _check_chosen(args, [*written, *cases])
+        progress.update(description="Running vectors", total=len(written) + len(cases))
+        with generated.writing(cases, profile) as (entries, by_id):
+            verdicts = judge(
+                args.url,
+                written,
+                jobs=args.jobs,
+                baseline=excused,
+                start=args.start,
+                release=profile.release,
+                more=entries,
+                on_done=progress.advance,
+            )
+        progress.update(description="Grouping failures")
+        deviations = deviations_of(verdicts, by_id)
+    target, secrets = public_target(args.url, args.start), Secrets.of(args.url, args.start)
+    code = write_reports(args, deviations, target=target, console=console, verdicts=verdicts, secrets=secrets)
     if verdicts.lost:
-        missed = sum(each.reason == LOST for each in verdicts.outcomes)
-        return _complain(f"{missed} vectors were not run, since the server was gone: {verdicts.lost}", UNREACHABLE)
+        missed = counted(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
+        return _complain(f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE)
     return code
+
+
+def _list(args: argparse.Namespace, console: Console) -> int:
+    with Progress("Listing vectors"):
+        written = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
+        lines = [f"{each.vector.id:18} {each.path:40} {each.vector.title}" for each in written]
+        lines += [f"{id_of(case):18} {case.name:40} {case.title}" for case in _cases(args, DEFAULT)]
+    _check_chosen(args, lines)
+    console.print("\n".join(map(printable, lines)), soft_wrap=True)
+    return MET
 
 
 def _profile(args: argparse.Namespace) -> Profile:
@@ -246,55 +266,60 @@ def _check_chosen(args: argparse.Namespace, chosen: Sequence[object]) -> None:
 def _export(args: argparse.Namespace, console: Console) -> int:
     release = DEFAULT if args.release is None else _named_release(args.release)
     try:
-        count = generated.export(args.folder, release)
+        with Progress("Writing vectors") as progress:
+            count = generated.export(args.folder, release, progress)
     except (OSError, ValueError) as error:
-        raise UsageError(f"{args.folder}: {error}.") from error
-    console.print(f"{count} vectors are in {args.folder}.", highlight=False, markup=False, soft_wrap=True)
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise UsageError(f"{args.folder}: cannot be written: {reason}.") from error
+    console.print(printable(f"Wrote {counted(count, 'vector')} to {args.folder}."), soft_wrap=True)
     return MET
 
 
 def _compare(args: argparse.Namespace, console: Console) -> int:
     entries = _chosen(args)
     targets = [_named(argument) for argument in args.urls]
-    with ThreadPoolExecutor(len(targets)) as pool:  # all at once: most of the time a vector waits
-        reports = list(pool.map(lambda target: _judge(target, entries, args), targets))
+
+    def run_on(target: tuple[str, str]) -> Report:
+        name, url = target
+        return judge(url, entries, jobs=args.jobs, name=name, release=args.release, on_done=progress.advance)
+
+    with Progress("Running vectors", len(entries) * len(targets)) as progress, ThreadPoolExecutor(len(targets)) as pool:
+        reports = list(pool.map(run_on, targets))  # concurrently, because vectors spend most of their time waiting
     console.print(report.comparison_table(reports))
     for outcome, verdicts in report.differing(reports):
-        words = ", ".join(verdict.value for verdict in verdicts)
-        console.print(
-            f"{outcome.entry.vector.id:18} {words:24} {outcome.entry.vector.title}", highlight=False, soft_wrap=True
-        )
+        words, vector = ", ".join(verdict.value for verdict in verdicts), outcome.entry.vector
+        console.print(printable(f"{vector.id:18} {words:24} {vector.title}"), soft_wrap=True)
     return _exit_code(reports)
-
-
-def _judge(target: tuple[str, str], entries: list[corpus.Entry], args: argparse.Namespace) -> Report:
-    name, url = target
-    return judge(url, entries, jobs=args.jobs, name=name, release=args.release)
 
 
 def _validate(args: argparse.Namespace, console: Console) -> int:
     errors = []
-    for path in args.files:
-        try:
-            corpus.read([path])
-        except VectorError as error:
-            errors.append(str(error))
+    with Progress("Validating files", len(args.files)) as progress:
+        for path in args.files:
+            try:
+                corpus.read([path])
+            except VectorError as error:
+                errors.append(str(error))
+            progress.advance()
     for text in errors:
         _complain(text, WRONG_USAGE)
-    console.print(f"{len(args.files) - len(errors)} of {len(args.files)} files fit the schema.", highlight=False)
+    console.print(f"Valid vector files: {len(args.files) - len(errors):,} of {len(args.files):,}.")
     return WRONG_USAGE if errors else MET
 
 
 def _chosen(args: argparse.Namespace) -> list[corpus.Entry]:
     entries = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
-    if not entries:
-        raise UsageError(f"No vector matches {' '.join([*args.vector, *args.requirement])}.")
+    _check_chosen(args, entries)
     return entries
 
 
 def _named(argument: str) -> tuple[str, str]:
+    """Return the name and the URL in ``[NAME=]URL``.  An ``=`` inside a password or token does not end a name."""
     name, equals, url = argument.partition("=")
-    return (name, url) if equals else (argument, argument)
+    in_login = "://" not in url and "@" in url and (":" in name or url.lstrip("=").startswith("@"))
+    if not equals or "://" in name or in_login:
+        return public_url(argument), argument
+    return name, url
 
 
 def _exit_code(reports: list[Report]) -> int:

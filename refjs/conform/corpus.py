@@ -13,7 +13,11 @@ from refjs.conform.vector import Vector, VectorError, load
 from refjs.lazy_dataclass import dataclass
 
 VECTORS: Final = Path(__file__).parent / "vectors"
-_DIGITS: Final = re.compile(r"\d+")
+NO_FEATURE: Final = "the server does not announce "
+OTHER_RELEASE: Final = "applies only to "
+"""How the two reasons from ``reason_to_skip`` start."""
+_DIGITS: Final = re.compile(r"\d{1,9}")
+_LONGEST_VERSION: Final = 100
 
 Release: TypeAlias = tuple[int, int, int]
 
@@ -56,7 +60,7 @@ def _check_unique(entries: list[Entry]) -> None:
     seen: dict[str, str] = {}
     for entry in entries:
         if entry.vector.id in seen:
-            raise VectorError(f"{entry.path}.json: the id {entry.vector.id} is that of {seen[entry.vector.id]}.json.")
+            raise VectorError(f"{entry.path}.json: {seen[entry.vector.id]}.json already has the ID {entry.vector.id}.")
         seen[entry.vector.id] = entry.path
 
 
@@ -79,7 +83,7 @@ def release_of(version: str) -> Release:
 
 def profile_of(info: dict[str, object], release: str | None = None) -> Profile:
     """Return the profile that an INFO object shows; ``release`` says by which one to judge, whatever that says."""
-    version = str(info.get("version", ""))
+    version = str(info.get("version", ""))[:_LONGEST_VERSION]
     features = frozenset(name for name in ("headers", "jetstream") if info.get(name))
     return Profile(version, release or meant_by(version), features)
 
@@ -88,9 +92,9 @@ def reason_to_skip(vector: Vector, profile: Profile) -> str:
     """Return why a vector does not concern the server; empty where it does."""
     missing = sorted(set(vector.features) - profile.features)
     if missing:
-        return f"the server has no {', '.join(missing)}"
+        return f"{NO_FEATURE}{' or '.join(missing)}"
     if vector.since is not None and release_of(profile.judged_as) < release_of(vector.since):
-        return f"since {vector.since}"
+        return f"{OTHER_RELEASE}{vector.since} and later"
     if vector.until is not None and release_of(profile.judged_as) >= release_of(vector.until):
-        return f"until {vector.until}"
+        return f"{OTHER_RELEASE}releases before {vector.until}"
     return ""

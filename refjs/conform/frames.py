@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Final
 
 from refjs.wire import headers
+
+_LONGEST_STATUS: Final = 9
 
 
 def text_of(data: bytes) -> str:
@@ -20,7 +23,7 @@ def bytes_of(text: str) -> bytes:
 def status_of(block: bytes) -> tuple[int, str] | None:
     """Return the status code and its text in a header block's first line, or None where it has none."""
     code, _, description = text_of(headers.status_line(block)).partition(" ")
-    return (int(code), description) if code.isdecimal() else None
+    return (int(code), description) if code.isdecimal() and len(code) <= _LONGEST_STATUS else None
 
 
 def headers_of(block: bytes) -> dict[str, list[str]]:

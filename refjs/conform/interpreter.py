@@ -16,9 +16,11 @@ from itertools import count
 from typing import Final, assert_never, final
 
 from refjs.conform.frames import bytes_of, header_block_of, text_of
+from refjs.conform.limits import is_too_deep
 from refjs.conform.link import Link, TargetError
 from refjs.conform.matching import ABSENT, Difference, PatternError, Scope, assign, fill, fill_text, match, show
 from refjs.conform.message import Received, brief, match_message
+from refjs.conform.redaction import REDACTED, Secrets
 from refjs.conform.session import Session, Subscription
 from refjs.conform.vector import (
     Close,
@@ -45,9 +47,11 @@ from refjs.conform.vector import (
     Unsub,
     Vector,
     Wait,
+    check_step_size,
+    duration,
 )
 from refjs.lazy_dataclass import dataclass
-from refjs.types.units import HOUR, MILLISECOND, MINUTE, SECOND, Nanos
+from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire import client
 from refjs.wire.client import MsgReceived, ProtocolError
 
@@ -61,7 +65,8 @@ STANDARD_OPTIONS: Final[dict[str, object]] = {
 }
 """The CONNECT object of a ``connect`` step that gives none."""
 
-NOTHING_CAME: Final = "nothing came in time"
+NOTHING_CAME: Final = "no response before the timeout"
+CLOSED: Final = "the server closed the connection"
 _STEP: Final = re.compile(r"steps\[(\d+)\]")
 _STATUS: Final = b"NATS/1.0 "
 _ERROR: Final = b'"error":'
@@ -73,7 +78,6 @@ _FAILURES: Final = 20
 PATIENCE: Final = 5 * SECOND
 _ASK_AGAIN: Final = 50 * MILLISECOND
 _TRANSCRIPT_LINE: Final = 400
-_UNITS: Final = {"ms": MILLISECOND, "s": SECOND, "m": MINUTE, "h": HOUR}
 
 
 @final
@@ -113,12 +117,6 @@ def step_index(place: str) -> int | None:
     return None if found is None else int(found[1])
 
 
-def duration(text: str) -> Nanos:
-    """Return the ns of a duration such as ``300ms``."""
-    digits = text.rstrip("msh")
-    return int(digits) * _UNITS[text[len(digits) :]]
-
-
 @final
 @dataclass(slots=True)
 class Conversation:
@@ -136,6 +134,10 @@ class Conversation:
     _first: str = ""
     _sids: int = 0
     _order: Iterator[int] = field(default_factory=count)
+    _secrets: Secrets = field(default_factory=Secrets)
+
+    def __post_init__(self) -> None:
+        self._secrets = Secrets(value for name, value in self.link.login.items() if name != "user")
 
     def run(self, vector: Vector) -> Failure | None:
         """Do the steps, then the cleanup; return the first failure.  Raises ``PatternError`` for a name not saved.
@@ -158,7 +160,9 @@ class Conversation:
         try:
             session = self._open(Open(on="probe"), raw=True)
         except _StepFailedError as failed:
-            raise TargetError(f"The target does not speak NATS: {failed.difference.actual}.") from failed
+            raise TargetError(
+                f"The target is not a NATS server: expected INFO, got {failed.difference.actual}."
+            ) from failed
         return dict(json.loads(session.info))
 
     def _do_all(self, steps: list[Step], place: str) -> bool:
@@ -180,10 +184,11 @@ class Conversation:
         except _StepFailedError as failed:
             different = failed.difference
             at = f" at {different.place}" if different.place else ""
-            told = f"{different.expected}{at}"
-            return Failure(place, _summary(step), told, different.actual, step, failed.wanted, failed.came)
+            told, actual = f"{different.expected}{at}", different.actual
+            actual = actual if actual in {NOTHING_CAME, CLOSED} else self._secrets.redact(actual)
+            return Failure(place, _summary(step), told, actual, step, failed.wanted, failed.came)
         except (TargetError, ProtocolError) as error:
-            return Failure(place, _summary(step), "a server that speaks NATS", str(error), step)
+            return Failure(place, _summary(step), "valid NATS protocol", self._secrets.redact(str(error)), step)
         return None
 
     def _repeat(self, step: Repeat, place: str) -> bool:
@@ -248,8 +253,10 @@ class Conversation:
     def _connect(self, step: Connect) -> None:
         self._open(step, raw=False)
         options = STANDARD_OPTIONS if step.options is None else fill(step.options, self.scope)
-        assert isinstance(options, dict), "the schema says so"
-        self._send(step.on, client.connect(_json_bytes({**options, **self.link.login})))
+        assert isinstance(options, dict), "the schema requires an object"
+        hidden = dict.fromkeys(self.link.login, REDACTED)
+        self._note(f"{step.on} < ", client.connect(_json_bytes({**options, **hidden})))
+        self.link.send(step.on, client.connect(_json_bytes({**options, **self.link.login})))
         self._flush(step.on)
 
     def _operate(self, step: Operation) -> None:
@@ -262,7 +269,7 @@ class Conversation:
         try:
             self.link.operate(operation)
         except TargetError as error:
-            raise _StepFailedError(Difference("", "a server that obeys its operator", str(error))) from error
+            raise _StepFailedError(Difference("", "the operation to succeed", str(error))) from error
         if isinstance(step, Restart | Stop):
             for conn in [name for name, session in self._sessions.items() if session.server == server]:
                 self._close(conn)
@@ -279,7 +286,7 @@ class Conversation:
     def _flush(self, conn: str) -> None:
         session = self._session(conn)
         if session.raw:
-            raise _StepFailedError(Difference("", "a parsed connection to flush", f"{conn} is raw"))
+            raise _StepFailedError(Difference("", "a connection opened with `connect`", f"{conn} is a raw connection"))
         wanted = session.pongs + 1
         self._send(conn, client.PING)
         self._until(lambda: session.pongs >= wanted or session.closed, self.patience)
@@ -312,9 +319,9 @@ class Conversation:
         session = self._session(step.on)
         self._until(lambda: session.closed, duration(step.within))
         if session.received:
-            raise _StepFailedError(Difference("", "nothing more", show(text_of(session.received))))
+            raise _StepFailedError(Difference("", "no more data", show(text_of(session.received))))
         if not session.closed:
-            raise _StepFailedError(Difference("", "a closed connection", "it is open"))
+            raise _StepFailedError(Difference("", "a closed connection", "an open connection"))
 
     # -------------------------------------------------------------------------------- subscriptions and messages
 
@@ -366,10 +373,10 @@ class Conversation:
         if session.errors:
             raise _StepFailedError(Difference("", "no error from the server", session.errors[0]))
         if not subscription.waiting:
-            raise _StepFailedError(Difference("", "an answer", _ended(session)))
+            raise _StepFailedError(Difference("", "a response", _ended(session)))
         self._check_message(step.expect, subscription.waiting.popleft()[1])
         if subscription.waiting:
-            raise _StepFailedError(Difference("", "one answer", f"another one: {brief(subscription.waiting[0][1])}"))
+            raise _StepFailedError(Difference("", "one response", f"a second one: {brief(subscription.waiting[0][1])}"))
 
     def _expect(self, step: Expect) -> None:
         subscriptions = self._named(step.sub)
@@ -418,7 +425,7 @@ class Conversation:
         self._send(conn, client.PING)
         self._until(lambda: session.received.endswith(b"PONG\r\n") or session.closed, self.patience)
         if session.received != b"PONG\r\n":
-            raise _StepFailedError(Difference("", "nothing but PONG", _seen(session, session.received)))
+            raise _StepFailedError(Difference("", "only PONG", _seen(session, session.received)))
         session.received = b""
 
     # ------------------------------------------------------------------------------------------------ plumbing
@@ -442,13 +449,13 @@ class Conversation:
     def _session(self, conn: str) -> Session:
         session = self._sessions.get(conn)
         if session is None:
-            raise _StepFailedError(Difference("", f"a connection named {conn}", "nobody opened it"))
+            raise _StepFailedError(Difference("", f"a connection named {conn}", "no such connection"))
         return session
 
     def _subscription(self, name: str) -> Subscription:
         subscription = self._subscriptions.get(name)
         if subscription is None:
-            raise _StepFailedError(Difference("", f"a subscription named {name}", "nobody made it"))
+            raise _StepFailedError(Difference("", f"a subscription named {name}", "no such subscription"))
         return subscription
 
     def _named(self, names: str | list[str]) -> list[Subscription]:
@@ -461,9 +468,10 @@ class Conversation:
         return bytes_of(fill_text(text, self.scope))
 
     def _bytes(self, step: Send | Pub | Request) -> bytes:
-        if step.json is not ABSENT:
-            return _json_bytes(fill(step.json, self.scope)) * step.repeat
-        return self._raw_bytes(step.text, step.base64) * step.repeat
+        is_json = step.json is not ABSENT
+        data = _json_bytes(fill(step.json, self.scope)) if is_json else self._raw_bytes(step.text, step.base64)
+        check_step_size(len(data) * step.repeat)  # again, because variables have been filled in
+        return data * step.repeat
 
     def _raw_bytes(self, text: str | None, encoded: str | None) -> bytes:
         if encoded is not None:
@@ -509,14 +517,15 @@ class Conversation:
         most = _MOST if session.greeting else _LONGEST_INFO
         if session.size > most:
             self.link.close(conn)
-            raise TargetError(f"The server sent more than {most >> 20} MiB, which nothing asked for.")
+            raise TargetError(f"The server sent more than {most >> 20} MiB of unexpected data.")
         answer = (session.feed if session.greeting else session.take_info)(data, self._order)
         if answer:
             self._send(conn, answer)
 
     def _note(self, prefix: str, data: bytes) -> None:
-        text = text_of(data[:_TRANSCRIPT_LINE]).encode("unicode_escape").decode()
-        self.transcript.append(prefix + text + ("..." if len(data) > _TRANSCRIPT_LINE else ""))
+        text = self._secrets.redact(text_of(data[: 4 * _TRANSCRIPT_LINE]))  # before a secret could be cut in two
+        shown = text[:_TRANSCRIPT_LINE].encode("unicode_escape").decode()
+        self.transcript.append(prefix + shown + ("..." if len(text) > _TRANSCRIPT_LINE else ""))
 
 
 def _take(subscriptions: list[Subscription], count: int) -> list[MsgReceived]:
@@ -540,18 +549,17 @@ def _values(value: object) -> list[str]:
 
 def _is_json(text: str) -> bool:
     try:
-        json.loads(text)
+        return not is_too_deep(json.loads(text))
     except (ValueError, RecursionError):
         return False
-    return True
 
 
 def _json_bytes(value: object) -> bytes:
-    return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode()
+    return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode(errors="backslashreplace")
 
 
 def _ended(session: Session) -> str:
-    return "the server closed the connection" if session.closed else NOTHING_CAME
+    return CLOSED if session.closed else NOTHING_CAME
 
 
 def _seen(session: Session, data: bytes) -> str:

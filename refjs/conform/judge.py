@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
 from refjs.conform import corpus
 from refjs.conform.inprocess import in_process
-from refjs.conform.link import Link, SocketLink, TargetError, parse_url, without_login
+from refjs.conform.limits import MAX_JOBS
+from refjs.conform.link import Link, SocketLink, TargetError, parse_url
 from refjs.conform.owned.bench import Bench
+from refjs.conform.redaction import public_target, public_url
 from refjs.conform.releases import named
 from refjs.conform.run import LinkFactory, Report, run
 from refjs.conform.vector import VectorError
@@ -44,6 +47,10 @@ def run_vectors(  # noqa: PLR0913 (what a run depends on)
     configure servers are judged, too, and a command with ``{port}`` needs no ``url``.  Raises ``TargetError`` where no
     server answers, ``VectorError`` where a file is no vector, nothing is chosen, or the release is unknown.
     """
+    if url is None and start is None:
+        raise TargetError("Pass the server's URL, or a command that starts it.")
+    if not 1 <= jobs <= MAX_JOBS:
+        raise VectorError(f"jobs must be from 1 to {MAX_JOBS:,}.")
     globs, rules = list(vectors), list(requirements)
     entries = corpus.choose(corpus.read(files), globs, rules)
     if not entries:
@@ -61,32 +68,21 @@ def judge(  # noqa: PLR0913 (what a run depends on)
     start: str | None = None,
     release: str | None = None,
     more: Iterable[corpus.Entry] = (),
+    on_done: Callable[[], None] = lambda: None,
 ) -> Report:
-    """Run ``entries`` against the server at ``url``, which the report calls ``name`` where there is one.
+    """Run ``entries`` against the server at ``url``; ``name`` replaces the URL in the report.
 
-    ``start`` is the command that starts it, and ``release`` the release or the line to judge by.  ``more`` entries may
-    be written while these are judged.
+    ``start`` is a command that starts the server, and ``release`` is the release or release line to check against.
+    ``more`` may be generated while ``entries`` run.  ``on_done`` is called once for each vector, from any thread.
     """
     salt = secrets.token_hex(8)
     judge_by = None if release is None else _release(release)
-    if start is None:
-        assert url is not None, "there is a URL or a command"
+    with nullcontext() if start is None else Bench(start, url) as bench:
+        address = url if bench is None else bench.url
+        assert address is not None, "a target has a URL or a start command"
         return run(
-            name or without_login(url),
-            link_factory(url),
-            entries,
-            salt=salt,
-            jobs=jobs,
-            baseline=baseline,
-            release=judge_by,
-            more=more,
-        )
-    with Bench(start, url) as bench:
-        connect = link_factory(bench.url)
-        target = name or without_login(url or start)
-        return run(
-            target,
-            connect,
+            name or public_target(url, start),
+            link_factory(address),
             entries,
             salt=salt,
             jobs=jobs,
@@ -94,6 +90,7 @@ def judge(  # noqa: PLR0913 (what a run depends on)
             bench=bench,
             release=judge_by,
             more=more,
+            on_done=on_done,
         )
 
 
@@ -111,11 +108,11 @@ def link_factory(url: str) -> LinkFactory:
     that release.
     """
     kind, _, release = url.partition(":")
-    if kind == IN_PROCESS:
+    if kind == IN_PROCESS and "@" not in url:
         try:
             profile = profile_of_release(release or DEFAULT.release)
         except ValueError as error:
-            raise TargetError(f"{url}: {error}.") from error
+            raise TargetError(f"{public_url(url)}: {error}.") from error
         return in_process(profile.release)
     parse_url(url)
 

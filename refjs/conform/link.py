@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple, Protocol, final
 from urllib.parse import unquote, urlsplit
 
+from refjs.conform.redaction import public_url
 from refjs.conform.vector import Need, Operation
 from refjs.types.units import SECOND, Nanos
 
@@ -20,6 +21,8 @@ _READ_SIZE: Final = 1 << 18
 _CONNECT_SECONDS: Final = 5.0
 _SEND_SECONDS: Final = 10.0
 _DEFAULT_PORT: Final = 4222
+CANNOT_CONNECT: Final = "Nobody answers at"
+"""How the error for a failed connection starts.  A hunt recognises a crashed server by it."""
 
 
 class TargetError(Exception):
@@ -45,7 +48,7 @@ class Link(Protocol):
 
     def operate(self, operation: Operation) -> None:
         """Do what an operator does to a server; raise ``TargetError`` where it does not obey or come back."""
-        raise AssertionError(f"nobody can ask for {operation} here")
+        raise AssertionError(f"this link does not support {operation}")
 
     def open(self, conn: str, server: str = "") -> None:
         """Open a connection under a new name; raise ``TargetError`` where no server answers.
@@ -80,16 +83,17 @@ class SocketLink(Link):
         self._selector = selectors.DefaultSelector()
 
     def open(self, conn: str, server: str = "") -> None:
-        assert not server, "there is one server"
+        assert not server, "a socket link has only one server"
         self.open_at(conn, self._address)
 
     def open_at(self, conn: str, address: tuple[str, int]) -> None:
         """Open a connection to another server."""
         try:
             sock = socket.create_connection(address, _CONNECT_SECONDS)
-        except OSError as error:
+        except (OSError, UnicodeError) as error:
             host, port = address
-            raise TargetError(f"Nobody answers at {host}:{port}: {error.strerror or error}.") from error
+            reason = error.strerror or error if isinstance(error, OSError) else "invalid host name"
+            raise TargetError(f"{CANNOT_CONNECT} {host}:{port}: {reason}.") from error
         sock.settimeout(_SEND_SECONDS)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._sockets[conn] = sock
@@ -138,14 +142,17 @@ class SocketLink(Link):
 
 
 def parse_url(url: str) -> tuple[str, int]:
-    """Return host and port of ``nats://host:port`` (or ``host:port``); raise ``TargetError`` where it is none."""
+    """Return the host and port of ``nats://host:port`` or ``host:port``; raise ``TargetError`` for anything else."""
+    problem = f"{public_url(url)} is not a valid address: expected nats://host:port"
+    if "@" in url:
+        problem += ", with any special characters in the login percent-encoded"
     try:
         parts = urlsplit(url if "://" in url else f"nats://{url}")
         host, port = parts.hostname, parts.port
-    except ValueError as error:
-        raise TargetError(f"{url} is no address: {error}.") from error
-    if parts.scheme != "nats" or not host:
-        raise TargetError(f"{url} is no address: expected nats://host:port.")
+    except ValueError:
+        raise TargetError(f"{problem}.") from None  # the cause may quote a part of the password
+    if parts.scheme != "nats" or not host or port == 0 or "@" in f"{parts.path}{parts.query}{parts.fragment}":
+        raise TargetError(f"{problem}.")
     return host, port or _DEFAULT_PORT
 
 
@@ -156,9 +163,3 @@ def login_of(url: str) -> Mapping[str, str]:
     if password is None:
         return {"auth_token": user} if user else {}
     return {"user": user, "pass": unquote(password)}
-
-
-def without_login(url: str) -> str:
-    """Return ``url`` as it may be shown: without the user that it names."""
-    scheme, slashes, rest = url.rpartition("://")
-    return f"{scheme}{slashes}{rest.rpartition('@')[2]}"

@@ -21,9 +21,10 @@ Scope: TypeAlias = dict[str, Json]
 """The values that ``{{name}}`` stands for."""
 
 _VARIABLE: Final = re.compile(r"\{\{([A-Za-z][A-Za-z0-9_]*)\}\}")
-_DECIMAL: Final = re.compile("0|[1-9][0-9]*")
+_DECIMAL: Final = re.compile("0|[1-9][0-9]{0,399}")
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?Z")
 _SHOWN: Final = 300
+_HUGE: Final = 1e300
 
 
 class PatternError(Exception):
@@ -80,7 +81,7 @@ def _fill_string(text: str, scope: Mapping[str, Json]) -> Json:
 
 def _value_of(name: str, scope: Mapping[str, Json]) -> Json:
     if name not in scope:
-        raise PatternError(f"nothing was saved under the name `{name}`")
+        raise PatternError(f"no earlier step saves the variable `{name}`")
     return scope[name]
 
 
@@ -179,14 +180,16 @@ def _type(argument: Json, actual: object, _scope: Scope, place: str) -> Differen
 
 
 def _regex(argument: Json, actual: object, _scope: Scope, place: str) -> Difference | None:
+    _check_regex(argument, place)  # again, because variables have been filled in
     if isinstance(actual, str) and re.fullmatch(str(argument), actual, re.DOTALL) is not None:
         return None
-    return Difference(place, f"text like {argument}", show(actual))
+    return Difference(place, f"text matching {argument}", show(actual))
 
 
 def _range(argument: Json, actual: object, _scope: Scope, place: str) -> Difference | None:
     assert isinstance(argument, list)
     low, high = argument
+    _check_numbers([bound for bound in argument if bound is not None], "$range", place)
     if _is_number(actual) and (low is None or actual >= low) and (high is None or actual <= high):
         return None
     return Difference(place, f"a number from {show(low)} to {show(high)}", show(actual))
@@ -196,8 +199,14 @@ def _is_number(value: object) -> bool:
     return isinstance(value, (int, float)) and not isinstance(value, bool)
 
 
+def _check_numbers(values: list[Json], name: str, place: str) -> None:
+    if not all(isinstance(value, (int, float)) and _is_number(value) and abs(value) < _HUGE for value in values):
+        raise PatternError(f"at {place}: `{name}` takes numbers between -{_HUGE} and {_HUGE}, not {show(values)}")
+
+
 def _approx(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
     assert isinstance(argument, list)
+    _check_numbers(argument, "$approx", place)
     value, tolerance = argument
     return _range([value - tolerance, value + tolerance], actual, scope, place)
 
@@ -225,7 +234,7 @@ def _unordered(argument: Json, actual: object, scope: Scope, place: str) -> Diff
         return Difference(place, f"an array of {len(argument)} elements", show(actual))
     assigned = assign(len(argument), len(actual), lambda i, j: match(argument[i], actual[j], dict(scope)) is None)
     if assigned is None:
-        return Difference(place, f"in any order {show(argument)}", show(actual))
+        return Difference(place, f"{show(argument)} in any order", show(actual))
     for number, index in enumerate(assigned):
         match(argument[number], actual[index], scope)
     return None
@@ -235,13 +244,13 @@ def _contains(argument: Json, actual: object, scope: Scope, place: str) -> Diffe
     assert isinstance(argument, list)
     for wanted in argument:
         if not isinstance(actual, list) or all(match(wanted, item, scope) is not None for item in actual):
-            return Difference(place, f"an array with {show(wanted)}", show(actual))
+            return Difference(place, f"an array containing {show(wanted)}", show(actual))
     return None
 
 
 def _size(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
     if not isinstance(actual, (str, list, dict)):
-        return Difference(place, "text, an array or an object", show(actual))
+        return Difference(place, "a string, an array or an object", show(actual))
     return match(argument, len(actual), scope, f"{place}.length")
 
 
@@ -294,18 +303,31 @@ OPERATORS: Final[Mapping[str, Operator]] = {
 def assign(patterns: int, values: int, fits: Callable[[int, int], bool]) -> list[int] | None:
     """Return for each pattern the index of a value that fits, none used twice; None where there is no such choice."""
     table = [[value for value in range(values) if fits(pattern, value)] for pattern in range(patterns)]
-    return _extend([], table)
+    owners: dict[int, int] = {}
+    if not all(_augment(pattern, table, owners) for pattern in range(patterns)):
+        return None
+    return sorted(owners, key=owners.__getitem__)
 
 
-def _extend(chosen: list[int], table: list[list[int]]) -> list[int] | None:
-    if len(chosen) == len(table):
-        return chosen
-    for value in table[len(chosen)]:
-        if value not in chosen:
-            whole = _extend([*chosen, value], table)
-            if whole is not None:
-                return whole
-    return None
+def _augment(pattern: int, table: list[list[int]], owners: dict[int, int]) -> bool:
+    """Give ``pattern`` a value, moving other patterns to other values if necessary (bipartite matching).
+
+    ``owners`` maps each value that is taken to its pattern.  Returns whether there was a way.
+    """
+    reached: dict[int, tuple[int, int | None]] = {}  # value: the pattern that wants it, and the value it would give up
+    waiting: list[tuple[int, int | None]] = [(pattern, None)]
+    for seeker, held in waiting:
+        for value in table[seeker]:
+            if value in reached:
+                continue
+            reached[value] = seeker, held
+            if value not in owners:
+                free: int | None = value
+                while free is not None:
+                    owners[free], free = reached[free]
+                return True
+            waiting.append((owners[value], value))
+    return False
 
 
 # ---------------------------------------------------------------------------------- what a pattern must look like
@@ -334,7 +356,7 @@ def check_pattern(pattern: object, place: str) -> None:
 def _check_operator(name: str, argument: object, place: str) -> None:
     if name not in OPERATORS:
         raise PatternError(f"at {place}: unknown matcher `{name}`")
-    if name == "$type" and argument not in TYPES:
+    if name == "$type" and str(argument) not in TYPES:
         raise PatternError(f"at {place}: unknown type {show(argument)}")
     if name == "$regex":
         _check_regex(argument, place)
@@ -342,7 +364,10 @@ def _check_operator(name: str, argument: object, place: str) -> None:
     if wanted is not None and not isinstance(argument, wanted):
         raise PatternError(f"at {place}: `{name}` takes {'an object' if wanted is dict else 'an array'}")
     if name in _PAIRS and isinstance(argument, list) and len(argument) != len(("low", "high")):
-        raise PatternError(f"at {place}: `{name}` takes an array of two")
+        raise PatternError(f"at {place}: `{name}` takes an array of two numbers")
+    if name in _PAIRS and isinstance(argument, list):
+        known = [each for each in argument if not (isinstance(each, str) and _VARIABLE.fullmatch(each))]
+        _check_numbers([each for each in known if each is not None or name == "$approx"], name, place)
 
 
 def _wanted_argument(name: str) -> type | None:
@@ -354,5 +379,5 @@ def _wanted_argument(name: str) -> type | None:
 def _check_regex(argument: object, place: str) -> None:
     try:
         re.compile(str(argument))
-    except re.error as error:
-        raise PatternError(f"at {place}: no regular expression: {error}") from error
+    except (re.error, OverflowError, RecursionError) as error:
+        raise PatternError(f"at {place}: invalid regular expression: {error}") from error

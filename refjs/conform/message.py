@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from refjs.conform.frames import headers_of, status_of, text_of
+from refjs.conform.limits import is_too_deep
 from refjs.conform.matching import ABSENT, Difference, Json, Scope, fill, match, show
 from refjs.conform.vector import Message
 from refjs.wire.client import MsgReceived
@@ -60,9 +61,10 @@ def _headers(received: Received, pattern: Json) -> Json:
 
 def _json(received: Received) -> Json:
     try:
-        return json.loads(received.message.payload)
-    except ValueError:
+        value = json.loads(received.message.payload)
+    except (ValueError, RecursionError):
         return text_of(received.message.payload)
+    return text_of(received.message.payload) if is_too_deep(value) else value
 
 
 FACETS: Final[Mapping[str, Callable[[Received], Json]]] = {

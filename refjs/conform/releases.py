@@ -15,7 +15,7 @@ from typing import Final
 from refjs.types.profile import DEFAULT, RELEASES
 
 RECORD: Final = Path(__file__).with_name("releases.json")
-_RELEASE: Final = re.compile(r"(\d+\.\d+)\.(\d+)")
+_RELEASE: Final = re.compile(r"(\d+\.\d+)\.(\d{1,9})")
 
 
 def named(text: str) -> str:
@@ -26,7 +26,9 @@ def named(text: str) -> str:
     found = text if text in RELEASES else _newest_of(text)
     if found is None:
         lines = ", ".join(dict.fromkeys(_line_of(release) for release in RELEASES))
-        raise ValueError(f"{text} is no release that refjs knows: {RELEASES[0]} to {RELEASES[-1]}, or a line: {lines}")
+        raise ValueError(
+            f"Unknown release {text}: use one from {RELEASES[0]} to {RELEASES[-1]}, or a release line ({lines})"
+        )
     return found
 
 
@@ -55,7 +57,7 @@ def defects_of(release: str) -> dict[str, str]:
     place = RELEASES.index(release)
     ends = {vector: [each.split(" to ") for each in by] for vector, by in _record().items()}
     return {
-        vector: f"a known defect of nats-server {release}"
+        vector: f"a known bug in nats-server {release}"
         for vector, by in ends.items()
         if any(RELEASES.index(end[0]) <= place <= RELEASES.index(end[-1]) for end in by)
     }

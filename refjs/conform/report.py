@@ -7,11 +7,12 @@ from typing import Final
 from xml.etree import ElementTree as ET
 
 from rich.console import Console
-from rich.markup import escape
 from rich.table import Table
+from rich.text import Text
 
-from refjs.conform.run import LOST, NO_TIME, NOT_JUDGED, Outcome, Report, Verdict
-from refjs.conform.vector import Need
+from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE
+from refjs.conform.run import LOST, NO_LOGIN, NO_TIME, NOT_JUDGED, Outcome, Report, Verdict
+from refjs.terminal import printable
 from refjs.types.units import SECOND
 
 _RULE_SHOWN: Final = 240
@@ -22,6 +23,15 @@ _STYLES: Final = {
     Verdict.EXPECTED: "yellow",
     Verdict.SKIPPED: "dim",
 }
+_SKIP_LABELS: Final = {
+    NOT_JUDGED: "needing --start",
+    OTHER_RELEASE: "for other releases",
+    NO_FEATURE: "needing a feature that the server lacks",
+    NO_LOGIN: "unable to log in",
+    NO_TIME: "beyond the --budget",
+    LOST: "after the server became unreachable",
+}
+"""Labels for the summary of skipped vectors, by the start of the reason."""
 
 
 def areas_of(report: Report) -> list[str]:
@@ -29,34 +39,42 @@ def areas_of(report: Report) -> list[str]:
     return list(dict.fromkeys(outcome.entry.area for outcome in report.outcomes))
 
 
-def print_report(console: Console, report: Report) -> None:
-    """Print the table of areas, and what was left out."""
+def counted(number: int, noun: str) -> str:
+    """Return ``1 vector`` or ``1,200 vectors``."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def print_report(console: Console, report: Report, *, verbose: bool = False) -> None:
+    """Print the verdicts by area and one line for all skipped vectors; ``verbose`` lists skipped and excused ones."""
+    version, judged_as = report.profile.version, report.profile.judged_as
+    checked_as = "" if version == judged_as else f", checked as nats-server {judged_as}"
+    console.print(printable(f"{report.target}, version {version}{checked_as}"), style="bold", soft_wrap=True)
     console.print(area_table(report))
-    untold = (LOST, NOT_JUDGED, NO_TIME)
-    excused = [each for each in report.outcomes if each.reason and not each.reason.startswith(untold)]
-    for reason in dict.fromkeys(f"{each.entry.path}: {each.reason}" for each in excused):
-        console.print(f"[dim]skipped or excused  {escape(reason)}[/dim]", highlight=False)
-    kinds = Counter(each.reason.removeprefix(NOT_JUDGED) for each in report.outcomes)
-    needs = ", ".join(f"{kinds[need]} {need}" for need in Need if kinds[need])
-    if needs:
-        told = f"not judged  vectors that need the server's operator: {needs} (see --start)"
-        console.print(f"[dim]{told}[/dim]", highlight=False, soft_wrap=True)
-    if kinds[NO_TIME]:
-        told = f"not judged  {kinds[NO_TIME]} vectors that restart servers: the hunt was over (see --budget)"
-        console.print(f"[dim]{told}[/dim]", highlight=False, soft_wrap=True)
+    if verbose:
+        for each in report.outcomes:
+            if each.reason:
+                line = f"{each.verdict.value:9} {each.entry.vector.id:18} {each.entry.path}: {each.reason}"
+                console.print(printable(line), style="dim", soft_wrap=True)
+    skipped = Counter(_skip_label(each.reason) for each in report.outcomes if each.verdict is Verdict.SKIPPED)
+    if skipped:
+        reasons = ", ".join(f"{count:,} {label}" for label, count in skipped.most_common())
+        hint = "" if verbose else " (--verbose lists them)"
+        console.print(f"Skipped {counted(skipped.total(), 'vector')}: {reasons}{hint}.", style="dim", soft_wrap=True)
+
+
+def _skip_label(reason: str) -> str:
+    return next((label for start, label in _SKIP_LABELS.items() if reason.startswith(start)), "for other reasons")
 
 
 def area_table(report: Report) -> Table:
     """Return the table of verdicts for each area."""
-    version, judged_as = report.profile.version, report.profile.judged_as
-    held_to = "" if version == judged_as else f", judged as nats-server {judged_as}"
-    table = Table(title=f"{report.target}, version {version}{held_to}", title_justify="left")
+    table = Table()
     table.add_column("area")
     for verdict in Verdict:
         table.add_column(verdict.value, justify="right", style=_STYLES[verdict])
     rows = {area: [each for each in report.outcomes if each.entry.area == area] for area in areas_of(report)}
     for area, outcomes in rows.items():
-        table.add_row(area, *_counts(outcomes))
+        table.add_row(printable(area), *_counts(outcomes))
     table.add_section()
     table.add_row("all", *_counts(report.outcomes))
     return table
@@ -74,24 +92,26 @@ def shorten(text: str) -> str:
 
 def comparison_table(reports: list[Report]) -> Table:
     """Return the verdicts of several targets side by side: met of applicable, for each area."""
-    table = Table(title="vectors met", title_justify="left")
+    table = Table(title="Vectors passed", title_justify="left")
     table.add_column("area")
     for report in reports:
-        table.add_column(f"{report.target}\nversion {report.profile.version}", justify="right")
+        table.add_column(
+            f"{printable(report.target)}\nversion {printable(report.profile.version)}", justify="right", overflow="fold"
+        )
     areas = dict.fromkeys(area for report in reports for area in areas_of(report))
     for area in areas:
-        table.add_row(area, *(_met(report, area) for report in reports))
+        table.add_row(printable(area), *(_met(report, area) for report in reports))
     table.add_section()
     table.add_row("all", *(_met(report, None) for report in reports))
     return table
 
 
-def _met(report: Report, area: str | None) -> str:
+def _met(report: Report, area: str | None) -> Text:
     outcomes = [each for each in report.outcomes if area in (None, each.entry.area)]
     applicable = sum(each.verdict is not Verdict.SKIPPED for each in outcomes)
     passed = sum(each.verdict is Verdict.PASSED for each in outcomes)
     colour = "green" if passed == applicable else "bold red"
-    return f"[{colour}]{passed}[/] of {applicable}"
+    return Text.assemble((str(passed), colour), f" of {applicable}")
 
 
 def differing(reports: list[Report]) -> list[tuple[Outcome, list[Verdict]]]:
@@ -138,7 +158,7 @@ def as_junit(target: str, report: Report | None, further: ET.Element | None = No
     """Return JUnit XML: a suite for each area of ``report``, a case for each vector, and a ``further`` suite."""
     root = ET.Element("testsuites", name=xml_text(f"refjs conform {target}"))
     for area in [] if report is None else areas_of(report):
-        assert report is not None, "there are areas"
+        assert report is not None, "only a report has areas"
         outcomes = [each for each in report.outcomes if each.entry.area == area]
         failures = sum(each.verdict is Verdict.FAILED for each in outcomes)
         skipped = sum(each.verdict not in {Verdict.FAILED, Verdict.PASSED} for each in outcomes)
@@ -166,6 +186,8 @@ def _junit_case(suite: ET.Element, outcome: Outcome) -> None:
     )
     if outcome.verdict is Verdict.FAILED and failure is not None:
         message = f"{failure.place} ({failure.step}): expected {failure.expected}, got {failure.actual}"
-        ET.SubElement(case, "failure", {"message": xml_text(message)}).text = "\n".join(outcome.transcript)
+        ET.SubElement(case, "failure", {"message": xml_text(message)}).text = "\n".join(
+            map(xml_text, outcome.transcript)
+        )
     elif outcome.verdict is not Verdict.PASSED:
         ET.SubElement(case, "skipped", {"message": xml_text(outcome.reason or outcome.verdict.value)})

@@ -23,11 +23,12 @@ from refjs.conform.vector import Need, Open, Vector, VectorError
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import Nanos
 
-NOT_JUDGED: Final = "not judged: vectors that "
-"""How the reason begins why a vector is skipped that needs the operator of a server."""
+NOT_JUDGED: Final = "not run: the vector needs "
+"""How the reason starts if a vector is skipped because the oracle does not control the server; a ``Need`` follows."""
 
-LOST: Final = "not judged: the server was not there any more"
-NO_TIME: Final = "not judged: the hunt was over"
+LOST: Final = "not run: the server became unreachable"
+NO_TIME: Final = "not run: the time budget ran out"
+NO_LOGIN: Final = "not run: the vector uses a raw connection, which does not log in"
 
 TOKEN_LENGTH: Final = 8
 _CHANCE_MAX: Final = 10
@@ -93,9 +94,11 @@ def probe(connect: LinkFactory, release: str | None = None) -> Profile:
     try:
         info = Conversation(link, {}).ask_info()
         if info.get("tls_required"):
-            raise TargetError("The server asks for TLS, which the oracle does not speak: judge it without.")
+            raise TargetError(
+                "The server requires TLS, which the oracle does not support. Test it with TLS turned off."
+            )
         if info.get("auth_required") and not link.login:
-            raise TargetError("The server asks for a login: name a user in the URL, nats://user:password@host:port.")
+            raise TargetError("The server requires a login. Put it in the URL: nats://user:password@host:port.")
         return profile_of(info, release)
     finally:
         _close(link)
@@ -112,10 +115,11 @@ def run(  # noqa: PLR0913 (what a run depends on)
     bench: Bench | None = None,
     release: str | None = None,
     more: Iterable[Entry] = (),
+    on_done: Callable[[], None] = lambda: None,
 ) -> Report:
     """Run every entry on a link of its own and return the verdicts in the order of the entries.
 
-    Behind them come ``more``, which may be written while the first are judged.
+    ``more`` runs after them, and may be generated meanwhile.  ``on_done`` is called once for each vector.
 
     On a ``bench`` those that need the operator of a server have servers of their own.
     ``salt`` makes the names of this run its own; ``baseline`` maps ids that may fail to the reason; ``release`` is the
@@ -136,6 +140,8 @@ def run(  # noqa: PLR0913 (what a run depends on)
         outcome = _judge(entry, reach, profile, f"{salt} {vector.id}{time}", expected, silences)
         if shared:
             presence.note(outcome.failure)
+        if not time:
+            on_done()
         return outcome
 
     if jobs == 1 and bench is None:
@@ -193,7 +199,7 @@ def _judge(
         return Outcome(entry, Verdict.SKIPPED, f"{NOT_JUDGED}{need}")
     if link.login and any(isinstance(step, Open) for step in entry.vector.steps):
         _close(link)
-        return Outcome(entry, Verdict.SKIPPED, "what it sends does not log in")
+        return Outcome(entry, Verdict.SKIPPED, NO_LOGIN)
     conversation = Conversation(link, {"u": token_of(salt)}, silences.patience)
     start = link.now()
     try:

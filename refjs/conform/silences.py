@@ -45,14 +45,14 @@ class Silences:
         """Return how a vector will fail that asks for what is not there; None where all of it is to be tried."""
         for endpoint, place, step in _requests(vector.steps, "steps"):
             if self._silent[endpoint] >= _ENOUGH and endpoint not in self._answered:
-                return Failure(place, f"request {step.subject}", "an answer", NOTHING_CAME, step)
+                return Failure(place, f"request {step.subject}", "a response", NOTHING_CAME, step)
         return None
 
 
 def without(vector: Vector, failure: Failure) -> Vector:
     """Return the part of a vector before the step that ``failure`` is about."""
     index = step_index(failure.place)
-    assert index is not None, "a step has a place"
+    assert index is not None, "the failure must be in one of the steps"
     return replace(vector, steps=vector.steps[:index])
 
 

@@ -9,23 +9,30 @@ says in one sentence what does not fit, and where.
 from __future__ import annotations
 
 import json
+from base64 import b64decode
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import field
 from enum import StrEnum, unique
 from pathlib import Path
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, NamedTuple, TypeAlias, final
 
 import jsonschema
 from jsonschema.exceptions import ValidationError, best_match
 
+from refjs.conform import json_file, limits
+from refjs.conform.frames import bytes_of
+from refjs.conform.json_file import JsonFileError
 from refjs.conform.matching import ABSENT, Json, PatternError, check_pattern, show
 from refjs.lazy_dataclass import dataclass
-from refjs.types.saved_text import as_utf8
+from refjs.types.units import HOUR, MILLISECOND, MINUTE, SECOND, Nanos
 
 SCHEMA_PATH: Final = Path(__file__).parent / "vector.schema.json"
-SCHEMA: Final[Mapping[str, Json]] = json.loads(SCHEMA_PATH.read_text())
+SCHEMA: Final[Mapping[str, Json]] = json.loads(SCHEMA_PATH.read_text(encoding="utf-8"))
 _SHOWN: Final = 200
-_VALIDATOR: Final = jsonschema.Draft202012Validator(SCHEMA)
+_UNITS: Final = {"ms": MILLISECOND, "s": SECOND, "m": MINUTE, "h": HOUR}
+_INTEGERS: Final = jsonschema.Draft202012Validator.TYPE_CHECKER.redefine("integer", lambda _, value: type(value) is int)
+"""JSON Schema counts ``2.0`` and ``1e10`` as integers, but Python reads them as floats."""
+_VALIDATOR: Final = jsonschema.validators.extend(jsonschema.Draft202012Validator, type_checker=_INTEGERS)(SCHEMA)  # type: ignore[no-untyped-call]
 
 
 _Object: TypeAlias = dict[str, Any]
@@ -264,11 +271,11 @@ Operation: TypeAlias = Restart | Stop | Start | Reload
 
 @unique
 class Need(StrEnum):
-    """What a vector needs of the operator of a server, in words that follow "vectors"."""
+    """The control over the server that a vector needs, in words that follow "needs"."""
 
-    RESTART = "restart the server"
-    CONFIGURATION = "change its configuration"
-    CLUSTER = "run on a cluster"
+    RESTART = "a server restart"
+    CONFIGURATION = "a configuration change"
+    CLUSTER = "a cluster"
 
 
 Single: TypeAlias = (
@@ -352,41 +359,88 @@ def _operations(steps: list[Step]) -> Iterator[Operation]:
 # ------------------------------------------------------------------------------------------------------- reading
 
 
-def load(path: Path, *, trusted: bool = False) -> Vector:
-    """Return the vector in ``path``; raise ``VectorError`` where the file cannot be read or does not fit.
+def duration(text: str) -> Nanos:
+    """Return a duration such as ``300ms`` in nanoseconds."""
+    text = text.rstrip()  # the `$` in the schema's pattern allows a final line feed
+    digits = text.rstrip("msh")
+    return int(digits) * _UNITS[text[len(digits) :]]
 
-    A ``trusted`` file, one that a test has seen, is not held against the schema again: that takes most of the time.
+
+def load(path: Path, *, trusted: bool = False) -> Vector:
+    """Return the vector in ``path``; raise ``VectorError`` if the file is unreadable or invalid.
+
+    A ``trusted`` file is one that the tests validate.  It is not validated again, because that takes most of the time.
     """
     try:
-        data = as_utf8(path.read_bytes())
+        data = json_file.read_bytes(path)
         return build(json.loads(data)) if trusted else parse(data)
-    except OSError as error:
-        raise VectorError(f"{path}: cannot be read: {error.strerror}.") from error
-    except json.JSONDecodeError as error:
-        raise VectorError(f"{path}: is not JSON: {error.msg} in line {error.lineno}, column {error.colno}.") from error
-    except PatternError as error:
+    except (JsonFileError, PatternError) as error:
         raise VectorError(f"{path}: {error}.") from error
     except RecursionError as error:
-        raise VectorError(f"{path}: its values are too deep within each other.") from error
+        raise VectorError(f"{path}: the steps are nested too deeply.") from error
 
 
 def parse(data: bytes) -> Vector:
-    """Return the vector that ``data`` encodes; raise ``ValueError`` for no JSON, else ``PatternError``."""
-    value = json.loads(data.decode(), parse_constant=_no_json)
+    """Return the vector in ``data``; raise ``JsonFileError`` for invalid JSON, ``PatternError`` for other faults."""
+    value = json_file.decode(data)
     misfit = best_match(_VALIDATOR.iter_errors(value))
     if misfit is not None:
         raise PatternError(_sentence(misfit))
-    return build(value)
+    try:
+        bytes_of(json.dumps(value, ensure_ascii=False))
+    except UnicodeEncodeError as error:
+        raise PatternError(f"a string contains the unpaired surrogate {error.object[error.start]!a}") from error
+    vector = build(value)
+    _check_totals(_cost([*vector.steps, *vector.cleanup]))
+    return vector
 
 
-def _no_json(name: str) -> None:
-    raise PatternError(f"is not JSON: {name} is no number there")
+class _Cost(NamedTuple):
+    """What steps take at most, with each repetition counted."""
+
+    steps: int
+    size: int
+    time: Nanos
+
+
+def _cost(steps: list[Step]) -> _Cost:
+    costs = [_cost_of_step(step) for step in steps]
+    return _Cost(*map(sum, zip(*costs, strict=True)))
+
+
+def _cost_of_step(step: Step) -> _Cost:
+    if isinstance(step, Repeat):
+        return _Cost(*(step.times * each for each in _cost(step.steps)))
+    if isinstance(step, Request) and duration(step.eventually or "0s") > limits.MAX_RETRY_TIME:
+        raise PatternError(f"`eventually` is {step.eventually}, but the limit is {limits.MAX_RETRY_TIME // HOUR}h")
+    size = 0
+    if isinstance(step, Body):
+        size = len(b64decode(step.base64 or "") or bytes_of(step.text or ""))
+        size = size if step.json is ABSENT else len(json.dumps(step.json, ensure_ascii=False, separators=(",", ":")))
+        check_step_size(size := size * step.repeat)
+    times = [getattr(step, name, None) or "0s" for name in ("time", "wait", "within", "eventually")]
+    return _Cost(1, size, sum(map(duration, times)))
+
+
+def check_step_size(size: int) -> None:
+    """Raise ``PatternError`` if one step may not send ``size`` bytes."""
+    if size > limits.MAX_STEP_BYTES:
+        raise PatternError(f"a step sends {size:,} bytes, but the limit is {limits.MAX_STEP_BYTES >> 20} MiB")
+
+
+def _check_totals(cost: _Cost) -> None:
+    if cost.steps > limits.MAX_STEPS:
+        raise PatternError(f"the vector has more than {limits.MAX_STEPS:,} steps, counting repetitions")
+    if cost.size > limits.MAX_VECTOR_BYTES:
+        raise PatternError(f"the vector sends more than {limits.MAX_VECTOR_BYTES >> 30} GiB, counting repetitions")
+    if cost.time > limits.MAX_HOURS * HOUR:
+        raise PatternError(f"the vector's waits and timeouts add up to more than {limits.MAX_HOURS} hours")
 
 
 def build(value: _Object) -> Vector:
     """Return the vector of a JSON object that fits the schema; raise ``PatternError`` for what a schema cannot say."""
     if value["id"].split("/")[0] not in value["requirements"]:
-        raise PatternError("at $.requirements: the requirement in the id is not among them")
+        raise PatternError("at $.requirements: the list must include the requirement that the ID starts with")
     steps, cleanup = _steps(value["steps"], "$.steps"), _steps(value.get("cleanup", []), "$.cleanup")
     plain = {name: given for name, given in value.items() if name not in {"$schema", "steps", "cleanup"}}
     return Vector(**plain, steps=steps, cleanup=cleanup)
@@ -395,7 +449,9 @@ def build(value: _Object) -> Vector:
 def _sentence(misfit: ValidationError) -> str:
     """Return what does not fit, and where, in one line."""
     if misfit.validator == "pattern":
-        return f"at {misfit.json_path}: {show(misfit.instance)} has not the form {misfit.validator_value}"
+        return f"at {misfit.json_path}: {show(misfit.instance)} does not match the pattern {misfit.validator_value}"
+    if misfit.validator == "maximum":
+        return f"at {misfit.json_path}: the limit is {misfit.validator_value:,}"
     return f"at {misfit.json_path}: {misfit.message[:_SHOWN]}"
 
 
@@ -409,6 +465,10 @@ def _step(value: _Object, place: str) -> Step:
     for name in ("info", "line"):
         check_pattern(members.get(name, ABSENT), f"{place}.{name}")
     _check_spellings(members, place, needed=value["op"] == "recv")
+    try:
+        b64decode(members.get("base64", ""))
+    except ValueError as error:
+        raise PatternError(f"at {place}.base64: the value is not valid base64") from error
     if "steps" in members:
         members["steps"] = _steps(members["steps"], f"{place}.steps")
     if "expect" in members:
@@ -429,4 +489,5 @@ def _message(value: _Object, place: str) -> Message:
 def _check_spellings(members: _Object, place: str, *, needed: bool) -> None:
     given = [name for name in ("text", "base64", "json", "line") if name in members]
     if len(given) > 1 or (needed and not given):
-        raise PatternError(f"at {place}: one spelling of the bytes is wanted, given are {', '.join(given) or 'none'}")
+        problem = f"use only one of {' and '.join(given)}" if given else "one of text, base64 and line is required"
+        raise PatternError(f"at {place}: {problem}")

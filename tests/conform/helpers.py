@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from refjs.conform.corpus import OTHER_RELEASE
 from refjs.conform.run import Report, Verdict
 
 
@@ -16,5 +17,9 @@ def complaints(report: Report) -> list[str]:
 
 
 def skipped(report: Report) -> set[str]:
-    """Return the first words of the reasons why vectors were skipped."""
-    return {each.reason.split()[0] for each in report.outcomes if each.verdict is Verdict.SKIPPED}
+    """Return why vectors were skipped: ``since`` or ``until`` for their release marks, else the reason's first word."""
+    reasons = {each.reason for each in report.outcomes if each.verdict is Verdict.SKIPPED}
+    return {
+        ("since" if reason.endswith("later") else "until") if reason.startswith(OTHER_RELEASE) else reason.split()[0]
+        for reason in reasons
+    }

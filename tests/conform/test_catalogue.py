@@ -94,13 +94,24 @@ def test_the_catalogue_is_found_from_below(tmp_path: Path) -> None:
         catalogue.find(tmp_path)
 
 
+def test_the_catalogue_is_found_in_a_clone_without_symbolic_links(repository: Path) -> None:
+    """If Git checked out the link as a text file, the catalogue is read from docs/spec."""
+    package = repository / "refjs/conform"
+    package.mkdir(parents=True, exist_ok=True)
+    (package / "spec").write_text("../../docs/spec")
+    assert "STR-DUP-001" in catalogue.load(catalogue.installed(package))
+    (package / "spec").unlink()
+    (package / "spec").mkdir()
+    assert catalogue.installed(package) == package / "spec"
+
+
 def test_an_id_stands_once(tmp_path: Path) -> None:
     """A catalogue that gives one ID twice, or holds no rule, is refused in a sentence."""
     with pytest.raises(CatalogueError, match="no rules"):
         catalogue.load(tmp_path)
     for name in ("a.md", "b.md"):
         (tmp_path / name).write_text("- **STR-DUP-001** A rule.\n")
-    with pytest.raises(CatalogueError, match=r"STR-DUP-001 stands in a\.md and again in b\.md"):
+    with pytest.raises(CatalogueError, match=r"STR-DUP-001 is defined in a\.md and again in b\.md"):
         catalogue.load(tmp_path)
 
 
@@ -111,7 +122,7 @@ def test_a_property_is_read_from_its_row(repository: Path) -> None:
     assert (known["P7"].judged, known["P7"].text) == ("end", "One wins.")
     assert known["P7"].requirements == ("STR-DUP-002", "STR-FST-001")
     (repository / "docs/spec/properties.md").write_text(PROPERTIES_TEXT.replace("P7", "P6"))
-    with pytest.raises(CatalogueError, match="P6 stands twice"):
+    with pytest.raises(CatalogueError, match="P6 is defined twice"):
         catalogue.load_properties(repository / "docs/spec")
 
 

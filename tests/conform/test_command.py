@@ -15,6 +15,8 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.conform.command import MET, NOT_MET, UNREACHABLE, WRONG_USAGE
+from refjs.conform.link import CANNOT_CONNECT
+from refjs.terminal import Progress
 from refjs.testing import RefjsServer
 
 GOOD: Final = "protocol/ping_before_connect"
@@ -144,7 +146,7 @@ def test_a_server_that_asks_for_a_user(capsys: pytest.CaptureFixture[str]) -> No
         assert main(["conform", "run", f"nats://shop:counter@127.0.0.1:{server.port}", *chosen]) == MET
         assert "counter" not in capsys.readouterr().out
         assert main(["conform", "run", f"nats://127.0.0.1:{server.port}", *chosen]) == UNREACHABLE
-        assert "asks for a login" in capsys.readouterr().err
+        assert "requires a login" in capsys.readouterr().err
 
 
 def test_nobody_there_ends_with_three(capsys: pytest.CaptureFixture[str]) -> None:
@@ -153,7 +155,26 @@ def test_nobody_there_ends_with_three(capsys: pytest.CaptureFixture[str]) -> Non
         taken.bind(("127.0.0.1", 0))  # bound and not listening: nobody can be there
         port = taken.getsockname()[1]
         assert main(["conform", "run", f"nats://127.0.0.1:{port}"]) == UNREACHABLE
-    assert "Nobody answers" in capsys.readouterr().err
+    assert CANNOT_CONNECT in capsys.readouterr().err
+
+
+def test_skipped_vectors_take_one_line(capsys: pytest.CaptureFixture[str]) -> None:
+    """All skipped vectors are counted in one line, and ``--verbose`` lists each with its reason."""
+    words = ["conform", "run", "in-process:2.10.25", "--vector", "STR-DIR-006/[12]"]
+    assert main(words) == MET
+    [line] = capsys.readouterr().out.partition("┘\n")[2].splitlines()
+    assert line == "Skipped 2 vectors: 2 for other releases (--verbose lists them)."
+    assert main([*words, "--verbose"]) == MET
+    assert capsys.readouterr().out.count(": applies only to 2.11 and later") == 2
+
+
+@pytest.mark.parametrize("words", [["run", "in-process"], ["compare", "in-process", "in-process"]], ids=" ".join)
+def test_progress_counts_each_vector(words: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    """The progress indicator advances once for each vector on each target."""
+    steps: list[None] = []
+    monkeypatch.setattr(Progress, "advance", lambda _: steps.append(None))
+    assert main(["conform", *words, "--vector", GOOD]) == MET
+    assert len(steps) == words.count("in-process")
 
 
 def test_a_list_runs_nothing(capsys: pytest.CaptureFixture[str]) -> None:
@@ -177,5 +198,5 @@ def test_files_that_fit_are_counted(failing: Path, tmp_path: Path, capsys: pytes
     assert main(["conform", "validate", str(failing)]) == MET
     assert main(["conform", "validate", str(failing), str(bad)]) == WRONG_USAGE
     captured = capsys.readouterr()
-    assert "1 of 2 files fit" in captured.out
+    assert "Valid vector files: 1 of 2." in captured.out
     assert "bad.json" in captured.err

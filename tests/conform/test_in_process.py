@@ -53,7 +53,7 @@ class _Stammering(Link):
 def test_a_request_has_one_answer() -> None:
     """A server that answers requests twice is told so."""
     report = run("twice", _Stammering, corpus.choose(ENTRIES, ["api/*"], []), salt="test")
-    assert {each.failure.expected for each in report.outcomes if each.failure is not None} == {"one answer"}
+    assert {each.failure.expected for each in report.outcomes if each.failure is not None} == {"one response"}
 
 
 @pytest.mark.parametrize("area", sorted({entry.area for entry in ENTRIES}))

@@ -81,7 +81,7 @@ def test_a_server_that_does_not_end_is_killed_and_named(command: str, monkeypatc
     monkeypatch.setattr(owned, "_CLOSE_SECONDS", 0.2)
     with OwnedServer(f"{command} stubborn") as server:
         monkeypatch.setattr(owned, "_STOP_SECONDS", 0.2)
-        with pytest.raises(TargetError, match=r"did not end within .* was killed; its log ends: process \d+$"):
+        with pytest.raises(TargetError, match=r"did not exit within .* was killed\. Its log ends with: process \d+$"):
             server.restart()
         assert not server.running
 
@@ -90,11 +90,11 @@ def test_a_server_that_does_not_end_is_killed_and_named(command: str, monkeypatc
     ("words", "complaint"),
     [
         ("", "is empty"),
-        ("'a", "is no command: No closing quotation"),
-        ("nats-server -js", "Where does nats-server -js listen"),
-        ("/no/such/server {port}", "cannot be run: No such file"),
-        (f"{sys.executable} -c pass {{port}}", r"ended with exit code 0; it logged nothing\.$"),
-        (f"{sys.executable} -c 'raise SystemExit(\"no luck\")' {{port}}", "exit code 1; its log ends: no luck$"),
+        ("'a", "Cannot parse .*: No closing quotation"),
+        ("nats-server -js", "address of `nats-server -js` is unknown"),
+        ("/no/such/server {port}", "Cannot run .*: No such file"),
+        (f"{sys.executable} -c pass {{port}}", r"exited with code 0 .*\. Its log is empty\.$"),
+        (f"{sys.executable} -c 'raise SystemExit(\"no luck\")' {{port}}", "exited with code 1 .* Its log ends with: no luck$"),
     ],
 )
 def test_what_does_not_serve_is_refused(words: str, complaint: str) -> None:
@@ -108,7 +108,7 @@ def test_a_server_that_never_listens_is_given_up(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(owned, "_START_SECONDS", 0.3)
     server = OwnedServer(f"{sys.executable} -c 'import time; time.sleep(60)' {{port}}")
     began = time.monotonic()
-    with pytest.raises(TargetError, match="does not greet clients there"), server:
+    with pytest.raises(TargetError, match="sent no INFO on"), server:
         pass
     assert time.monotonic() - began < 20
     assert not server.running
@@ -130,7 +130,7 @@ def test_a_running_server_reads_other_settings(command: str) -> None:
     """A reload returns when the server has taken the settings, and tells where it has not."""
     with OwnedServer(command) as server:
         server.reload({"tags": ["good"]})
-        with pytest.raises(TargetError, match=r"did not take the changed configuration; its log ends: .*Failed"):
+        with pytest.raises(TargetError, match=r"rejected the new configuration\. Its log ends with: .*Failed"):
             server.reload({"tags": ["bad"]})
 
 
@@ -153,7 +153,7 @@ def test_vectors_that_restart_are_judged_on_an_owned_server() -> None:
     """With a command vectors may restart the server; without one they are skipped as not judged."""
     with OwnedServer(f"{REFJS} -js -p {{port}} -sd {{store}}") as server:
         report = run_vectors(server.url, vectors=["STR-SEQ-004/1"])
-        assert [each.reason for each in report.outcomes] == ["not judged: vectors that restart the server"]
+        assert [each.reason for each in report.outcomes] == ["not run: the vector needs a server restart"]
     for words in (f"{REFJS} -js -p {{port}} -sd {{store}}", f"{REFJS} -c {{config}}"):
         report = run_vectors(start=words, vectors=["STR-SEQ-004/1", "STR-DUP-001/1"])
         assert complaints(report) == []

@@ -46,7 +46,7 @@ def test_an_unknown_release_is_refused(text: str, capsys: pytest.CaptureFixture[
     """What names no release gets one sentence that says which there are."""
     assert main(["conform", "run", "in-process", "--vector", "api/level", "--as", text]) == WRONG_USAGE
     told = capsys.readouterr().err
-    assert "is no release that refjs knows: 2.10.25 to" in told
+    assert ": use one from 2.10.25 to" in told
     assert told.count("\n") == 1
 
 
@@ -55,7 +55,7 @@ def test_any_server_can_be_judged_as_another_release(capsys: pytest.CaptureFixtu
     unknown_field = ["conform", "run", "in-process", "--vector", "streams/create_unknown_field*"]
     assert main(unknown_field) == MET
     assert main([*unknown_field, "--as", "2.11"]) == NOT_MET
-    assert "judged as nats-server 2.11.11" in capsys.readouterr().out
+    assert "checked as nats-server 2.11.11" in capsys.readouterr().out
     report = run_vectors("in-process:2.11.0", vectors=["streams/create_unknown_field*"], release="2.12.8")
     verdicts = {outcome.entry.name: outcome.verdict for outcome in report.outcomes}
     assert verdicts == {"create_unknown_field": Verdict.FAILED, "create_unknown_field_ignored": Verdict.SKIPPED}

@@ -15,15 +15,18 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+import msgspec
 import pytest
 from rich.console import Console
 
 from refjs.cli.main import main
 from refjs.conform.deviation import Deviation
+from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.matching import Json
 from refjs.conform.reports.as_program import as_program
 from refjs.conform.reports.as_wire import as_wire
 from refjs.conform.reports.attribution import rules_for
+from refjs.conform.reports.baseline import with_current_ids
 from refjs.conform.reports.output import add_report_flags, print_deviation, write_reports
 from refjs.conform.reports.sentence import identity, sentence
 from refjs.conform.traces.script import Script
@@ -57,14 +60,14 @@ PURGE: Final = _purged("[0].json.state.messages", 1, 3)
 @pytest.mark.parametrize(
     ("deviation", "words"),
     [
-        (PURGE, "STREAM.INFO says `state.messages` is 3 after STREAM.PURGE with keep 1; a correct server says 1."),
+        (PURGE, "In the STREAM.INFO response after STREAM.PURGE with keep 1, `state.messages` is 3 but should be 1."),
         (
             _purged(
                 "[0].json",
                 {"type": "t", "config": {}},
                 {"type": "t", "error": {"err_code": 10059, "description": "no"}},
             ),
-            "STREAM.INFO is refused after STREAM.PURGE with keep 1 (10059 no); a correct server accepts it.",
+            "STREAM.INFO fails with 10059 no after STREAM.PURGE with keep 1, but it should succeed.",
         ),
     ],
 )
@@ -101,7 +104,7 @@ def test_a_program_says_what_a_server_does_otherwise(tmp_path: Path) -> None:
     file.write_text(as_program(script.trace(), judged={lane}))
     with evening_server.running() as server:
         ran = subprocess.run([sys.executable, str(file), server.url], capture_output=True, timeout=60, check=True)
-    assert "state.messages\n    came:             2\n    should have come: 1" in ran.stdout.decode()
+    assert "state.messages\n    got:      2\n    expected: 1" in ran.stdout.decode()
 
 
 def test_the_author_of_a_server_reads_what_to_do(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -111,8 +114,8 @@ def test_the_author_of_a_server_reads_what_to_do(tmp_path: Path, capsys: pytest.
     with evening_server.running() as server:
         assert main(["conform", "run", server.url, *chosen, "--html", str(page)]) == 1
     told = capsys.readouterr().out
-    assert "STREAM.INFO is refused with 404 stream not found; a correct server says 10059 stream not found." in told
-    assert "says `purged` is" in told
+    assert "STREAM.INFO fails with 404 stream not found, but the error should be 10059 stream not found." in told
+    assert ", `purged` is" in told
     assert "<script" not in page.read_text()
     assert "<b>STR-LIM-001</b>" in page.read_text()
 
@@ -121,6 +124,17 @@ def test_a_rule_is_found_by_what_a_script_speaks_of() -> None:
     """The rule of a purge that keeps messages comes first for a server that keeps too many."""
     assert PURGE.trace is not None
     assert rules_for(PURGE.trace, PURGE.lane, PURGE.place, 1, 3)[0] == "STR-PRG-006"
+
+
+def test_a_baseline_survives_a_new_ranking_of_the_rules() -> None:
+    """An entry without an exact match excuses one deviation for which its rule is still a candidate."""
+    excused = {identity(PURGE): "known"}
+    reranked, second, unrelated = (
+        msgspec.structs.replace(PURGE, rules=rules)
+        for rules in (["STR-PRG-001", "STR-PRG-006"], ["STR-PRG-002", "STR-PRG-006"], ["STR-LIM-001"])
+    )
+    assert with_current_ids(excused, [unrelated, reranked, second]) == {**excused, identity(reranked): "known"}
+    assert with_current_ids(excused, [reranked, PURGE]) == excused
 
 
 def test_only_what_is_new_fails(tmp_path: Path) -> None:
@@ -141,9 +155,9 @@ def test_only_what_is_new_fails(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("said", "sentence"),
     [
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not speak NATS"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "is not a NATS server"),
         (b"INFO " + b"x" * 3_000_000, "more than 1 MiB"),
-        (b"INFO {nonsense\r\n", "does not speak NATS"),
+        (b"INFO {nonsense\r\n", "is not a NATS server"),
     ],
     ids=["another protocol", "too much", "no JSON"],
 )
@@ -177,5 +191,5 @@ def test_a_server_that_is_gone_is_not_asked_again(capsys: pytest.CaptureFixture[
         threading.Thread(target=greet_once, daemon=True).start()
         assert main(["conform", "run", url, "--as", "2.15", "--vector", "ERR-*/[0-9]", "--jobs", "1"]) == 3
     said = capsys.readouterr()
-    assert "vectors were not run, since the server was gone: Nobody answers at 127.0.0.1" in said.err
+    assert f"vectors did not run. {CANNOT_CONNECT} 127.0.0.1" in said.err
     assert "DEVIATION" not in said.out

@@ -11,6 +11,7 @@ import jsonschema
 import pytest
 
 from refjs.conform import catalogue, corpus
+from refjs.conform.limits import MAX_FILE_BYTES
 from refjs.conform.matching import PatternError
 from refjs.conform.vector import SCHEMA, STEPS, Message, Vector, VectorError, load, parse
 from tests.unit.types.saved_files import ways_to_save
@@ -60,20 +61,44 @@ def test_records_have_the_members_of_the_schema() -> None:
     assert {field.name for field in dataclasses.fields(Vector)} == set(properties) - {"$schema"}
 
 
+def _repeated(times: int, step: object) -> object:
+    return {"op": "repeat", "times": times, "steps": [step]}
+
+
 MISFITS = [
-    ({"title": "short"}, "$.title"),
-    ({"id": "1"}, '$.id: "1" has not the form'),
-    ({"requirements": ["STR-DUP-002"]}, "$.requirements: the requirement in the id is not among them"),
+    ({"title": ""}, "$.title"),
+    ({"id": "1"}, '$.id: "1" does not match the pattern'),
+    ({"requirements": ["STR-DUP-002"]}, "$.requirements: the list must include the requirement"),
     ({"stpes": []}, "'stpes' was unexpected"),
     ({"steps": []}, "$.steps"),
     ({"steps": [{"op": "zz"}]}, "$.steps[0].op: 'zz' is not one of"),
     ({"steps": [{"op": "wait", "time": "3"}]}, "$.steps[0].time"),
-    ({"steps": [{"op": "recv"}]}, "$.steps[0]: one spelling of the bytes is wanted, given are none"),
-    ({"steps": [{"op": "send", "text": "a", "base64": "YQ=="}]}, "given are text, base64"),
+    ({"steps": [{"op": "recv"}]}, "$.steps[0]: one of text, base64 and line is required"),
+    ({"steps": [{"op": "send", "text": "a", "base64": "YQ=="}]}, "use only one of text and base64"),
     ({"steps": [{"op": "open", "info": {"a": {"$tpye": "int"}}}]}, "$.steps[0].info.a.$tpye: unknown matcher"),
     ({"steps": [{"op": "open", "info": {"$type": "float"}}]}, 'unknown type "float"'),
     ({"steps": [{"op": "open", "info": {"$range": [1]}}]}, "takes an array of two"),
-    ({"steps": [{"op": "open", "info": {"$regex": "("}}]}, "no regular expression"),
+    ({"steps": [{"op": "open", "info": {"$regex": "("}}]}, "invalid regular expression"),
+    ({"steps": [{"op": "open", "info": {"$regex": "a{99999999999}"}}]}, "invalid regular expression"),
+    ({"steps": [{"op": "open", "info": {"$type": []}}]}, "unknown type"),
+    ({"steps": [{"op": "open", "info": {"$range": ["a", 1]}}]}, "takes numbers"),
+    ({"steps": [{"op": "open", "info": {"$approx": [None, 1]}}]}, "takes numbers"),
+    ({"steps": [{"op": "open", "info": {"$approx": [10**399, 0.5]}}]}, "takes numbers"),
+    ({"steps": [{"op": "send", "base64": "Y"}]}, "not valid base64"),
+    ({"steps": [{"op": "send", "text": "\ud800"}]}, "unpaired surrogate"),
+    ({"steps": [{"op": "send", "repeat": 2.0}]}, "not of type 'integer'"),
+    ({"steps": [{"op": "send", "text": "a", "repeat": 10**10}]}, "repeat: the limit is 134,217,728"),
+    ({"steps": [{"op": "send", "text": "ab", "repeat": 10**8}]}, "the limit is 128 MiB"),
+    ({"steps": [_repeated(20, {"op": "send", "json": 1, "repeat": 10**8})]}, "more than 1 GiB"),
+    ({"steps": [_repeated(10**10, {"op": "flush"})]}, "times: the limit is 1,000,000"),
+    ({"cleanup": [_repeated(10**4, _repeated(10**4, {"op": "flush"}))]}, "more than 1,000,000 steps"),
+    ({"steps": [{"op": "wait", "time": "9999999999h"}]}, "more than 168 hours"),
+    ({"steps": [_repeated(200, {"op": "closed", "within": "1h"})]}, "more than 168 hours"),
+    ({"steps": [{"op": "wait", "time": "9" * 5000 + "s"}]}, "$.steps[0].time"),
+    ({"steps": [{"op": "request", "subject": "a", "eventually": "2h"}]}, "the limit is 1h"),
+    ({"steps": [{"op": "unsub", "sub": "s", "max": 2**63}]}, "max: the limit is"),
+    ({"servers": [f"n{number}" for number in range(26)]}, "$.servers"),
+    ({"since": "2." + "9" * 5000}, "$.since"),
     (
         {"steps": [{"op": "repeat", "times": 2, "steps": [{"op": "request", "subject": "a", "expect": {"jsn": 1}}]}]},
         "$.steps[0].steps[0].expect",
@@ -107,12 +132,12 @@ def test_a_vector_is_the_same_however_it_is_saved(tmp_path: Path) -> None:
         assert load(path).title == vector["title"], name
 
 
-@pytest.mark.parametrize("number", ["NaN", "-Infinity"])
+@pytest.mark.parametrize("number", ["NaN", "-Infinity", "1e999"])
 def test_numbers_that_json_has_not_are_refused(tmp_path: Path, number: str) -> None:
     """What Python writes for a number that is none stands in no other language's JSON."""
     path = tmp_path / "nan.json"
     path.write_text(json.dumps({**GOOD, "notes": 1}).replace("1}", f"{number}}}"))
-    with pytest.raises(VectorError, match=f"nan\\.json: is not JSON: {number} is no number there"):
+    with pytest.raises(VectorError, match=f"nan\\.json: invalid JSON: {number} is not a finite number"):
         load(path)
 
 
@@ -120,8 +145,39 @@ def test_values_too_deep_within_each_other_are_refused(tmp_path: Path) -> None:
     """Nesting that no reader follows is refused in a sentence."""
     path = tmp_path / "deep.json"
     path.write_text("[" * 100_000)
-    with pytest.raises(VectorError, match=r"deep\.json: its values are too deep within each other"):
+    with pytest.raises(VectorError, match=r"deep\.json: the JSON is nested more than 100 levels deep"):
         load(path)
+
+
+@pytest.mark.parametrize(
+    ("text", "complaint"),
+    [
+        ("9" * 5000, "more than 400 digits"),
+        ('{"a": 1, "a": 2}', '"a" appears twice'),
+        ("[" * 200 + "]" * 200, "nested"),
+    ],
+    ids=["digits", "duplicate key", "nesting"],
+)
+def test_json_that_readers_disagree_about_is_refused(tmp_path: Path, text: str, complaint: str) -> None:
+    """Huge numbers, duplicate keys and deep nesting are refused in one sentence."""
+    path = tmp_path / "odd.json"
+    path.write_text(text)
+    with pytest.raises(VectorError, match=complaint):
+        load(path)
+
+
+def test_a_huge_file_is_refused(tmp_path: Path) -> None:
+    """A file is not read beyond the size limit."""
+    path = tmp_path / "huge.json"
+    with path.open("wb") as file:
+        file.truncate(MAX_FILE_BYTES + 1)
+    with pytest.raises(VectorError, match="limit of 64 MiB"):
+        load(path)
+
+
+def test_a_short_title_in_another_script_is_accepted() -> None:
+    """Four Japanese characters are a whole title."""
+    assert parse(json.dumps({**GOOD, "title": "重複排除"}).encode()).title == "重複排除"
 
 
 def test_a_missing_file_is_refused_by_name(tmp_path: Path) -> None:

@@ -4,19 +4,25 @@ from __future__ import annotations
 
 import argparse
 import re
-from functools import partial
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from rich.console import Console
 
+from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.link import TargetError, without_login
-from refjs.conform.reports.output import add_report_flags, print_deviation, write_reports
+from refjs.conform.limits import MAX_HOURS, MAX_SEED, whole_number
+from refjs.conform.link import TargetError
+from refjs.conform.redaction import Secrets, public_target
+from refjs.conform.report import counted
+from refjs.conform.reports import baseline
+from refjs.conform.reports.output import add_report_flags, print_deviation, redacted, write_reports
+from refjs.terminal import Progress
 
 if TYPE_CHECKING:
     SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (it has no other name)
 
-_BUDGET: Final = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?")
+_BUDGET: Final = re.compile(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?")
 _SECONDS: Final = (3600, 60, 1)
 _EXAMPLES: Final = """
 examples:
@@ -24,14 +30,14 @@ examples:
   refjs conform hunt --start 'nats-server -js -p {port} -sd {store}' --budget 10m --html found.html
   refjs conform hunt nats://127.0.0.1:4222 --as 2.12 --baseline excused.json
 
-A hunt runs all vectors, then thousands of generated cases, then random traces.  Everything that it asks is about
-streams with names of its own, which it removes.
+A hunt runs all vectors, then thousands of generated cases, then random traces.
+It uses only uniquely named streams, and deletes them afterwards.
 
 exit codes:
-  0  the server does what the reference does, or the baseline excuses what it does otherwise
-  1  it does something else
-  2  wrong usage
-  3  the server cannot be reached or does not speak NATS
+  0  the server behaves like refjs, or the baseline excuses every deviation
+  1  the server deviates
+  2  usage error
+  3  the server is unreachable or is not a NATS server
 """
 
 
@@ -39,22 +45,24 @@ def add_parser(subparsers: SubParsers) -> None:
     """Add ``hunt``; the parsed result is for ``run``."""
     parser = subparsers.add_parser(
         "hunt",
-        help="look for everything that a server does otherwise",
-        description="Look for everything that a server does otherwise than the reference, and tell each cause once.",
+        help="search for bugs in a server for a given time",
+        description="Compare a server with refjs and report each distinct bug once, with a minimal reproduction.",
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("url", nargs="?", metavar="URL", help="nats://host:port")
+    parser.add_argument("url", nargs="?", metavar="URL", help="nats://[user:password@]host:port")
     parser.add_argument(
         "--start",
         metavar="COMMAND",
-        help="start servers with COMMAND, and judge restarts, too; see 'refjs conform run'",
+        help="start the server with COMMAND, so that restarts are tested too (see refjs conform run --help)",
     )
+    budget = f"how long to search, such as 90s, 10m or 1h (default: 10m, at most {MAX_HOURS}h)"
+    parser.add_argument("--budget", type=_budget, default=600.0, metavar="TIME", help=budget)
     parser.add_argument(
-        "--budget", type=duration, default=600.0, metavar="TIME", help="how long, such as 90s, 10m or 1h (default: 10m)"
+        "--as", dest="release", metavar="RELEASE", help="check against this release's intended behaviour"
     )
-    parser.add_argument("--as", dest="release", metavar="RELEASE", help="judge by what this release was meant to do")
-    parser.add_argument("--seed", type=int, default=1, metavar="S", help="which random traces (default: %(default)s)")
+    seed = "the seed for random traces (default: %(default)s)"
+    parser.add_argument("--seed", type=whole_number(-MAX_SEED, MAX_SEED), default=1, metavar="S", help=seed)
     add_report_flags(parser)
 
 
@@ -66,21 +74,39 @@ def duration(text: str) -> float:
     return float(sum(int(part or 0) * seconds for part, seconds in zip(match.groups(), _SECONDS, strict=True)))
 
 
+def _budget(text: str) -> float:
+    with suppress(ValueError):
+        if (seconds := duration(text)) <= MAX_HOURS * _SECONDS[0]:
+            return seconds
+    raise argparse.ArgumentTypeError(f"must be a duration such as 90s, 10m or 1h30m, and at most {MAX_HOURS}h")
+
+
 def run(args: argparse.Namespace, console: Console) -> int:
     """Carry out a parsed ``refjs conform hunt`` and return the exit code.
 
     Raises ``TargetError`` where the server cannot be reached, or there is neither a URL nor a command.
     """
     if args.url is None and args.start is None:
-        raise TargetError("A URL is wanted, such as nats://127.0.0.1:4222, or --start and a command.")
-    tell = partial(print_deviation, console)
+        raise TargetError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
+    baseline.read(args.baseline)  # refuse an invalid file now, not when the budget is spent
+    secrets = Secrets.of(args.url, args.start)
+    minutes, seconds = divmod(int(args.budget), 60)
+    activity = f"Hunting with a budget of {minutes}:{seconds:02}"
+    progress = Progress(activity)
+
+    def tell(deviation: Deviation) -> None:
+        with progress.paused():
+            print_deviation(console, redacted(deviation, secrets))
+        progress.update(description=f"{activity}, {counted(len(hunt.deviations), 'deviation')} so far")
+
     hunt = Hunt(url=args.url or "", command=args.start or "", release=args.release or "", seed=args.seed, tell=tell)
     try:
-        hunt.run(args.budget)
+        with progress:
+            hunt.run(args.budget)
     except KeyboardInterrupt:
-        console.print("Interrupted: what follows is what was found until now.")
-    target = without_login(args.url or args.start)
-    code = write_reports(args, hunt.deviations, target=target, console=console, verdicts=hunt.verdicts)
-    found = f"{len(hunt.deviations)} deviations" if hunt.deviations else "nothing differs"
-    console.print(f"{hunt.played} scripts were played beside the vectors: {found}.", highlight=False)
+        console.print("Interrupted. These are the results so far.")
+    target = public_target(args.url, args.start)
+    code = write_reports(args, hunt.deviations, target=target, console=console, verdicts=hunt.verdicts, secrets=secrets)
+    found = counted(len(hunt.deviations), "deviation") if hunt.deviations else "no deviations"
+    console.print(f"Ran {counted(hunt.played, 'trace')} in addition to the vectors and found {found}.", soft_wrap=True)
     return code

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import Final, Self, final
 
-from refjs.conform.link import Arrival, Link, SocketLink, TargetError, parse_url
+from refjs.conform.link import Arrival, Link, SocketLink, TargetError, login_of, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned.server import HOST, OwnedServer, free_port
 from refjs.conform.vector import Need, Operation, Reload, Restart, Start, Stop, Vector
@@ -36,7 +36,7 @@ class Rack:
         """Return one of the servers; the first where the name is empty."""
         found = self._servers.get(name or self._first)
         if found is None:
-            raise TargetError(f"The vector has no server {name}.")
+            raise TargetError(f"The vector does not declare a server named {name}.")
         return found
 
     def prepare(self, settings: Mapping[str, Json] | None = None) -> None:
@@ -71,6 +71,7 @@ class Bench:
     def __init__(self, command: str, url: str | None = None) -> None:
         self._command = command
         self._server = OwnedServer(command, url)
+        self._url = url
         self.apart = self._server.takes_place
         """Whether vectors that need an operator have servers of their own."""
         self._racks = [Rack({"": self._server})]
@@ -94,8 +95,8 @@ class Bench:
 
     @property
     def url(self) -> str:
-        """Where the server listens that all others share."""
-        return self._server.url
+        """The URL of the shared server, including the login if one was given."""
+        return self._url or self._server.url
 
     @property
     def at_a_time(self) -> int:
@@ -106,8 +107,8 @@ class Bench:
         """Return a link to servers that a vector has for itself; waits until there are some."""
         if vector.servers and self.apart:
             free = self._clusters.setdefault(tuple(vector.servers), queue.SimpleQueue())
-            return OwnedLink(self._cluster(vector.servers, free), free)
-        return OwnedLink(self._free.get(), self._free)
+            return OwnedLink(self._cluster(vector.servers, free), free, login_of(self.url))
+        return OwnedLink(self._free.get(), self._free, login_of(self.url))
 
     def close(self) -> None:
         """End all servers and remove what they stored."""
@@ -141,7 +142,8 @@ class OwnedLink(Link):
     ``free`` gets the rack back when all connections are closed.
     """
 
-    def __init__(self, rack: Rack, free: queue.SimpleQueue[Rack]) -> None:
+    def __init__(self, rack: Rack, free: queue.SimpleQueue[Rack], login: Mapping[str, str]) -> None:
+        self.login = login
         self._rack = rack
         self._free = free
         self._sockets = SocketLink(rack.server("").url)

@@ -20,6 +20,7 @@ from typing import Final, Self, final
 from refjs.conform.link import TargetError, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned import configuration
+from refjs.conform.redaction import Secrets, public_command
 
 HOST: Final = "127.0.0.1"
 _PORT: Final = "{port}"
@@ -51,10 +52,14 @@ class OwnedServer:
     """
 
     def __init__(self, command: str, url: str | None = None, *, name: str = "oracle") -> None:
+        if not hasattr(os, "killpg") or not hasattr(signal, "SIGKILL"):
+            raise TargetError("Starting a server needs Unix signals. Start it yourself and pass its URL instead.")
         self._words = _words(command)
+        self._command = public_command(command)
+        self._secrets = Secrets.of(url, command)
         if url is None and not self._takes(_PORT) and not self.configurable:
             raise TargetError(
-                f"Where does {command} listen? Name the URL, or write {_PORT} or {_CONFIG} in the command."
+                f"The address of `{self._command}` is unknown. Pass a URL, or use {_PORT} or {_CONFIG} in the command."
             )
         self.name = name
         self._has_url = self._is_placed = url is not None
@@ -117,12 +122,12 @@ class OwnedServer:
 
     def launch(self, settings: Mapping[str, Json] | None = None) -> None:
         """Start the server and return at once."""
-        assert self._process is None, "the server is running"
+        assert self._process is None, "the server is already running"
         if not self._is_placed and _is_taken(self._address):
             self._address = (HOST, free_port())
         self._is_placed = True
         if _is_taken(self._address):
-            raise TargetError(f"Somebody listens on {self._place} already.")
+            raise TargetError(f"Another process is already listening on {self._place}.")
         self._configure(settings)
         try:
             with self._log.open("ab") as log:
@@ -130,7 +135,7 @@ class OwnedServer:
                     self._filled(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
                 )
         except OSError as error:
-            raise TargetError(f"{self._words[0]} cannot be run: {error.strerror}.") from error
+            raise TargetError(f"Cannot run `{self._command}`: {error.strerror}.") from error
         self._reap = weakref.finalize(self, _kill, self._process)
 
     def await_greeting(self) -> None:
@@ -144,15 +149,15 @@ class OwnedServer:
                 break
         code = process.poll()
         self._end(signal.SIGKILL)
-        what = "does not greet clients there" if code is None else f"ended with exit code {code}"
-        raise TargetError(f"{self._command} was to serve {self._place} and {what}{self._last_words()}")
+        what = "sent no INFO on" if code is None else f"exited with code {code} before it listened on"
+        raise TargetError(f"`{self._command}` {what} {self._place}{self._last_words()}")
 
     def stop(self, *, kill: bool = False) -> None:
         """Tell the server to end (SIGTERM), or kill it (SIGKILL), and return when it is gone."""
         if not self._end(signal.SIGKILL if kill else signal.SIGTERM):
             seconds = f"{_STOP_SECONDS:.0f} s"
             raise TargetError(
-                f"{self._command} did not end within {seconds} of SIGTERM and was killed{self._last_words()}"
+                f"`{self._command}` did not exit within {seconds} of SIGTERM and was killed{self._last_words()}"
             )
 
     def restart(self, *, kill: bool = False, settings: Mapping[str, Json] | None = None) -> None:
@@ -172,7 +177,7 @@ class OwnedServer:
         for _ in looks(_RELOAD_SECONDS):
             news = self._log.read_bytes()[said:]
             if _NOT_RELOADED in news:
-                raise TargetError(f"{self._command} did not take the changed configuration{self._last_words()}")
+                raise TargetError(f"`{self._command}` rejected the new configuration{self._last_words()}")
             if _RELOADED in news:
                 return
 
@@ -196,10 +201,6 @@ class OwnedServer:
     def _place(self) -> str:
         return self.url.removeprefix("nats://")
 
-    @property
-    def _command(self) -> str:
-        return shlex.join(self._words)
-
     def _takes(self, placeholder: str) -> bool:
         return any(placeholder in word for word in self._words)
 
@@ -214,7 +215,7 @@ class OwnedServer:
         if settings is not None:
             self._settings = settings
         ours = configuration.written(self.name, self._address, self._store, self._cluster, self._settings)
-        (self._home / "server.conf").write_text(ours)
+        (self._home / "server.conf").write_text(ours, encoding="utf-8")
 
     def _end(self, number: signal.Signals, seconds: float | None = None) -> bool:
         """Send a signal to the server and all that it started; tell whether they ended by it."""
@@ -230,8 +231,10 @@ class OwnedServer:
     def _last_words(self) -> str:
         """Return how the log ends, as the end of a sentence."""
         log = self._log.read_text(errors="replace") if self._log.exists() else ""
-        lines = [line.strip() for line in log.splitlines() if line.strip()]
-        return f"; its log ends: {' / '.join(lines[-_LOG_LINES:])[-_LOG_SHOWN:]}" if lines else "; it logged nothing."
+        lines = [line.strip() for line in self._secrets.redact(log).splitlines() if line.strip()]
+        return (
+            f". Its log ends with: {' / '.join(lines[-_LOG_LINES:])[-_LOG_SHOWN:]}" if lines else ". Its log is empty."
+        )
 
 
 def free_port() -> int:
@@ -249,7 +252,7 @@ def _words(command: str) -> list[str]:
     try:
         words = shlex.split(command)
     except ValueError as error:
-        raise TargetError(f"{command} is no command: {error}.") from error
+        raise TargetError(f"Cannot parse the command `{public_command(command)}`: {error}.") from error
     if not words:
         raise TargetError("The command that starts the server is empty.")
     return words

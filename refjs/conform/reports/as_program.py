@@ -26,7 +26,7 @@ _UNITS: Final = {"ms": 1000, "s": 1, "m": 1 / 60, "h": 1 / 3600}
 _BEGINNING: Final = '''\
 """{title}
 
-pip install nats-py, then: python FILE nats://127.0.0.1:4222
+Install nats-py, then run: python FILE nats://127.0.0.1:4222
 """
 
 import asyncio
@@ -36,26 +36,26 @@ import sys
 import nats
 
 
-def compare(place, expected, came):
-    """Print where the two differ; ... stands for what may be anything."""
-    if isinstance(expected, dict) and isinstance(came, dict):
-        for name in {{**expected, **came}}:
-            compare(f"{{place}}.{{name}}", expected.get(name, "nothing"), came.get(name, "nothing"))
-    elif expected is not ... and expected != came:
-        print(f"{{place}}\\n    came:             {{came!r}}\\n    should have come: {{expected!r}}")
+def compare(place, expected, got):
+    """Print each difference.  An expected value of ... matches anything."""
+    if isinstance(expected, dict) and isinstance(got, dict):
+        for name in {{**expected, **got}}:
+            compare(f"{{place}}.{{name}}", expected.get(name, "nothing"), got.get(name, "nothing"))
+    elif expected is not ... and expected != got:
+        print(f"{{place}}\\n    got:      {{got!r}}\\n    expected: {{expected!r}}")
 
 
 def check(what, message, expected):
     """Compare a message with what a correct server sends."""
     if message is None:
-        print(f"{{what}}\\n    came:             nothing\\n    should have come: {{expected!r}}")
+        print(f"{{what}}\\n    got:      nothing\\n    expected: {{expected!r}}")
         return
     text = message.data.decode("utf-8", "backslashreplace")
-    came = {{"subject": message.subject, "headers": dict(message.headers or {{}}), "text": text}}
+    got = {{"subject": message.subject, "headers": dict(message.headers or {{}}), "text": text}}
     if "json" in expected:
-        came["json"] = json.loads(text) if text.startswith("{{") else text
+        got["json"] = json.loads(text) if text.startswith("{{") else text
     for name, value in expected.items():
-        compare(f"{{what}}: {{name}}", value, came[name])
+        compare(f"{{what}}: {{name}}", value, got[name])
 
 
 async def receive(subscription, seconds=5.0):
@@ -67,7 +67,7 @@ async def receive(subscription, seconds=5.0):
 
 
 async def ask(client, subject, data=b"", headers=None):
-    """Return the answer to a request, or None."""
+    """Return the response to a request, or None."""
     inbox = client.new_inbox()
     subscription = await client.subscribe(inbox)
     await client.publish(subject, data, reply=inbox, headers=headers)
@@ -82,7 +82,7 @@ async def main():
 '''
 _END: Final = """\
     await client.close()
-    print("What is not printed is as it should be.")
+    print("Done. All differences, if any, are listed above.")
 
 
 asyncio.run(main())
@@ -139,7 +139,7 @@ def _step(step: Object) -> Iterator[str]:
             how = "Kill the server (SIGKILL)" if step.get("kill") else "Stop the server"
             yield f'input("{how}, start it again, and press Enter. ")'
         case _:
-            raise NoVectorError(f"A client library cannot do this: {json.dumps(step)}.")
+            raise NoVectorError(f"A client library cannot perform this step: {json.dumps(step)}.")
 
 
 def _request(step: Object) -> Iterator[str]:
@@ -163,7 +163,7 @@ def _silent(step: Object) -> Iterator[str]:
     yield f"for name in {names!r}:"
     yield f"{_INDENT}message = await receive(subscriptions[name], 0.01)"
     yield f"{_INDENT}if message is not None:"
-    yield f'{_INDENT * 2}print(f"{{name}}: came: {{message.data!r}}, should have come: nothing")'
+    yield f'{_INDENT * 2}print(f"{{name}}: got {{message.data!r}}, expected no message")'
 
 
 def _check(what: str, expected: Object, name: str) -> Iterator[str]:

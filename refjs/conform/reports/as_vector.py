@@ -77,16 +77,16 @@ def as_vector(told: Trace | Case, profile: Profile = DEFAULT, *, judged: Collect
     """
     trace = told.trace if isinstance(told, Case) else told
     if any(_takes_all(step) for step in trace.steps):
-        raise NoVectorError("A stream in this trace would take the messages of others.")
+        raise NoVectorError("A stream in this trace would capture the messages of other vectors.")
     if any(isinstance(step, Confirm) for step in trace.steps):
-        raise NoVectorError("Flow control depends on how fast the two sides are.")
+        raise NoVectorError("Flow control depends on the speed of the client and the server.")
     recording = record_here(trace, PREFIX, profile)
     if recording.errors:
-        raise NoVectorError(f"The server answers with an error that ends the conversation: {recording.errors[0]}.")
+        raise NoVectorError(f"The server sends an error that closes the connection: {recording.errors[0]}.")
     steps = _Writer(trace, recording, judged).write()
     return {
         "id": id_of(told),
-        "title": told.title if isinstance(told, Case) else "Each answer is that of the reference",
+        "title": told.title if isinstance(told, Case) else "Every response matches the reference",
         "requirements": [*dict.fromkeys(told.rules)] if isinstance(told, Case) else [UNTOLD],
         "features": ["headers", "jetstream"],
         "steps": [{"op": "connect"}, *steps],
@@ -234,7 +234,7 @@ class _Writer:
 
     def _fill(self, text: str) -> str:
         if _VARIABLE.search(text):
-            raise NoVectorError(f"A vector would take a part of this text for a name of its own: {text}.")
+            raise NoVectorError(f"A vector would read part of this text as a variable: {text}.")
         text = self._patterns.fill(text)
         return _MOMENT.sub(self._moment, text).replace(MARK, "{{u}}")
 
@@ -250,7 +250,7 @@ class _Writer:
         if moment not in self._moments:
             return _FUTURE if moment > self._trace.end + _FAR else _PAST
         if moment not in self._noted:
-            raise NoVectorError("The trace speaks of a time that is near, but has not come yet.")
+            raise NoVectorError("The trace refers to a time in the near future.")
         return f"{{{{{self._moments[moment]}}}}}"
 
     def _note_time(self, since: int, until: int) -> None:

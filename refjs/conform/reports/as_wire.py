@@ -55,7 +55,7 @@ class _Overheard(Link):
         return self._link.grants(need)
 
     def operate(self, operation: Operation) -> None:
-        self.lines.append(f"(the server's operator: {operation})")
+        self.lines.append(f"(operator action: {operation})")
         self._link.operate(operation)
 
     def open(self, conn: str, server: str = "") -> None:

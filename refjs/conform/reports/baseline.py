@@ -7,11 +7,12 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from refjs.conform import json_file
 from refjs.conform.deviation import Deviation
+from refjs.conform.json_file import JsonFileError
 from refjs.conform.reports.sentence import identity, sentence
-from refjs.types.saved_text import as_utf8
 
-HELP: Final = 'excuse what FILE names: a JSON object {"STR-DUP-001/1": "the reason"}, by vector or by deviation'
+HELP: Final = 'excuse the vectors and deviations listed in FILE, a JSON object such as {"STR-DUP-001/1": "the reason"}'
 
 
 class BaselineError(Exception):
@@ -23,17 +24,36 @@ def read(path: Path | None) -> Mapping[str, str]:
     if path is None:
         return {}
     try:
-        excused = json.loads(as_utf8(path.read_bytes()))
-    except (OSError, ValueError, RecursionError) as error:
-        reason = error.strerror if isinstance(error, OSError) else error
-        raise BaselineError(f"{path}: cannot be read as a baseline: {reason}.") from error
+        excused = json_file.decode(json_file.read_bytes(path), unique_keys=False)  # listing an ID twice is harmless
+    except JsonFileError as error:
+        raise BaselineError(f"{path}: {error}.") from error
     if not isinstance(excused, dict):
-        raise BaselineError(f"{path}: a baseline is a JSON object from vector ids to reasons.")
+        raise BaselineError(f"{path}: a baseline must be a JSON object that maps IDs to reasons.")
     return {str(name): str(reason) for name, reason in excused.items()}
+
+
+def with_current_ids(excused: Mapping[str, str], deviations: Sequence[Deviation]) -> Mapping[str, str]:
+    """Return ``excused``, extended with the current ID of each deviation that it lists under an earlier ID.
+
+    An ID starts with the likeliest rule, which is ranked by the wording of the rules and the vectors.  A new wording
+    can therefore change the ID.  An entry that matches no deviation excuses one deviation whose ID differs only in the
+    rule, provided that the entry's rule is still a candidate for that deviation.
+    """
+    current = {identity(each) for each in deviations}
+    unused = {name: reason for name, reason in excused.items() if name not in current}
+    extended = dict(excused)
+    for deviation in deviations:
+        name = identity(deviation)
+        _, colon, symptom = name.partition(":")
+        if colon and name not in extended and not deviation.missing:
+            earlier = (f"{rule}:{symptom}" for rule in deviation.rules)
+            if found := next((each for each in earlier if each in unused), None):
+                extended[name] = unused.pop(found)
+    return extended
 
 
 def write(path: Path, deviations: Sequence[Deviation], excused: Mapping[str, str]) -> None:
     """Write what differs now to ``path``, with the reasons that there were; a new one is the sentence itself."""
     found = {identity(each): sentence(each) for each in deviations}
     told = {name: excused.get(name, reason) for name, reason in found.items()}
-    path.write_text(json.dumps(told, indent=2, ensure_ascii=False) + "\n", encoding="utf-8")
+    path.write_text(json.dumps(told, indent=2, ensure_ascii=False) + "\n", "utf-8", errors="backslashreplace")

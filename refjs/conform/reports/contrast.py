@@ -16,7 +16,7 @@ from refjs.conform.traces.trace import Ack, Request, Step
 _INDEX: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})(?: ([^\r]*))?")
 _NOBODY: Final = 503
-_ENDINGS: Final = ("connection closed", "the server closed the connection", "the server ended")
+ENDINGS: Final = ("connection closed", "the server closed the connection", "the server ended")
 
 
 @unique
@@ -48,7 +48,7 @@ class Contrast(NamedTuple):
 def contrast_of(deviation: Deviation) -> Contrast:
     """Return what a deviation comes down to."""
     expected, came = deviation.expected, deviation.came
-    if deviation.lane == "-ERR" or came in _ENDINGS:
+    if deviation.lane == "-ERR" or came in ENDINGS:
         return Contrast(Kind.CLOSED, (), expected, came)
     refusals = error_of(expected), error_of(came)
     if any(refusals) and refusals[0] != refusals[1]:

@@ -13,7 +13,7 @@ from refjs.wire.client import MsgReceived
 
 Object: TypeAlias = Mapping[str, Json]
 
-_WORDS: Final = {"$type": "a {}", "$regex": "text like {}", "$size": "of length {}", "$base64": "base64 of {}"}
+_WORDS: Final = {"$type": "any {}", "$regex": "text matching {}", "$size": "of length {}", "$base64": "base64 of {}"}
 _NAMES: Final = ("$exact", "$object")
 
 

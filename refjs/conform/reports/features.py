@@ -10,7 +10,7 @@ from refjs.conform.traces.trace import Request, Step
 
 _FEATURES: Final = {
     "CONSUMER.CREATE": "consumers",
-    "CONSUMER.MSG.NEXT": "pulling",
+    "CONSUMER.MSG.NEXT": "pull requests",
     "DIRECT.GET": "direct gets",
     "STREAM.CREATE": "streams",
     "INFO": "account information",
@@ -21,7 +21,7 @@ _HEADERS: Final = {
     "Nats-Batch-Id": "atomic batches",
     "Nats-Schedule": "scheduled messages",
     "Nats-Incr": "counters",
-    "Nats-TTL": "a time to live for each message",
+    "Nats-TTL": "per-message TTLs",
 }
 _NO_RESPONDERS: Final = b"NATS/1.0 503"
 

@@ -22,6 +22,7 @@ from refjs.conform.families.script import Case
 from refjs.conform.matching import Json, PatternError
 from refjs.conform.releases import meant_by
 from refjs.conform.reports.as_vector import NoVectorError, as_vector, id_of
+from refjs.terminal import Progress
 from refjs.types.profile import DEFAULT, Profile, profile
 
 _CHUNK: Final = 50
@@ -70,15 +71,17 @@ def _entries(
                 yield entry
 
 
-def export(folder: Path, wanted: Profile = DEFAULT) -> int:
-    """Write every vector, those that come with refjs and the generated ones, to ``folder``; return their number."""
-    cases = choose((), (), wanted)
+def export(folder: Path, wanted: Profile, progress: Progress) -> int:
+    """Write the built-in and the generated vectors to ``folder``, and return how many there are."""
     count = 0
     for path in sorted(corpus.VECTORS.glob("*/*.json")):
         _write(folder / path.parent.name / path.name, path.read_text(encoding="utf-8"))
         count += 1
+    cases = choose((), (), wanted)
+    progress.update(completed=count, total=count + len(cases))
     with _written(cases, wanted.release) as written:
         for case, told in zip(cases, written, strict=True):
+            progress.advance()
             if told is not None:
                 area, _, name = case.name.partition("/")
                 number = str(told["id"]).rpartition("/")[2]

@@ -10,19 +10,24 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree as ET
 
+import msgspec
 from rich.console import Console
-from rich.markup import escape
+from rich.text import Text
 
 from refjs.conform import report
 from refjs.conform.deviation import Deviation
 from refjs.conform.matching import Json
+from refjs.conform.redaction import Secrets
+from refjs.conform.report import counted
 from refjs.conform.reports import baseline, rules
 from refjs.conform.reports.as_json import deviation_json
+from refjs.conform.reports.contrast import ENDINGS
 from refjs.conform.reports.page import as_page
 from refjs.conform.reports.scripts import scripts_of
-from refjs.conform.reports.sentence import identity, plain, sentence
+from refjs.conform.reports.sentence import identity, plain, sentence, title_of
 from refjs.conform.reports.urgency import by_urgency
 from refjs.conform.run import Report, Verdict
+from refjs.terminal import Progress, printable
 
 MET: Final = 0
 NOT_MET: Final = 1
@@ -35,26 +40,34 @@ _IN_FULL: Final = 12
 
 def add_report_flags(parser: argparse.ArgumentParser) -> None:
     """Add the flags that ``write_reports`` reads."""
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write all that is known as JSON")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="write the full results as JSON")
     parser.add_argument("--junit", type=Path, metavar="FILE", help="write the verdicts as JUnit XML")
-    parser.add_argument("--html", type=Path, metavar="FILE", help="write a page to read, in one file")
+    parser.add_argument("--html", type=Path, metavar="FILE", help="write a self-contained HTML report")
     parser.add_argument("--baseline", type=Path, metavar="FILE", help=baseline.HELP)
-    parser.add_argument("--write-baseline", type=Path, metavar="FILE", help="write what differs now as a baseline")
+    parser.add_argument("--write-baseline", type=Path, metavar="FILE", help="write the deviations found as a baseline")
+    parser.add_argument("--verbose", action="store_true", help="list each skipped or excused vector with the reason")
 
 
 def print_deviation(console: Console, deviation: Deviation) -> None:
     """Print a deviation: what is wrong, the rule, where it shows, what should have come and what came."""
-    name = identity(deviation)
-    head = f"[bold red]DEVIATION[/] [bold]{escape(name)}[/]"
-    console.print(f"{head}\n[bold]{escape(sentence(deviation))}[/]", highlight=False, soft_wrap=True)
-    console.print("\n".join(_details(deviation)), highlight=False, markup=False, soft_wrap=True)
+    console.print(Text.assemble(("DEVIATION ", "red"), printable(identity(deviation))), style="bold", soft_wrap=True)
+    console.print(printable(sentence(deviation)), style="bold", soft_wrap=True)
+    console.print("\n".join(map(printable, _details(deviation))), soft_wrap=True)
+
+
+def redacted(deviation: Deviation, secrets: Secrets) -> Deviation:
+    """Return ``deviation`` without the secrets that the server's responses repeat."""
+    if deviation.came in ENDINGS:  # the oracle's own words, on which the deviation's ID depends
+        return deviation
+    answer = [secrets.redact_json(each) for each in deviation.answer]
+    return msgspec.structs.replace(deviation, came=secrets.redact_json(deviation.came), answer=answer)
 
 
 def _details(deviation: Deviation) -> Iterator[str]:
     for rule in deviation.rules[:1]:
         yield f"  rule      {rule}: {report.shorten(rules.text_of(rule))}"
     if deviation.vector:
-        yield f"  vector    {deviation.vector} {plain(deviation.title)}"
+        yield f"  vector    {deviation.vector} {title_of(deviation)}"
     if not deviation.missing:
         yield f"  at        {deviation.lane} {deviation.place}".rstrip()
         yield f"  expected  {_shown(deviation.expected)}"
@@ -62,7 +75,7 @@ def _details(deviation: Deviation) -> Iterator[str]:
     if deviation.also:
         yield f"  also      {report.shorten(', '.join(deviation.also))}"
     if deviation.explains > 1:
-        yield f"  explains  {deviation.explains} scripts"
+        yield f"  explains  {deviation.explains:,} failures"
 
 
 def _shown(value: Json) -> str:
@@ -77,27 +90,29 @@ def write_reports(
     target: str,
     console: Console,
     verdicts: Report | None = None,
+    secrets: Secrets | None = None,
 ) -> int:
     """Print the summary, write the files that ``args`` names, and return the exit code.
 
     ``target`` names the server; ``verdicts`` are those of vectors, where some were run.  Raises ``BaselineError``.
     """
-    excused = baseline.read(args.baseline)
-    found = by_urgency(deviations)
+    found = by_urgency([redacted(each, secrets or Secrets()) for each in deviations])
+    excused = baseline.with_current_ids(baseline.read(args.baseline), found)
     new = [each for each in found if identity(each) not in excused]
     if verdicts is not None and not new:
         verdicts = excuse(verdicts)
     if verdicts is not None:
-        report.print_report(console, verdicts)
+        report.print_report(console, verdicts, verbose=args.verbose)
     _print_summary(console, new, len(found) - len(new))
-    _write_files(args, found, excused, target, verdicts)
+    with Progress("Writing reports"):
+        _write_files(args, found, excused, target, verdicts)
     return NOT_MET if new else MET
 
 
 def excuse(verdicts: Report) -> Report:
     """Return verdicts of which every failure is excused: a baseline names what they have in common."""
     expected = [
-        replace(each, verdict=Verdict.EXPECTED, reason="the baseline names the deviation")
+        replace(each, verdict=Verdict.EXPECTED, reason="the baseline lists its deviation")
         if each.verdict is Verdict.FAILED
         else each
         for each in verdicts.outcomes
@@ -148,10 +163,11 @@ def _print_summary(console: Console, new: Sequence[Deviation], excused: int) -> 
     for deviation in wrong[:_IN_FULL]:
         print_deviation(console, deviation)
     for deviation in wrong[_IN_FULL:]:
-        console.print(f"{escape(sentence(deviation))} [dim]{escape(identity(deviation))}[/]", soft_wrap=True)
+        line = Text.assemble(printable(sentence(deviation)), " ", (printable(identity(deviation)), "dim"))
+        console.print(line, soft_wrap=True)
     if missing:
-        names = ", ".join(plain(each.title) for each in missing)
-        console.print(f"The server does not have: {names}.", highlight=False, markup=False, soft_wrap=True)
-    told = f"{len(wrong)} deviations" + (f", {excused} more are excused" if excused else "")
-    first = f"; mend first: {sentence(wrong[0])}" if len(wrong) > 1 else ""
-    console.print(f"{told}{first}", highlight=False, markup=False, soft_wrap=True)
+        names = ", ".join(title_of(each) for each in missing)
+        console.print(printable(f"The server does not support: {names}."), soft_wrap=True)
+    total = counted(len(wrong), "deviation") + (f", and {excused:,} excused by the baseline" if excused else "")
+    first = f" Fix this one first: {sentence(wrong[0])}" if len(wrong) > 1 else ""
+    console.print(printable(f"{total}.{first}"), soft_wrap=True)

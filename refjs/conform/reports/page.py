@@ -10,10 +10,10 @@ from typing import Final
 
 from refjs.conform.deviation import Deviation
 from refjs.conform.matching import Json
-from refjs.conform.report import areas_of
+from refjs.conform.report import areas_of, counted
 from refjs.conform.reports import rules
 from refjs.conform.reports.scripts import Scripts
-from refjs.conform.reports.sentence import identity, plain, sentence
+from refjs.conform.reports.sentence import identity, plain, sentence, title_of
 from refjs.conform.run import Report, Verdict
 
 _STYLE: Final = (Path(__file__).parent / "page.css").read_text(encoding="utf-8")
@@ -37,7 +37,7 @@ def as_page(
         *(_article(number, each, scripts.get(identity(each))) for number, each in enumerate(wrong, 1)),
     ]
     if missing:
-        body += ["<h2>What the server does not have</h2>", "<ul>", *(_missing(each) for each in missing), "</ul>"]
+        body += ["<h2>Unsupported features</h2>", "<ul>", *(_missing(each) for each in missing), "</ul>"]
     if known:
         body += ["<h2>Excused by the baseline</h2>", "<ul>"]
         body += [f"<li>{_text(sentence(each))} <small>{_text(excused[identity(each)])}</small>" for each in known]
@@ -49,13 +49,14 @@ def as_page(
 
 
 def _lead(wrong: Sequence[Deviation], missing: Sequence[Deviation], verdicts: Report | None) -> str:
-    told = f"{len(wrong)} deviations from what nats-server does, those first that are to be mended first."
+    told = f"{counted(len(wrong), 'deviation')} from nats-server's behaviour"
+    told += ", most urgent first." if len(wrong) > 1 else "."
     if not wrong:
-        told = "No deviation from what nats-server does."
+        told = "No deviations from nats-server's behaviour."
     if missing:
-        told += f" {len(missing)} {'feature is' if len(missing) == 1 else 'features are'} not there at all."
+        told += f" The server lacks {counted(len(missing), 'feature')}."
     if verdicts is not None:
-        told += f" {verdicts.count(Verdict.PASSED)} of {len(verdicts.outcomes)} vectors are met."
+        told += f" {verdicts.count(Verdict.PASSED):,} of {counted(len(verdicts.outcomes), 'vector')} passed."
     return told
 
 
@@ -65,10 +66,10 @@ def _article(number: int, deviation: Deviation, scripts: Scripts | None) -> str:
     ]
     parts += [f"<p class=rule><b>{_text(rule)}</b> {_text(rules.text_of(rule))}</p>" for rule in deviation.rules[:1]]
     if len(deviation.rules) > 1:
-        parts.append(f"<p>Or is it {_text(' or '.join(deviation.rules[1:3]))}?</p>")
+        parts.append(f"<p>Other rules that may be broken: {_text(', '.join(deviation.rules[1:3]))}.</p>")
     parts += [
-        f"<dl><dt>should have come<dd><pre>{_json(deviation.expected)}</pre>",
-        f"<dt>came<dd><pre>{_json(deviation.came)}</pre></dl>",
+        f"<dl><dt>expected<dd><pre>{_json(deviation.expected)}</pre>",
+        f"<dt>got<dd><pre>{_json(deviation.came)}</pre></dl>",
         f"<p><small>{_text(_facts(deviation))}</small></p>",
     ]
     if scripts is not None:
@@ -77,27 +78,27 @@ def _article(number: int, deviation: Deviation, scripts: Scripts | None) -> str:
 
 
 def _facts(deviation: Deviation) -> str:
-    told = [identity(deviation), f"explains {deviation.explains} scripts"]
+    told = [identity(deviation), f"explains {counted(deviation.explains, 'failure')}"]
     if deviation.also:
         told.append(f"also differs: {', '.join(deviation.also)}")
     if deviation.title:
-        told.append(f"tried: {plain(deviation.title)}")
+        told.append(f"test: {title_of(deviation)}")
     if deviation.needs:
         told.append(f"needs {deviation.needs}")
     if deviation.releases:
-        told.append(f"nats-server {', '.join(deviation.releases)} did the same")
+        told.append(f"nats-server {', '.join(deviation.releases)} had the same bug")
     return "; ".join(told)
 
 
 def _scripts(scripts: Scripts) -> Iterator[str]:
-    names = ("as lines on the wire", "as a program for nats-py", "as a vector, for refjs conform run --file")
+    names = ("Protocol transcript", "Reproduction program for nats-py", "Vector for refjs conform run --file")
     for name, script in zip(names, (scripts.wire, scripts.program, scripts.vector), strict=True):
         if script:
             yield f"<details><summary>{name}</summary><pre>{_text(script, lines=True)}</pre></details>"
 
 
 def _missing(deviation: Deviation) -> str:
-    return f"<li>{_text(plain(deviation.title))} <small>{deviation.explains} scripts ask for it</small>"
+    return f"<li>{_text(title_of(deviation))} <small>needed by {counted(deviation.explains, 'test')}</small>"
 
 
 def _table(verdicts: Report) -> str:

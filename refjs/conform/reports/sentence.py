@@ -40,14 +40,19 @@ def identity(deviation: Deviation) -> str:
 def sentence(deviation: Deviation) -> str:
     """Return one sentence that says what the server does and what a correct one would do."""
     if deviation.missing:
-        return f"The server does not have this: {plain(deviation.title) or identity(deviation)}."
+        return f"The server does not support {title_of(deviation) or identity(deviation)}."
     step = step_of(deviation)
     if deviation.trace is not None and not deviation.lane:
-        return f"{plain(deviation.title)}."
+        return f"{title_of(deviation).removesuffix('.')}."
     if step is None and deviation.lane != "-ERR":
-        return f"This does not hold: {plain(deviation.title)}." if deviation.vector else plain(deviation.title)
+        return f"Vector failed: {title_of(deviation).removesuffix('.')}." if deviation.vector else title_of(deviation)
     request = _request(step)
     return plain(_told(request, _before(deviation, step), contrast_of(deviation)))
+
+
+def title_of(deviation: Deviation) -> str:
+    """Return the title to show.  Only a generated title has placeholders; in any other title, ``%`` is literal."""
+    return deviation.title if deviation.trace is None else plain(deviation.title)
 
 
 def plain(text: str) -> str:
@@ -60,34 +65,36 @@ def _told(request: str, before: str, contrast: Contrast) -> str:
     names = ", ".join(f"`{name}`" for name in contrast.members[:_FEW])
     more = len(contrast.members) - _FEW
     names += f" and {more} more" if more > 0 else ""
+    # A subscription has messages, not a response.
+    is_subscriber = request == _DOES["subscription"]
+    response = f"the {request} response" if request.isupper() else f"the response to {request}"
+    response = "the subscriber's message" if is_subscriber else response
     match contrast.kind:
         case Kind.CLOSED:
-            what = f" at {request}" if request else ""
-            return f"The server closes the connection{what}{before} ({_value(came)}); a correct server does not."
+            what = f" on {request}" if request and not is_subscriber else ""
+            return f"The server unexpectedly closes the connection{what}{before}: {_value(came)}."
         case Kind.NO_ANSWER:
-            nothing = "Nothing comes to" if request == _DOES["subscription"] else "Nothing answers"
-            return f"{nothing} {request}{before}; a correct server sends {_gist(expected)}."
+            nothing = "receives no message" if is_subscriber else "gets no response"
+            return f"{_first(request)} {nothing}{before}; expected {_gist(expected)}."
         case Kind.REFUSED:
-            return f"{_first(request)} is refused{before} ({came}); a correct server accepts it."
+            return f"{_first(request)} fails with {came}{before}, but it should succeed."
         case Kind.ACCEPTED:
-            return f"{_first(request)} is accepted{before}; a correct server refuses it ({expected})."
+            return f"{_first(request)} succeeds{before}, but it should fail with {expected}."
         case Kind.OTHER_ERROR:
-            return f"{_first(request)} is refused{before} with {came}; a correct server says {expected}."
+            return f"{_first(request)} fails with {came}{before}, but the error should be {expected}."
         case Kind.TOO_FEW:
-            return f"{_first(request)} brings fewer messages{before}; a correct server also sends {_gist(expected)}."
+            return f"{_first(request)} gets too few messages{before}; expected {_gist(expected)}."
         case Kind.TOO_MANY:
-            return f"{_first(request)} also brings {_gist(came)}{before}; a correct server does not send it."
+            return f"{_first(request)} gets an unexpected message{before}: {_gist(came)}."
         case Kind.MISSING:
-            return f"The answer to {request}{before} lacks {names}; a correct server says {_value(expected)}."
+            return f"{_first(response)}{before} lacks {names}; expected {_value(expected)}."
         case Kind.FURTHER:
-            return f"The answer to {request}{before} has {names}, which a correct server does not say."
+            return f"{_first(response)}{before} unexpectedly includes {names}."
         case Kind.ORDER:
-            return f"The answer to {request}{before} tells its members in another order than nats-server."
+            return f"{_first(response)}{before} orders its JSON fields differently from nats-server."
         case Kind.VALUE:
-            place = names or "the message"
-            return (
-                f"{_first(request)} says {place} is {_value(came)}{before}; a correct server says {_value(expected)}."
-            )
+            place = names or "the content"
+            return f"In {response}{before}, {place} is {_value(came)} but should be {_value(expected)}."
 
 
 def _request(step: Step | None) -> str:
@@ -153,7 +160,7 @@ def _gist(answer: Json) -> str:
 
 
 def _value(value: Json) -> str:
-    return short(value, _SHOWN) if value != "" else "an empty text"
+    return short(value, _SHOWN) if value != "" else "an empty string"
 
 
 def _first(text: str) -> str:

@@ -1,0 +1,72 @@
+"""Strict reading of the JSON files that users write: vectors and baselines."""
+
+from __future__ import annotations
+
+import json
+import math
+from pathlib import Path
+from typing import Any, Final
+
+from refjs.conform.limits import MAX_FILE_BYTES, MAX_NESTING, is_too_deep
+from refjs.conform.matching import Json, show
+from refjs.types.saved_text import as_utf8
+
+_MAX_DIGITS: Final = 400
+"""Enough for a vector that sends a number beyond the range of a 64-bit float."""
+
+
+class JsonFileError(ValueError):
+    """A file is unreadable or is not acceptable JSON; ``str(error)`` is a clause that follows the file's name."""
+
+
+def read_bytes(path: Path) -> bytes:
+    """Return the text of a file in UTF-8, whatever its encoding is."""
+    try:
+        with path.open("rb") as file:
+            data = file.read(MAX_FILE_BYTES + 1)
+    except OSError as error:
+        raise JsonFileError(f"cannot be read: {error.strerror}") from error
+    if len(data) > MAX_FILE_BYTES:
+        raise JsonFileError(f"the file is larger than the limit of {MAX_FILE_BYTES >> 20} MiB")
+    return as_utf8(data)
+
+
+def decode(data: bytes, *, unique_keys: bool = True) -> Any:  # noqa: ANN401 (the caller checks the shape)
+    """Return the JSON value in ``data``, and refuse what another JSON reader would read differently or not at all."""
+    too_deep = f"the JSON is nested more than {MAX_NESTING} levels deep"
+    try:
+        value = json.loads(
+            data.decode(),
+            parse_int=_integer,
+            parse_float=_finite,
+            parse_constant=_finite,
+            object_pairs_hook=_without_duplicates if unique_keys else dict,
+        )
+    except json.JSONDecodeError as error:
+        raise JsonFileError(f"invalid JSON: {error.msg} in line {error.lineno}, column {error.colno}") from error
+    except RecursionError as error:
+        raise JsonFileError(too_deep) from error
+    if is_too_deep(value):
+        raise JsonFileError(too_deep)
+    return value
+
+
+def _integer(text: str) -> int:
+    if len(text) > _MAX_DIGITS:
+        raise JsonFileError(f"a number has more than {_MAX_DIGITS} digits")
+    return int(text)
+
+
+def _finite(text: str) -> float:
+    if not math.isfinite(number := float(text)):
+        raise JsonFileError(f"invalid JSON: {text[:_MAX_DIGITS]} is not a finite number")
+    return number
+
+
+def _without_duplicates(pairs: list[tuple[str, Json]]) -> dict[str, Json]:
+    fields: dict[str, Json] = {}
+    for name, value in pairs:
+        if name in fields:
+            raise JsonFileError(f"the key {show(name)} appears twice in one object")
+        fields[name] = value
+    return fields

@@ -1,0 +1,141 @@
+"""Keeps passwords and tokens out of the oracle's output.
+
+They come from two places: the target's URL and the command that starts the target.  A server can also repeat them, in
+its log or in a response, so ``Secrets`` removes the known values from such text.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Iterable, Sequence
+from typing import Final, final
+from urllib.parse import unquote
+
+from refjs.conform.matching import Json
+
+REDACTED: Final = "[REDACTED]"
+_SECRET_NAME: Final = re.compile(
+    r"(?!-*no[-_])(?:[\w.-]*[-_.])?(?:pass|passwd|passphrase|pwd|auth|key|apikey|nkey|jwt|\w*(?:password|token|secret))",
+    re.IGNORECASE,
+)
+"""The name of a flag, an environment variable or a setting whose value is secret."""
+_URL: Final = re.compile(
+    r"(?P<scheme>[A-Za-z][\w+.-]*://)?(?:(?P<login>.*)@)?(?P<address>[^?#]*)(?P<query>.*)", re.DOTALL
+)
+_URL_IN_WORD: Final = re.compile(r"[A-Za-z][\w+.-]*://.*|[^=:@'\"]+:.*@.*|[^=@'\"]+@[\w.-]+:\d{1,5}\b.*", re.DOTALL)
+_SHELL_FLAGS: Final = ("-c", "-ec", "-lc")
+_SHORTEST: Final = 4
+"""A shorter secret is not searched for in a server's text, because it would match ordinary values."""
+_DISTINCTIVE: Final = 12
+"""A secret of this length is removed wherever it appears.  A shorter one is removed only as a whole word."""
+
+
+def public_url(url: str) -> str:
+    """Return ``url`` without its user, password, token and query; the URL may be malformed."""
+    return _split_url(url)[0]
+
+
+def public_command(command: str) -> str:
+    """Return ``command`` without the logins of its URLs and the values of options such as ``--pass``."""
+    return _redact_command(command, [])
+
+
+def public_words(words: Sequence[str]) -> list[str]:
+    """Return the words of a command line, redacted like ``public_command``."""
+    return _redact_words(words, [])
+
+
+def public_target(url: str | None, command: str | None) -> str:
+    """Return the name of a target in reports: its URL if it has one, otherwise its start command."""
+    return public_url(url) if url else public_command(command or "")
+
+
+@final
+class Secrets:
+    """Known passwords and tokens, which are replaced in text that a server wrote."""
+
+    def __init__(self, values: Iterable[str] = ()) -> None:
+        spellings = {spelling for value in values if len(value) >= _SHORTEST for spelling in _spellings(value)}
+        patterns = [
+            re.escape(each) if len(each) >= _DISTINCTIVE else rf"(?<![\w.-]){re.escape(each)}(?![\w-]|\.\w)"
+            for each in sorted(spellings, key=len, reverse=True)
+        ]
+        self._pattern = re.compile("|".join(patterns)) if patterns else None
+
+    @classmethod
+    def of(cls, url: str | None, command: str | None) -> Secrets:
+        """Return the secrets in a target's URL and start command."""
+        found = _split_url(url or "")[1]
+        _redact_command(command or "", found)
+        return cls(found)
+
+    def redact(self, text: str) -> str:
+        """Return ``text`` with each secret replaced."""
+        return text if self._pattern is None else self._pattern.sub(REDACTED, text)
+
+    def redact_json(self, value: Json) -> Json:
+        """Return a JSON value with each secret in its string values replaced."""
+        if isinstance(value, dict):
+            return {name: self.redact_json(each) for name, each in value.items()}
+        if isinstance(value, list):
+            return [self.redact_json(each) for each in value]
+        return self.redact(value) if isinstance(value, str) else value
+
+
+def _spellings(value: str) -> set[str]:
+    """Return ``value`` as it is, as a JSON string, and as a JSON string inside another one."""
+    once = {json.dumps(value, ensure_ascii=only_ascii)[1:-1] for only_ascii in (False, True)}
+    return {value, *once, *(json.dumps(each, ensure_ascii=False)[1:-1] for each in once)}
+
+
+def _split_url(url: str) -> tuple[str, list[str]]:
+    """Return the public part of ``url`` and its secrets; a user without a password is a token."""
+    parts = _URL.fullmatch(url)
+    assert parts is not None, "every part of the pattern is optional"
+    user, colon, password = (parts["login"] or "").partition(":")
+    secret = password if colon else user
+    scheme, address = parts["scheme"] or "", parts["address"]
+    return f"{scheme}{address}", [secret, unquote(secret), *re.findall(r"=([^&]+)", parts["query"])]
+
+
+def _redact_command(command: str, found: list[str]) -> str:
+    try:
+        words = shlex.split(command)
+    except ValueError:  # an unclosed quote: it is unknown where a secret ends, so stop at the first one
+        words = command.split()
+        public = _redact_words(words, found)
+        last = next((at for at, word in enumerate(public) if word != words[at]), len(words))
+        return " ".join(public[: last + 1])
+    public = _redact_words(words, found)
+    if public == words:
+        return command
+    return " ".join(word if word.split() == [word] else shlex.quote(word) for word in public)
+
+
+def _redact_words(words: Sequence[str], found: list[str]) -> list[str]:
+    """Return ``words`` without secrets, and append the secrets to ``found``."""
+    public: list[str] = []
+    for before, word in zip(["", *words], words, strict=False):
+        name, equals, value = word.partition("=")
+        if (before.startswith("-") or before.endswith(":")) and _SECRET_NAME.fullmatch(before.removesuffix(":")):
+            found.append(word)
+            public.append(REDACTED)
+        elif equals and _SECRET_NAME.fullmatch(name) and before not in _SHELL_FLAGS:
+            found.append(value)
+            public.append(f"{name}={REDACTED}")
+        elif _is_script(word):
+            public.append(_redact_command(word, found))
+        elif url := _URL_IN_WORD.search(word):
+            shown, secrets = _split_url(url[0])
+            found += secrets
+            public.append(word[: url.start()] + shown)
+        else:
+            public.append(word)
+    return public
+
+
+def _is_script(word: str) -> bool:
+    """Return whether ``word`` looks like a whole command line, such as the argument of ``sh -c``."""
+    return re.search(r"[ \t\r\n]", word) is not None and re.match(r"[\w+.-]+://", word) is None
