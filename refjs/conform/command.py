@@ -29,7 +29,6 @@ from refjs.conform.report import counted
 from refjs.conform.reports import baseline, generated
 from refjs.conform.reports.as_vector import id_of
 from refjs.conform.reports.baseline import BaselineError
-from refjs.conform.reports.from_verdicts import deviations_of
 from refjs.conform.reports.output import add_report_flags, write_reports
 from refjs.conform.run import LOST, Report, Verdict, probe
 from refjs.conform.traces import command
@@ -212,7 +211,7 @@ def _run(args: argparse.Namespace, console: Console) -> int:
                 on_done=progress.advance,
             )
         progress.update(description="Grouping failures")
-        deviations = deviations_of(verdicts, by_id)
+        deviations = baseline.deviations_for(verdicts, by_id, excused)
     target, secrets = public_target(args.url, args.start), Secrets.of(args.url, args.start)
     code = write_reports(args, deviations, target=target, console=console, verdicts=verdicts, secrets=secrets)
     if verdicts.lost:

@@ -89,6 +89,24 @@ def test_a_baseline_excuses_what_it_names(failing: Path, tmp_path: Path) -> None
     assert main(["conform", "run", "in-process", "--file", str(failing), "--baseline", str(baseline)]) == MET
 
 
+def test_a_written_baseline_excuses_the_same_run(tmp_path: Path) -> None:
+    """Excusing one vector does not split a group that it also belongs to into deviations with new IDs."""
+    shared = {"op": "request", "subject": "$JS.API.INFO", "expect": {"json": {"streams": 7}}}
+    own = {"op": "request", "subject": "$JS.API.STREAM.NAMES", "expect": {"json": {"total": 7}}}
+    words = ["conform", "run", "in-process"]
+    for number in range(6):
+        steps = [{"op": "connect"}, shared, *([] if number else [own])]
+        (tmp_path / f"{number}.json").write_text(json.dumps({**FAILING, "id": f"PRO-OPS-008/{number}", "steps": steps}))
+        words += ["--file", str(tmp_path / f"{number}.json")]
+    baseline = tmp_path / "baseline"
+    assert main([*words, "--write-baseline", str(baseline)]) == NOT_MET
+    assert main([*words, "--baseline", str(baseline)]) == MET
+    baseline.write_text(json.dumps({f"PRO-OPS-008/{number}": "known" for number in range(6)}))
+    assert main([*words, "--baseline", str(baseline)]) == MET
+    baseline.write_text('{"PRO-OPS-008/0": "known"}')
+    assert main([*words, "--baseline", str(baseline)]) == NOT_MET
+
+
 def test_what_is_no_must_fails_no_run(tmp_path: Path) -> None:
     """A SHOULD that is not met deviates and fails no run."""
     path = tmp_path / "should.json"

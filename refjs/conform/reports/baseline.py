@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from refjs.conform import json_file
 from refjs.conform.deviation import Deviation
+from refjs.conform.families.script import Case
 from refjs.conform.json_file import JsonFileError
+from refjs.conform.reports.from_verdicts import deviations_of
 from refjs.conform.reports.sentence import identity, sentence
+from refjs.conform.run import Report, Verdict
 
 HELP: Final = 'excuse the vectors and deviations listed in FILE, a JSON object such as {"STR-DUP-001/1": "the reason"}'
 
@@ -50,6 +54,24 @@ def with_current_ids(excused: Mapping[str, str], deviations: Sequence[Deviation]
             if found := next((each for each in earlier if each in unused), None):
                 extended[name] = unused.pop(found)
     return extended
+
+
+def deviations_for(report: Report, cases: Mapping[str, Case], excused: Mapping[str, str]) -> Sequence[Deviation]:
+    """Return the deviations in ``report``, grouped in the way that the baseline ``excused`` describes best.
+
+    A baseline that ``write`` made lists the groups of all failures.  Leaving out the vectors that it names would split
+    the other groups and change their IDs.  A baseline that lists only vectors needs exactly those left out.
+    """
+    groupings = [deviations_of(report, cases)]
+    if report.count(Verdict.EXPECTED):
+        outcomes = [
+            replace(each, verdict=Verdict.FAILED)
+            if each.verdict is Verdict.EXPECTED and each.entry.vector.level == "MUST"
+            else each
+            for each in report.outcomes
+        ]
+        groupings.append(deviations_of(replace(report, outcomes=outcomes), cases))
+    return min(groupings, key=lambda found: len({*map(identity, found)} - with_current_ids(excused, found).keys()))
 
 
 def write(path: Path, deviations: Sequence[Deviation], excused: Mapping[str, str]) -> None:
