@@ -14,6 +14,7 @@ from typing import Final, final
 
 from refjs.account.claims.nkey import Role, is_public
 from refjs.account.external_services import NOT_SUPPORTED
+from refjs.server.machine.syncs import sync_descriptor
 from refjs.server.options import ResolverConfig, ResolverKind
 from refjs.types.saved_text import as_utf8
 from refjs.types.units import SECOND
@@ -109,10 +110,10 @@ class ClaimFiles:
         """Replace a token at once, so that no reader ever gets a part of one."""
         path = self._path(account)
         new = path.with_suffix(".new")
-        with new.open("w") as file:
+        with new.open("w", encoding="utf-8") as file:
             file.write(token)
             file.flush()
-            os.fsync(file.fileno())  # else a power failure may leave an empty file under the old name
+            sync_descriptor(file.fileno())  # otherwise a power failure could leave an empty file
         os.replace(new, path)  # noqa: PTH105 - the same, and its name says it
 
     def _make_room(self) -> None:

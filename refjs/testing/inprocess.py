@@ -73,7 +73,7 @@ class InProcessServer:
     @property
     def log(self) -> str:
         """All that the server logged."""
-        return self._log_path.read_text()
+        return self._log_path.read_text(encoding="utf-8")
 
     def advance(self, duration: Nanos) -> None:
         """Move the server's clock forward by ``duration`` ns; whatever falls due on the way happens, in order."""

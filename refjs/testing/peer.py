@@ -129,7 +129,7 @@ class ServerProcess(ABC):
     @property
     def log(self) -> str:
         """All that the server wrote to stderr since it was last started."""
-        return self._log_path.read_text(errors="replace") if self._log_path.exists() else ""
+        return self._log_path.read_text(encoding="utf-8", errors="replace") if self._log_path.exists() else ""
 
     @property
     def monitor_url(self) -> str:
@@ -167,7 +167,9 @@ class ServerProcess(ABC):
 
     def kill(self) -> int | None:
         """End the server at once (SIGKILL), as a power failure of the process would."""
-        return self._end(signal.SIGKILL)
+        if self._process is not None:
+            self._process.kill()
+        return self._end(None)
 
     def close(self) -> None:
         """Stop the server and remove what it left; its own store directory goes, one that was given stays."""
@@ -198,7 +200,7 @@ class ServerProcess(ABC):
             flags += ["-js", "-sd", str(self.store_dir)]
         if self._config:
             path = self.home / "server.conf"
-            path.write_text(self._config)
+            path.write_text(self._config, encoding="utf-8")
             flags += ["-c", str(path)]
         return [*flags, *self._args]
 

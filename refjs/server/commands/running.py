@@ -227,7 +227,7 @@ def _write_pid(options: ServerOptions) -> None:
         return
     try:
         descriptor = os.open(options.pid_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-        with os.fdopen(descriptor, "w") as file:
+        with os.fdopen(descriptor, "w", encoding="utf-8") as file:
             file.write(str(os.getpid()))
     except OSError as error:
         raise StartError(f"Could not write pidfile: {_go_open_error(options.pid_file, error)}") from error
@@ -249,7 +249,7 @@ def _write_ports(server: Server) -> None:
     path = _ports_file(server.options)
     temporary = path.with_suffix(".tmp")
     try:
-        temporary.write_text(json.dumps(server.ports(), separators=(",", ":")))
+        temporary.write_text(json.dumps(server.ports(), separators=(",", ":")), encoding="utf-8")
         temporary.rename(path)
     except OSError as error:
         server.log.write(Level.ERROR, f"Error writing ports file ({path}): {_go_open_error(str(path), error)}")

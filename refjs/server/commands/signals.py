@@ -45,7 +45,7 @@ def _pid(process: str) -> int:
     text = process
     if process and not process.isdigit():
         try:
-            text = Path(process).read_text()
+            text = Path(process).read_text(encoding="utf-8")
         except (OSError, ValueError):
             text = process
     if not text:

@@ -83,7 +83,7 @@ def _write(path: Path) -> None:
     """Write the program, whole or not at all: it may be running."""
     quoted = "'" + sys.executable.replace("'", "'\"'\"'") + "'"
     temporary = path.with_name(f".{PROGRAM}.{os.getpid()}")
-    temporary.write_text(_SCRIPT.format(ours=_OURS, python=quoted))
+    temporary.write_bytes(os.fsencode(_SCRIPT.format(ours=_OURS, python=quoted)))
     temporary.chmod(_EXECUTABLE)
     temporary.replace(path)
 

@@ -7,11 +7,14 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import final
+from typing import Final, final
 
 from refjs.engine.server_quota import REQUEST_QUEUE_LIMIT, JetStreamBounds
 from refjs.lazy_dataclass import dataclass
 from refjs.server.options import JetStreamConfig
+
+_DEFAULT_MEMORY: Final = 256 << 20
+"""The memory limit of JetStream if the size of the memory is unknown."""
 
 
 @final
@@ -51,6 +54,10 @@ def capacity_of(directory: Path) -> Capacity:
     there = directory
     while not there.exists():
         there = there.parent
+    if not hasattr(os, "statvfs") or not hasattr(os, "sysconf"):  # Windows
+        from shutil import disk_usage  # noqa: PLC0415 - it would slow down the start of every other server
+
+        return Capacity(_DEFAULT_MEMORY, disk_usage(there).free // 4 * 3)
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     disk = os.statvfs(there)
     return Capacity(memory // 4 * 3, disk.f_bavail * disk.f_frsize // 4 * 3)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import resource
 from contextlib import suppress
 from typing import Final, final
 
@@ -11,6 +10,7 @@ from refjs.server.log.logs import Log
 from refjs.types.log_line import Level
 
 _NO_ROOM: Final = "Temporary Client Accept Error(accept tcp: too many open files), connection closed"
+_UNLIMITED: Final = 1 << 30
 _KEPT_BACK: Final = 192
 """For the files of the store, what the loop and the interpreter hold, and what is being closed.
 
@@ -20,6 +20,8 @@ The store keeps up to 256 files open for later, and closes them where there is n
 
 def raise_limit() -> int:
     """Let this process open as many files as it may ask for; return how many that is."""
+    import resource  # noqa: PLC0415 - Windows has none
+
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(ValueError, OSError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -29,8 +31,12 @@ def raise_limit() -> int:
 
 def room_for_connections() -> int:
     """Return how many connections may be open at once; at least one."""
+    try:
+        import resource  # noqa: PLC0415 - Windows has none
+    except ImportError:
+        return _UNLIMITED
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return max(1, soft - _KEPT_BACK) if soft != resource.RLIM_INFINITY else 1 << 30
+    return max(1, soft - _KEPT_BACK) if soft != resource.RLIM_INFINITY else _UNLIMITED
 
 
 @final

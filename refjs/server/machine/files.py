@@ -2,26 +2,29 @@
 
 Appended data is visible at once and durable after a sync; a sync may run in another thread while appending goes on,
 because it opens the files for itself.  ``replace`` is durable when it returns, but for a directory that it
-had to make.  POSIX only.
+had to make.
+
+On Windows the directory is not locked, directories are not synced, and syncs run in the calling thread.
 """
 
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, TypeVar, final
 
 from refjs.server.machine.syncs import (
     DIRECTORY_MODE,
-    FILE_MODE,
+    POSIX,
     TEMPORARY,
     UNSYNCED,
     PendingSync,
     StoreSyncs,
+    copy_file,
+    open_file,
     reported,
     write_all,
 )
@@ -39,6 +42,17 @@ _LOCKED: Final = (errno.EWOULDBLOCK, errno.EACCES)
 """How ``flock`` says that another process has the lock; over NFS it is ``fcntl``'s, which may say either."""
 _NO_LOCKS: Final = (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EINVAL)
 """How it says that this file system has no locks."""
+_NO_HARD_LINKS: Final = (
+    errno.EPERM,
+    errno.EACCES,
+    errno.ENOTSUP,
+    errno.EOPNOTSUPP,
+    errno.ENOSYS,
+    errno.EINVAL,
+    errno.EXDEV,
+    errno.EMLINK,
+)
+"""How file systems refuse a hard link: FAT, SMB shares and some container volumes have none."""
 
 K = TypeVar("K")
 
@@ -130,9 +144,13 @@ class FileDisk:
         path = self._path(name)
         with reported("read", path):
             try:
-                return os.pread(self._reader(name, path), size, at)
+                descriptor = self._reader(name, path)
             except FileNotFoundError:
                 return b""
+            if POSIX:
+                return os.pread(descriptor, size, at)
+            os.lseek(descriptor, at, os.SEEK_SET)
+            return os.read(descriptor, size)
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
         """Put ``data`` in the place of the bytes that stand at ``at`` in ``name``."""
@@ -140,8 +158,9 @@ class FileDisk:
         with reported("write", path):
             descriptor = self._open(path, os.O_WRONLY)
             try:
-                os.pwrite(descriptor, data, at)
                 self._unsynced.add(name)
+                os.lseek(descriptor, at, os.SEEK_SET)
+                write_all(descriptor, data)
             finally:
                 os.close(descriptor)
 
@@ -169,18 +188,22 @@ class FileDisk:
             finally:
                 os.close(descriptor)
             self._syncs.check()
-            temporary.rename(path)
+            temporary.replace(path)
             self._syncs.sync_path(path.parent)
             self._syncs.check()
 
     def link(self, name: str, other: str) -> None:
-        """Let ``other`` be what ``name`` is now, and stay so once ``replace`` puts something else into its place."""
+        """Let ``other`` be what ``name`` is now, and stay so once ``replace`` puts something else into its place.
+
+        If the file system has no hard links, ``other`` is a copy.
+        """
         path, target = self._path(name), self._path(other)
         self._forget(other)
         with reported("link", target):
             self._make_directory(target.parent)
             target.unlink(missing_ok=True)
-            target.hardlink_to(path)
+            if not _hard_link(path, target):
+                copy_file(path, target)
             self._unsynced_directories.add(target.parent)
         if name in self._unsynced or name in self._syncing:
             self._unsynced.add(other)  # for it has the old content alone once there is another one under ``name``
@@ -190,13 +213,11 @@ class FileDisk:
         path = self._path(name)
         self._forget(name)
         with reported("remove", path):
-            try:
-                descriptor = os.open(path, os.O_RDONLY)
-            except OSError:  # what is wrong is found out below, if it matters
+            with ExitStack() as after:
+                if POSIX:
+                    with suppress(OSError):  # ``unlink`` reports the error if it matters
+                        after.callback(self._closer.submit, os.close, open_file(path, os.O_RDONLY))
                 path.unlink(missing_ok=True)
-            else:
-                path.unlink(missing_ok=True)
-                self._closer.submit(os.close, descriptor)
             self._unsynced_directories.add(path.parent)
 
     def list(self, prefix: str) -> list[str]:
@@ -238,6 +259,9 @@ class FileDisk:
         )
         self._unsynced.clear()
         self._unsynced_directories.clear()
+        if not POSIX:  # a file that another thread holds open could not be removed or replaced
+            pending.finish()
+            return PendingSync([], [], self._syncs)
         return pending
 
     def _opened_anew(self, name: str, path: Path) -> int | None:
@@ -318,14 +342,14 @@ class FileDisk:
     def _open(self, path: Path, flags: int) -> int:
         """Open a file; where the process has too many open, those that are kept open for later make room."""
         try:
-            return os.open(path, flags, FILE_MODE)
+            return open_file(path, flags)
         except OSError as error:
             if error.errno not in _TOO_MANY_OPEN:
                 raise
         for opened in (self._appending, self._reading):
             while opened:
                 os.close(opened.popitem()[1])
-        return os.open(path, flags, FILE_MODE)
+        return open_file(path, flags)
 
     def _make_directory(self, directory: Path) -> None:
         """Make a directory where there is none; from the next sync on those above it know of it for good."""
@@ -344,7 +368,12 @@ class FileDisk:
     def _take_lock(self) -> int:
         path = self.root / _LOCK
         with reported("lock", path):
-            descriptor = os.open(path, os.O_RDWR | os.O_CREAT, FILE_MODE)
+            descriptor = open_file(path, os.O_RDWR | os.O_CREAT)
+            if not POSIX:
+                self.is_locked = False
+                return descriptor
+            import fcntl  # noqa: PLC0415 - Windows has none
+
             try:
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except OSError as error:
@@ -356,6 +385,19 @@ class FileDisk:
                     raise DiskError(f"store directory {self.root} is in use by another server") from error
                 raise
         return descriptor
+
+
+def _hard_link(path: Path, target: Path) -> bool:
+    """Make ``target`` a hard link to ``path``; return False if the file system does not support that."""
+    if not POSIX:  # an open link would keep the other name from being replaced
+        return False
+    try:
+        os.link(path, target)
+    except OSError as error:
+        if error.errno in _NO_HARD_LINKS:
+            return False
+        raise
+    return True
 
 
 def _remove_empty_directories(root: Path) -> None:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import resource
 import sys
 import time
 from collections.abc import Callable
@@ -80,9 +78,13 @@ class Gauges:
 
 
 def resident() -> int:
-    """Return the resident memory in bytes; where the system does not tell, the most there ever was."""
+    """Return the resident memory in bytes: the current size on Linux, the peak on other Unix systems, 0 on Windows."""
     try:
-        return int(_STATM.read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+        import resource  # noqa: PLC0415 - Windows has none
+    except ImportError:
+        return 0
+    try:
+        return int(_STATM.read_bytes().split()[1]) * resource.getpagesize()
     except (OSError, ValueError, IndexError):
         most = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
         return most if sys.platform == "darwin" else most * _KILOBYTE

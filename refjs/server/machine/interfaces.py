@@ -11,7 +11,6 @@ import socket
 import sys
 from typing import Final, final
 
-_LIBRARY: Final = ctypes.CDLL(None)
 _FAMILY: Final = slice(0, 2) if sys.platform == "linux" else slice(1, 2)
 """Where a socket address has its family; but on Linux its length stands before that."""
 _PLACES: Final = {int(socket.AF_INET): slice(4, 8), int(socket.AF_INET6): slice(8, 24)}
@@ -32,8 +31,12 @@ _Entry._fields_ = [
 
 def own_addresses() -> list[str]:
     """Return the IPv4 and IPv6 addresses of each interface in turn; none where they cannot be had."""
+    try:
+        library = ctypes.CDLL(None)
+    except (OSError, TypeError):  # Windows
+        return []
     first = ctypes.c_void_p()
-    if not hasattr(_LIBRARY, "getifaddrs") or _LIBRARY.getifaddrs(ctypes.byref(first)):
+    if not hasattr(library, "getifaddrs") or library.getifaddrs(ctypes.byref(first)):
         return []
     found: dict[bytes, list[str]] = {}
     place = first.value
@@ -41,7 +44,7 @@ def own_addresses() -> list[str]:
         entry = _Entry.from_address(place)
         found.setdefault(entry.name, []).extend(_read(entry.address) if entry.address else ())
         place = entry.next
-    _LIBRARY.freeifaddrs(first)
+    library.freeifaddrs(first)
     return [address for addresses in found.values() for address in addresses]
 
 

@@ -8,11 +8,11 @@ concerned are noted beside the others; the next process that opens the store wri
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from importlib.util import find_spec
 from pathlib import Path
 from threading import Lock
 from typing import BinaryIO, Final, final
@@ -24,6 +24,11 @@ UNSYNCED: Final = ".unsynced"
 TEMPORARY: Final = ".tmp"
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
+POSIX: Final = find_spec("fcntl") is not None
+"""False on Windows, which cannot open a directory, sync a read-only descriptor, or remove or replace an open file."""
+_BINARY: Final[int] = getattr(os, "O_BINARY", 0)
+_NO_FULL_SYNC: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
+"""How a file system on macOS reports that it does not support ``F_FULLFSYNC``."""
 _CHUNK: Final = 1 << 20
 _LOOKING: Final = ("read", "list")
 _ABOUT_ONE_FILE: Final = (errno.EIO, errno.EISDIR, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE, errno.EBADMSG)
@@ -53,13 +58,49 @@ def _kind_of(verb: str, error: OSError) -> type[DiskError]:
 def sync_descriptor(descriptor: int) -> None:
     """Make an open file or directory durable.
 
-    On macOS ``fsync`` leaves the data in the cache of the drive; ``F_FULLFSYNC`` does not, where a file system has it.
+    On macOS, ``fsync`` leaves the data in the drive's cache and ``F_FULLFSYNC`` does not.  ``fsync`` is the fallback
+    only if the file system lacks ``F_FULLFSYNC``: after an I/O error it would report success for lost data.
     """
     if sys.platform == "darwin":
-        with suppress(OSError):
+        import fcntl  # noqa: PLC0415 - Windows has none
+
+        try:
             fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+        except OSError as error:
+            if error.errno not in _NO_FULL_SYNC:
+                raise
+        else:
             return
     os.fsync(descriptor)
+
+
+def open_file(path: Path, flags: int) -> int:
+    """Return a descriptor of ``path`` in binary mode; a new file is private to this user."""
+    return os.open(path, flags | _BINARY, FILE_MODE)
+
+
+def _open_for_sync(path: Path) -> int:
+    return open_file(path, os.O_RDONLY if POSIX else os.O_RDWR)
+
+
+def copy_file(path: Path, target: Path) -> None:
+    """Replace ``target`` atomically with a synced copy of ``path``; raise ``Unreadable`` if ``path`` cannot be read.
+
+    The caller syncs the directory.
+    """
+    temporary = target.with_name(target.name + TEMPORARY)
+    try:
+        copy = open_file(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
+        try:
+            with path.open("rb") as file:
+                while data := _next_part(file):
+                    write_all(copy, data)
+            sync_descriptor(copy)
+        finally:
+            os.close(copy)
+        temporary.replace(target)
+    finally:
+        temporary.unlink(missing_ok=True)
 
 
 def write_all(descriptor: int, data: bytes) -> None:
@@ -113,9 +154,11 @@ class StoreSyncs:
 
     def sync_written(self, path: Path) -> None:
         """Make durable what this process has written; raise ``DiskError`` where it cannot open it any more."""
+        if not POSIX and path.is_dir():
+            return
         with reported("sync", path):
             try:
-                descriptor = os.open(path, os.O_RDONLY)
+                descriptor = _open_for_sync(path)
             except FileNotFoundError:
                 return
         try:
@@ -126,7 +169,7 @@ class StoreSyncs:
     def sync_path(self, path: Path) -> None:
         """Make a file or a directory durable as it is, if it is there and can be opened."""
         try:
-            descriptor = os.open(path, os.O_RDONLY)
+            descriptor = _open_for_sync(path)
         except FileNotFoundError:
             return  # removed meanwhile
         except OSError as error:
@@ -144,9 +187,9 @@ class StoreSyncs:
         The note need not be durable: after a power failure memory holds nothing that the disk does not.
         """
         with suppress(OSError):
-            descriptor = os.open(self.root / UNSYNCED, os.O_WRONLY | os.O_CREAT | os.O_APPEND, FILE_MODE)
+            descriptor = open_file(self.root / UNSYNCED, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
             try:
-                os.write(descriptor, os.fsencode(path.relative_to(self.root)) + b"\0")
+                write_all(descriptor, os.fsencode(path.relative_to(self.root)) + b"\0")
             finally:
                 os.close(descriptor)
 
@@ -211,20 +254,13 @@ def _renew(root: Path) -> None:
 
 def _write_anew(path: Path) -> None:
     """Put a copy into the place of ``path``; one that cannot be read stays, and its readers are told."""
-    temporary = path.with_name(path.name + TEMPORARY)
-    copy = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE)
     try:
-        with path.open("rb") as file:
-            while data := _next_part(file):
-                write_all(copy, data)
-        sync_descriptor(copy)
+        copy_file(path, path)
     except Unreadable:
-        temporary.unlink()
         return
-    finally:
-        os.close(copy)
-    temporary.rename(path)
-    directory = os.open(path.parent, os.O_RDONLY)
+    if not POSIX:
+        return
+    directory = _open_for_sync(path.parent)
     try:
         sync_descriptor(directory)
     except OSError as error:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import resource
 import tempfile
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import settings
@@ -251,3 +254,36 @@ def test_nobody_waits_for_less_than_another_thread_is_about_to_sync(disk: FileDi
     synced.clear()
     disk.sync_now()
     assert {(disk.root / name).stat().st_ino for name in ("streams", "streams/2")} <= set(synced)
+
+
+def test_a_short_overwrite_is_reported(tmp_path: Path) -> None:
+    """If the system takes only part of an overwrite, the caller gets an error."""
+    with closing(FileDisk(tmp_path)) as disk:
+        disk.append("log", b"secret" * 4)
+        soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (10, hard))
+        try:
+            with pytest.raises(DiskError, match="file too large"):
+                disk.overwrite("log", 6, bytes(12))
+        finally:
+            resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
+
+
+@pytest.mark.parametrize("number", [errno.EPERM, errno.ENOTSUP, errno.ENOSYS])
+def test_link_copies_without_hard_links(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int) -> None:
+    """On a file system without hard links, the second name is a copy that outlives a replacement of the first."""
+    monkeypatch.setattr(os, "link", Mock(side_effect=OSError(number, os.strerror(number))))
+    with closing(FileDisk(tmp_path)) as disk:
+        disk.append("log", b"old")
+        disk.link("log", "kept/1")
+        disk.replace("log", b"new")
+        assert {name: disk.read(name) for name in disk.list("")} == {"kept/1": b"old", "log": b"new"}
+
+
+def test_an_io_error_of_link_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only a lack of hard links leads to a copy."""
+    monkeypatch.setattr(os, "link", Mock(side_effect=OSError(errno.EIO, "")))
+    with closing(FileDisk(tmp_path)) as disk:
+        disk.append("log", b"old")
+        with pytest.raises(DiskError, match="input/output error"):
+            disk.link("log", "kept/1")

@@ -9,10 +9,13 @@ import resource
 import stat
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from refjs.server.machine.files import FileDisk
+from refjs.server.machine.syncs import sync_descriptor
 from refjs.storage.disk import DiskError
 
 
@@ -142,3 +145,28 @@ def test_a_sync_of_more_files_than_may_be_open(tmp_path: Path) -> None:
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
     disk.close()
+
+
+def _on_macos(monkeypatch: pytest.MonkeyPatch, number: int) -> list[int]:
+    """Make ``F_FULLFSYNC`` fail with ``number``; return the list of descriptors that get a plain fsync."""
+    synced: list[int] = []
+    monkeypatch.setattr("refjs.server.machine.syncs.sys", SimpleNamespace(platform="darwin"))
+    monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+    monkeypatch.setattr(fcntl, "fcntl", Mock(side_effect=OSError(number, os.strerror(number))))
+    monkeypatch.setattr(os, "fsync", synced.append)
+    return synced
+
+
+@pytest.mark.parametrize("number", [errno.EIO, errno.ENOSPC])
+def test_a_failed_full_sync_is_reported(monkeypatch: pytest.MonkeyPatch, number: int) -> None:
+    """An I/O error of ``F_FULLFSYNC`` is not hidden by an fsync that succeeds."""
+    _on_macos(monkeypatch, number)
+    with pytest.raises(OSError, match=os.strerror(number)):
+        sync_descriptor(7)
+
+
+def test_fsync_replaces_an_unsupported_full_sync(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A file system without ``F_FULLFSYNC`` gets an fsync."""
+    synced = _on_macos(monkeypatch, errno.ENOTSUP)
+    sync_descriptor(7)
+    assert synced == [7]
