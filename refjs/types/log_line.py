@@ -23,7 +23,10 @@ class Level(StrEnum):
 @final
 @dataclass(slots=True)
 class LogLine:
-    """A line for the operator's log."""
+    """A line for the operator's log.
+
+    ``text`` may contain names that clients chose.  Escape its control characters before you write it.
+    """
 
     level: Level
     text: str

@@ -21,12 +21,24 @@ _SHORT: Final = {
 
 def go_quote(text: str) -> str:
     """Return ``text`` in double quotes."""
+    if text.isprintable() and '"' not in text and "\\" not in text:
+        return f'"{text}"'
     return '"' + "".join([_escaped(char, '"') for char in text]) + '"'
 
 
 def go_quote_char(char: str) -> str:
     """Return ``char`` in single quotes."""
     return "'" + _escaped(char, "'") + "'"
+
+
+def escape_unprintable(text: str) -> str:
+    """Return ``text`` as one line without terminal commands, with Go's escapes for unprintable characters.
+
+    Quotes and backslashes are kept, so text that ``go_quote`` returned does not change.
+    """
+    if text.isprintable():
+        return text
+    return "".join([char if char.isprintable() else _escaped(char, "") for char in text])
 
 
 def quote_escape(sequence: bytes) -> str:
@@ -45,6 +57,8 @@ def _escaped(char: str, quote: str) -> str:
     if char.isprintable():
         return char
     code = ord(char)
+    if 0xDC80 <= code <= 0xDCFF:  # noqa: PLR2004 - a byte that is not UTF-8, decoded with ``surrogateescape``
+        return f"\\x{code & 0xFF:02x}"
     if code < 0x80:  # noqa: PLR2004 - ASCII
         return f"\\x{code:02x}"
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"  # noqa: PLR2004 - the Basic Multilingual Plane

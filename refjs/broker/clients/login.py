@@ -21,6 +21,7 @@ from refjs.engine.events import CheckPassword
 from refjs.engine.timers import Alarm
 from refjs.types.log_line import Level
 from refjs.types.message import Message
+from refjs.types.quoting import go_quote
 from refjs.types.units import ConnId, Nanos
 from refjs.wire.connect import ConnectOptions, parse_connect
 from refjs.wire.operations import Connect, Operation, Violation
@@ -269,9 +270,9 @@ def _fill_in(options: ConnectOptions, cookies: Cookies) -> None:
 def who(options: ConnectOptions) -> str:
     """Return which user was not let in, as far as a log may tell."""
     if options.nkey:
-        return f' - Nkey "{options.nkey}"'
+        return f" - Nkey {go_quote(options.nkey)}"
     if options.user:
-        return f' - User "{options.user}"'
+        return f" - User {go_quote(options.user)}"
     return ' - Token "[REDACTED]"' if options.auth_token else ""
 
 
@@ -282,12 +283,8 @@ def _label(account: Account, options: ConnectOptions, admitted: Admitted) -> str
     user = f"nkey:{options.nkey}" if options.nkey else f"user:{options.user}" if options.user else ""
     user = user or ("token" if options.auth_token else f"user:{admitted.user}" if admitted.user else "")
     user = f"jwt:{admitted.user}" if admitted.claims is not None else user
-    return (f" - {_quoted(client)}" if client else "") + (f' - "{account.label}/{user}"' if user else "")
-
-
-def _quoted(text: str) -> str:
-    escaped = text.replace("\\", "\\\\").replace('"', '\\"')
-    return f'"{escaped}"'
+    parts = (client, f"{account.label}/{user}" if user else "")
+    return "".join([f" - {go_quote(part)}" for part in parts if part])
 
 
 @final

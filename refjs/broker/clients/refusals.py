@@ -12,6 +12,7 @@ from refjs.account.config import NO_LIMIT
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.types.message import Message
+from refjs.types.quoting import go_quote
 from refjs.types.units import SECOND, Nanos, Subject
 from refjs.wire.operations import Subscribe
 
@@ -42,13 +43,13 @@ class Refusals:
 
     def refuse_publish(self, connection: Connection, subject: Subject) -> None:
         """Say that nothing may be published on ``subject`` (PRO-PRM-002)."""
-        connection.error(f'Permissions Violation for Publish to "{_text(subject)}"')
-        self._engine.complain(connection, f'Publish Violation - Subject "{_text(subject)}"')
+        connection.error(f"Permissions Violation for Publish to {_quoted(subject)}")
+        self._engine.complain(connection, f"Publish Violation - Subject {_quoted(subject)}")
 
     def refuse_reply(self, connection: Connection, reply: Subject) -> None:
         """Say that no answer may be asked for on ``reply`` (PRO-SUB-007)."""
-        connection.error(f'Permissions Violation for Publish with Reply of "{_text(reply)}"')
-        self._engine.complain(connection, f'Publish Violation - Reply "{_text(reply)}"')
+        connection.error(f"Permissions Violation for Publish with Reply of {_quoted(reply)}")
+        self._engine.complain(connection, f"Publish Violation - Reply {_quoted(reply)}")
 
     # -- subscribing ----------------------------------------------------------------------------------------------
 
@@ -60,9 +61,9 @@ class Refusals:
             self._refuse_subscribe(connection, operation)
             return False
         if self._has_too_many_tokens(subject):
-            connection.error(f'Permissions Violation for Subscription to "{_text(subject)}", too many tokens')
+            connection.error(f"Permissions Violation for Subscription to {_quoted(subject)}, too many tokens")
             sid = _text(operation.sid)
-            text = f'Subscription Violation Too Many Tokens - Subject "{_text(subject)}", SID {sid}'
+            text = f"Subscription Violation Too Many Tokens - Subject {_quoted(subject)}, SID {sid}"
             self._engine.complain(connection, text)
             return False
         if NO_LIMIT < connection.max_subscriptions <= len(connection.subs):
@@ -77,10 +78,10 @@ class Refusals:
 
     def _refuse_subscribe(self, connection: Connection, operation: Subscribe) -> None:
         subject, queue, sid = _text(operation.subject), _text(operation.queue), _text(operation.sid)
-        using = f' using queue "{queue}"' if queue else ""
-        connection.error(f'Permissions Violation for Subscription to "{subject}"{using}')
-        named = f', Queue: "{queue}"' if queue else ""
-        self._engine.complain(connection, f'Subscription Violation - Subject "{subject}"{named}, SID {sid}')
+        using = f" using queue {go_quote(queue)}" if queue else ""
+        connection.error(f"Permissions Violation for Subscription to {go_quote(subject)}{using}")
+        named = f", Queue: {go_quote(queue)}" if queue else ""
+        self._engine.complain(connection, f"Subscription Violation - Subject {go_quote(subject)}{named}, SID {sid}")
 
     def _say_once(self, connection: Connection) -> None:
         """Tell the operator, but not for every client of an account, and not all the time."""
@@ -93,3 +94,7 @@ class Refusals:
 
 def _text(subject: bytes) -> str:
     return subject.decode("utf-8", "surrogateescape")
+
+
+def _quoted(subject: bytes) -> str:
+    return go_quote(_text(subject))

@@ -20,6 +20,7 @@ from refjs.account.crypto import Crypto
 from refjs.account.verdict import Admitted, Hashed, LoginRefused, Undecided, Verdict
 from refjs.broker.clients.authenticator import Authenticator
 from refjs.engine.connection import Connection
+from refjs.types.quoting import go_quote
 from refjs.wire.connect import ConnectOptions
 
 REDACTED: Final = "[REDACTED]"
@@ -202,8 +203,8 @@ class StaticUsers(Authenticator):
         if user is None or not user.may_connect_by(connection.kind):
             return LoginRefused()
         if self._security.verify_and_map and options.user:
-            warning = f'User "{options.user}" found in connect proto, but user required from cert'
-            return LoginRefused(reason=f'authentication error - User "{user.name}"', warning=warning)
+            warning = f"User {go_quote(options.user)} found in connect proto, but user required from cert"
+            return LoginRefused(reason=f"authentication error - User {go_quote(user.name)}", warning=warning)
         by_password = options.user and not user.config.nkey and not self._security.verify_and_map
         return judged(user.config.password, options.password, user.admitted()) if by_password else user.admitted()
 

@@ -16,6 +16,7 @@ from refjs.engine.engine import Engine
 from refjs.engine.timers import Alarm
 from refjs.subject.grammar import has_wildcards
 from refjs.types.log_line import Level
+from refjs.types.quoting import go_quote
 from refjs.types.units import ConnId, Nanos
 
 _PART: Final = 96
@@ -108,9 +109,12 @@ class SubscriptionReviews:
         self._engine.router.end(connection, subscription)
         if not connection.out:
             self._engine.router.dirty.append(connection)
-        using = f' using queue "{_text(subscription.queue)}"' if subscription.queue else ""
-        connection.error(f'Permissions Violation for Subscription to "{subject}"{using} (sid "{sid}")')
-        self._engine.tell(Level.INFO, f'Removed sub "{subject}" (sid "{sid}") for User "{user}" - not authorized')
+        using = f" using queue {go_quote(_text(subscription.queue))}" if subscription.queue else ""
+        connection.error(f"Permissions Violation for Subscription to {go_quote(subject)}{using} (sid {go_quote(sid)})")
+        self._engine.tell(
+            Level.INFO,
+            f"Removed sub {go_quote(subject)} (sid {go_quote(sid)}) for User {go_quote(user)} - not authorized",
+        )
 
 
 def _text(subject: bytes) -> str:

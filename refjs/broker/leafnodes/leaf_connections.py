@@ -25,6 +25,7 @@ from refjs.engine.timers import Alarm
 from refjs.subject.account_hash import OWN, REMOTE, with_hashes
 from refjs.subject.grammar import is_valid_pattern
 from refjs.types.log_line import Level, LogLine
+from refjs.types.quoting import go_quote
 from refjs.types.units import SECOND, ConnId, Nanos, Subject
 from refjs.wire import encode, leaf
 from refjs.wire.leaf import ErrorGiven, InfoGiven, InterestBegan, InterestEnded, LeafMessage, LeafOperation
@@ -331,7 +332,11 @@ class LeafConnections:
             )
             self._log(Level.INFO, link.connection, f"JetStream not extended, {why}")
         elif here != there.domain or not self._engine.options.jetstream:
-            self._log(Level.INFO, link.connection, f'JetStream using domains: local "{here}", remote "{there.domain}"')
+            self._log(
+                Level.INFO,
+                link.connection,
+                f"JetStream using domains: local {go_quote(here)}, remote {go_quote(there.domain)}",
+            )
 
     def _complaint(self, connection: Connection, text: str) -> None:
         """Log what the other side complains about; it closes by itself, and we come back later where it says so."""
@@ -356,7 +361,7 @@ class LeafConnections:
         elif loop := self._loops.find(connection.account, subject):
             self._fail(connection, loop)
         elif not link.neighbour.is_hub and not link.outgoing.concerns(subject):
-            connection.fail(f'Permissions Violation for Subscription to "{_text(subject)}"')
+            connection.fail(f"Permissions Violation for Subscription to {go_quote(_text(subject))}")
         else:
             link.heard(operation)
 
@@ -373,8 +378,10 @@ class LeafConnections:
             link.deliver(operation, subject if mappings is None else mappings.apply(subject, self._engine.rng))
         elif not link.neighbour.is_hub:
             text = _text(subject)
-            self._log(Level.ERROR, connection, f'Publish Violation on "{text}" - Check other side configuration')
-            connection.fail(f'Permissions Violation for Publish to "{text}"')
+            self._log(
+                Level.ERROR, connection, f"Publish Violation on {go_quote(text)} - Check other side configuration"
+            )
+            connection.fail(f"Permissions Violation for Publish to {go_quote(text)}")
 
     # -- liveness -----------------------------------------------------------------------------------------------
 

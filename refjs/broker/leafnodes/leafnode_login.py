@@ -17,6 +17,7 @@ from refjs.engine.engine import Engine
 from refjs.engine.events import CheckPassword, HubReached
 from refjs.subject.account_hash import OWN, REMOTE, with_hashes
 from refjs.types.digits import u64_of
+from refjs.types.quoting import go_quote
 from refjs.types.units import ConnId
 from refjs.wire import encode
 from refjs.wire.connect import parse_connect
@@ -139,7 +140,7 @@ class LeafLogins:
             name = self._engine.options.leaf.account
         account = self._engine.accounts.get(name)
         if account is None:
-            return LoginRefused(reason=f'authentication error: no account "{name}"')
+            return LoginRefused(reason=f"authentication error: no account {go_quote(name)}")
         if not connection.connected:  # an accepted leaf node stays where it is
             connection.account = account
         connection.admitted = admitted

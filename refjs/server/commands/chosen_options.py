@@ -13,7 +13,7 @@ from refjs.server.layers import tls
 from refjs.server.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
 from refjs.server.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
 from refjs.server.settings import top, unsupported
-from refjs.server.settings.urls import read_url
+from refjs.server.settings.urls import read_url, redacted
 from refjs.types.quoting import go_quote
 
 _NO_CERTIFICATE: Final = "TLS Server certificate must be present and valid"
@@ -104,15 +104,17 @@ def _listening(config: ClusterConfig, url: str) -> ClusterConfig:
     """Return ``config`` with the listener and the credentials of a URL."""
     if "://" not in url:
         why = "missing protocol scheme" if url.startswith(":") else "first path segment in URL cannot contain colon"
-        raise ConfigError(f"parse {go_quote(url.replace(f':{RANDOM_PORT}', ':0'))}: {why}")
+        raise ConfigError(f"parse {go_quote(redacted(url).replace(f':{RANDOM_PORT}', ':0'))}: {why}")
+    if re.search("[/?#].*@", url.partition("://")[2]):  # part of the password would be reported as the port
+        raise ConfigError(f"parse {go_quote(redacted(url))}: invalid URL")
     host, _, port = re.split("[/?#]", url.partition("://")[2], maxsplit=1)[0].rpartition("@")[2].rpartition(":")
     if not port or not host:
         raise ConfigError(f"address {port}: missing port in address" if port else "missing port in address")
     if port != str(RANDOM_PORT) and re.fullmatch("[0-9]+", port) is None:
-        raise ConfigError(f"parse {go_quote(url)}: invalid port {go_quote(':' + port)} after host")
+        raise ConfigError(f"parse {go_quote(redacted(url))}: invalid port {go_quote(':' + port)} after host")
     parsed = read_url(url.replace(f":{RANDOM_PORT}", ":0"))
     if parsed is None:
-        raise ConfigError(f"parse {go_quote(url)}: invalid URL")
+        raise ConfigError(f"parse {go_quote(redacted(url))}: invalid URL")
     return replace(
         config,
         host=parsed.host or ANY_HOST,

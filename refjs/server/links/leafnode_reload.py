@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from refjs.account.config import GLOBAL
 from refjs.server.log.go_text import go_flag, go_seconds
 from refjs.server.options import LeafConfig, LeafRemote
+from refjs.server.settings.urls import redacted
 from refjs.types.time_text import format_duration
 
 _UNSUPPORTED: Final = "config reload not supported for LeafNode:"
@@ -97,5 +98,5 @@ def changes(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
 
 
 def _name(remote: LeafRemote) -> str:
-    urls = " ".join(f'"{url}"' for url in remote.urls)
+    urls = " ".join(f'"{redacted(url)}"' for url in remote.urls)
     return f'Remote urls=[{urls}], account="{remote.account or GLOBAL}"'

@@ -27,7 +27,7 @@ from refjs.server.links.leafnode_connection import HubConnection
 from refjs.server.listen import StartError, at, split_address
 from refjs.server.options import LeafRemote, TlsConfig
 from refjs.server.ports import DEFAULT_LEAF_PORT
-from refjs.server.settings.urls import Url, server_url
+from refjs.server.settings.urls import Url, redacted, server_url
 from refjs.types.log_line import Level
 from refjs.types.saved_text import as_utf8
 from refjs.types.units import SECOND, Nanos
@@ -135,7 +135,7 @@ def _read_url(text: str) -> Url:
     """Return what a URL says; whatever its scheme, but for those of WebSockets, the hub is reached by TCP."""
     url = server_url(text)
     if url is None:
-        raise StartError(f'error parsing leafnode url ["{text}"]')
+        raise StartError(f'error parsing leafnode url ["{redacted(text)}"]')
     return url
 
 

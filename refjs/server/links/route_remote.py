@@ -16,7 +16,7 @@ from refjs.server.links.route_connection import DUPLICATE, DialedRoute, RouteClu
 from refjs.server.listen import at
 from refjs.server.options import ClusterConfig, TlsConfig
 from refjs.server.ports import DEFAULT_ROUTE_PORT
-from refjs.server.settings.urls import Url, server_url
+from refjs.server.settings.urls import Url, redacted, server_url
 from refjs.types.log_line import Level
 from refjs.types.units import SECOND, Nanos
 
@@ -44,7 +44,7 @@ class RouteKeeper(RouteCluster, Protocol):
 
 def read_route(text: str) -> Url:
     """Return the URL of a route, or an address as another server tells its own; what is neither leads nowhere."""
-    return server_url(text) or Url("", text)
+    return server_url(text) or Url("", redacted(text))
 
 
 def where(url: Url) -> str:

@@ -7,6 +7,7 @@ number that monitoring shows), and, once they are known, ``client`` (version, la
 
 from __future__ import annotations
 
+import json
 import re
 from typing import Final
 
@@ -43,4 +44,7 @@ def json_line(level: Level, text: str, *, now: Nanos, pid: int) -> str:
         members.some_text("client", client or "")
         members.some_text("user", user or "")
         members.text("message", message)
-    return members.done() + "\n"
+    line = members.done()
+    if not line.isprintable():  # JSON itself allows C1 controls and DEL
+        line = "".join([char if char.isprintable() else json.dumps(char)[1:-1] for char in line])
+    return line + "\n"

@@ -12,6 +12,7 @@ from typing import Final, TextIO, final
 
 from refjs.server.log.json_lines import json_line
 from refjs.types.log_line import Level
+from refjs.types.quoting import escape_unprintable
 
 _MODE: Final = 0o640
 _MICROSECONDS: Final = 1_000_000
@@ -51,7 +52,10 @@ class Log:
         self._out = self._open()
 
     def write(self, level: Level, text: str) -> None:
-        """Write one line, unless its level is switched off."""
+        """Write one line, unless its level is switched off.
+
+        Unprintable characters are escaped here, so no text from a client can start a line or control a terminal.
+        """
         if (level is Level.DEBUG and not self.debugging) or (level is Level.TRACE and not self.tracing):
             return
         with suppress(OSError):  # no process reads, or the disk is full: a server without a log goes on serving
@@ -63,7 +67,7 @@ class Log:
         if self._as_json:
             return json_line(level, text, now=time.time_ns(), pid=self._pid)
         stamp = f" {self._stamp()}" if self._with_time else ""
-        return f"[{self._pid}]{stamp} [{level.value}] {text}\n"
+        return f"[{self._pid}]{stamp} [{level.value}] {escape_unprintable(text)}\n"
 
     def note(self, text: str) -> None:
         """Write a line of level INF."""

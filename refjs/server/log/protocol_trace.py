@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import Final, assert_never, final
 
 from refjs.server.log.logs import Log
 from refjs.types.log_line import Level
 from refjs.types.message import Message
+from refjs.types.quoting import go_quote
 from refjs.wire import leaf
 from refjs.wire.leaf import ErrorGiven, InfoGiven, InterestBegan, InterestEnded, LeafMessage, LeafOperation
 from refjs.wire.operations import (
@@ -23,7 +25,11 @@ from refjs.wire.operations import (
 
 _CRLF: Final = b"\r\n"
 _MORE: Final = b"..."
-_SECRETS: Final = re.compile(rb'"(pass|auth_token|sig|jwt)"(\s*):(\s*)"(?:[^"\\]|\\.)*"')
+_SECRETS: Final = frozenset(("pass", "auth_token", "sig", "proxy_sig", "jwt"))
+_REDACTED: Final = b"[REDACTED]"
+_STRING: Final = rb'"(?:[^"\\]|\\.)*"'
+_FIELD: Final = re.compile(rb"(%b)(?:(\s*:\s*)(%b))?" % (_STRING, _STRING))
+"""A JSON string; if it is the name of a field that holds a string, also the colon and that value."""
 
 
 @final
@@ -58,7 +64,7 @@ class Tracer:
             if verb == b"INFO":  # too much of it in a log, thinks nats-server
                 continue
             if verb == b"CONNECT":
-                line = _without_secrets(line)
+                line = _connect_line(line.removeprefix(b"CONNECT "))
             shown = _text(line).removeprefix("+").replace("'", "")
             self._write(name, f"->> [{shown}]")
             if verb in (b"MSG", b"HMSG", b"LMSG"):
@@ -81,8 +87,7 @@ class Tracer:
             body = body[:header_size].removesuffix(_CRLF + _CRLF)
         if 0 < self._shown_max < len(body):
             body = body[: self._shown_max] + _MORE
-        escaped = _text(body).replace("\\", "\\\\").replace('"', '\\"').replace("\r", "\\r").replace("\n", "\\n")
-        self._write(name, f'{arrow} MSG_PAYLOAD: ["{escaped}"]')
+        self._write(name, f"{arrow} MSG_PAYLOAD: [{go_quote(_text(body))}]")
 
     def _write(self, name: str, text: str) -> None:
         self._log.write(Level.TRACE, f"{name} - {text}")
@@ -92,7 +97,7 @@ def _line(operation: Operation) -> bytes:
     """Return the control line as the client may have written it; empty for what is not traced."""
     match operation:
         case Connect():
-            return _without_secrets(b"CONNECT " + operation.options)
+            return _connect_line(operation.options)
         case Message():
             size = len(operation.body)
             if operation.header_size:
@@ -122,7 +127,7 @@ def _line_of_leaf(operation: LeafOperation) -> bytes:
         case InterestEnded():
             return leaf.interest_ended(operation.subject, operation.queue).rstrip()
         case Connect():
-            return _without_secrets(b"CONNECT " + operation.options)
+            return _connect_line(operation.options)
         case InfoGiven():
             return b"INFO " + operation.record
         case ErrorGiven():
@@ -137,8 +142,28 @@ def _line_of_leaf(operation: LeafOperation) -> bytes:
             assert_never(operation)
 
 
-def _without_secrets(line: bytes) -> bytes:
-    return _SECRETS.sub(rb'"\1"\2:\3"[REDACTED]"', line)
+def _connect_line(options: bytes) -> bytes:
+    """Return a CONNECT line with its secrets redacted.
+
+    Field names are compared as the server reads them: unescaped and in any case.  If the options are malformed, the
+    secrets cannot be located, so all options are redacted.
+    """
+    try:
+        json.loads(_text(options), object_pairs_hook=_check_secrets)
+    except (ValueError, TypeError, RecursionError):
+        return b"CONNECT " + _REDACTED
+    return b"CONNECT " + _FIELD.sub(_redact, options)
+
+
+def _check_secrets(fields: list[tuple[str, object]]) -> None:
+    if any(name.casefold() in _SECRETS and not isinstance(value, str | None) for name, value in fields):
+        raise TypeError("a secret is not a string")
+
+
+def _redact(field: re.Match[bytes]) -> bytes:
+    if field[3] is None or json.loads(_text(field[1])).casefold() not in _SECRETS:
+        return field[0]
+    return b'%b%b"%b"' % (field[1], field[2], _REDACTED)
 
 
 def _words(*words: bytes) -> bytes:
@@ -146,4 +171,4 @@ def _words(*words: bytes) -> bytes:
 
 
 def _text(data: bytes) -> str:
-    return data.decode("utf-8", "backslashreplace")
+    return data.decode("utf-8", "surrogateescape")

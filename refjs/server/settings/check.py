@@ -8,7 +8,7 @@ from typing import Final
 from refjs.account.config import GLOBAL, SYSTEM, SecurityConfig
 from refjs.server.conf.values import ConfigError
 from refjs.server.options import ClusterConfig, LeafConfig, LeafRemote, ResolverKind, ServerOptions, WebSocketConfig
-from refjs.server.settings.urls import read_url
+from refjs.server.settings.urls import read_url, redacted
 from refjs.subject.account_hash import OWN, REMOTE, AccountHashError, with_hashes
 from refjs.subject.grammar import is_valid_config_subject
 from refjs.types.quoting import go_quote
@@ -142,7 +142,7 @@ def _wrong_leafnodes(config: LeafConfig, security: SecurityConfig, *, operated: 
             yield f"cannot find local account {go_quote(remote.account)} specified in leafnode remote"
         kinds = {_scheme(url) in _WEBSOCKET for url in remote.urls}
         if len(kinds) > 1:
-            listed = " ".join(go_quote(url) for url in remote.urls)
+            listed = " ".join(go_quote(redacted(url)) for url in remote.urls)
             mix = "cannot have a mix of websocket and non-websocket urls"
             yield f"remote leaf node configuration {mix}: [{listed}]"
         yield from _wrong_denials(remote)
@@ -153,7 +153,7 @@ def _wrong_leafnodes(config: LeafConfig, security: SecurityConfig, *, operated: 
 
 def _wrong_denials(remote: LeafRemote) -> Iterator[str]:
     """Yield what is wrong with the functions in the lists of subjects that are not to pass (PRO-ACC-017)."""
-    listed = " ".join(go_quote(url) for url in remote.urls)
+    listed = " ".join(go_quote(redacted(url)) for url in remote.urls)
     about = f'for remote urls=[{listed}], account="{remote.account or GLOBAL}"'
     for key, subjects in (("deny_imports", remote.deny_imports), ("deny_exports", remote.deny_exports)):
         for subject in subjects:

@@ -13,7 +13,7 @@ from refjs.server.settings.block import Block, Notes, entries, go_type
 from refjs.server.settings.listeners import host_and_port
 from refjs.server.settings.rights import permissions
 from refjs.server.settings.tls import tls
-from refjs.server.settings.urls import read_url
+from refjs.server.settings.urls import read_url, redacted
 
 _POOL_SIZE: Final = 3
 _WRITE_TIMEOUTS: Final = ("default", "close", "retry")
@@ -32,7 +32,7 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
     routes = block.plain_texts("routes") or ()
     for url, place in routes:
         if read_url(url) is None:
-            notes.add(place, f'error parsing route url ["{url}"]')
+            notes.add(place, f'error parsing route url ["{redacted(url)}"]')
     write_timeout(block)
     config = ClusterConfig(
         name=_name(block),

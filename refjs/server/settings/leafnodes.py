@@ -16,7 +16,7 @@ from refjs.server.settings.cluster import compression, write_timeout
 from refjs.server.settings.listeners import Address, host_and_port
 from refjs.server.settings.rights import subjects
 from refjs.server.settings.tls import tls
-from refjs.server.settings.urls import read_url
+from refjs.server.settings.urls import read_url, redacted
 from refjs.types.quoting import go_quote
 from refjs.types.units import SECOND
 
@@ -196,7 +196,7 @@ def _urls(block: Block) -> tuple[str, ...]:
             block.note(value, f"Expected remote leafnode url to be an array or string, got {shown}")
     for url, place in urls:
         if read_url(url) is None:
-            block.notes.add(place, f'error parsing leafnode url ["{url}"]')
+            block.notes.add(place, f'error parsing leafnode url ["{redacted(url)}"]')
     return tuple(url for url, _ in urls)
 
 

@@ -55,6 +55,17 @@ def server_url(text: str) -> Url | None:
     return read_url(text if "://" in text else f"nats://{text}")
 
 
+def redacted(text: str) -> str:
+    """Return a URL, even a malformed one, with ``xxxxx`` in place of its password or token."""
+    credentials, at, address = text.rpartition("@")
+    if not at:
+        return text
+    scheme = _SCHEME.match(credentials)
+    start = scheme.end() + 2 if scheme is not None and credentials.startswith("//", scheme.end()) else 0
+    user, colon, _ = credentials[start:].partition(":")
+    return f"{credentials[:start]}{user + colon if colon else ''}xxxxx@{address}"
+
+
 def _address(text: str) -> tuple[str, int] | None:
     """Return the host and the port of ``host:port``; ``None`` where it is none."""
     if text.startswith("["):
