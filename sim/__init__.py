@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 from sim import former_names
 
 if TYPE_CHECKING:
+    from refjs.testing.durations import milliseconds
     from sim import actions, analysis, faults, gallery, histories, pictures
     from sim.checkers.catalogue import judge
     from sim.clients.recorder import Servers, record
@@ -41,6 +42,7 @@ else:
         "sim",
         {
             __name__: ("actions", "analysis", "faults", "gallery", "histories", "pictures"),
+            "refjs.testing.durations": ("milliseconds",),
             "sim.checkers.catalogue": ("judge",),
             "sim.clients.recorder": ("Servers", "record"),
             "sim.cluster.jetstream_cluster": ("JetStreamCluster",),
@@ -78,6 +80,7 @@ __all__ = [
     "histories",
     "judge",
     "load_plan",
+    "milliseconds",
     "pictures",
     "record",
     "run",

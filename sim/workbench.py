@@ -7,10 +7,12 @@ in ``advance``.  The same calls have the same answers, to the byte.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import Final, final
 
 import msgspec
 
+from refjs.testing.durations import Duration, nanoseconds
 from refjs.testing.virtual import VirtualServer
 from refjs.types.units import SECOND, Nanos, Seq
 from refjs.wire import client as wire
@@ -20,6 +22,19 @@ from refjs.wire.client import ClientParser, MsgReceived
 _ACK: Final = b"$JS.ACK."
 _PING_NS: Final = 60 * SECOND
 """Time passes in steps, in which the client answers pings: a silent one would be left."""
+_DURATION_FIELDS: Final = frozenset(
+    (
+        "ack_wait",
+        "backoff",
+        "duplicate_window",
+        "idle_heartbeat",
+        "inactive_threshold",
+        "max_age",
+        "max_expires",
+        "priority_timeout",
+        "subject_delete_marker_ttl",
+    )
+)
 
 
 class RefusedError(Exception):
@@ -75,9 +90,9 @@ class Received:
         """Say that the message is dealt with."""
         self._bench.send(wire.pub(self._reply, b"+ACK"))
 
-    def nak(self, delay_seconds: float = 0) -> None:
-        """Ask for the message again, after a delay."""
-        self._bench.send(wire.pub(self._reply, b'-NAK {"delay":%d}' % int(delay_seconds * SECOND)))
+    def nak(self, delay_seconds: Duration = 0) -> None:
+        """Request redelivery after a delay, such as ``"5s"``; a bare number is in seconds."""
+        self._bench.send(wire.pub(self._reply, b'-NAK {"delay":%d}' % seconds(delay_seconds)))
 
 
 @final
@@ -112,20 +127,26 @@ class Workbench:
         """The time that has passed."""
         return (self.server.now - self._began) / SECOND
 
-    def advance(self, seconds: float) -> None:
-        """Let time pass; whatever falls due on the way happens at its time."""
-        until = self.server.now + round(seconds * SECOND)
+    def advance(self, seconds: Duration) -> None:
+        """Move time forward by a duration, such as ``"30s"``; a bare number is in seconds.
+
+        Each timer that expires on the way fires at its own time.
+        """
+        until = self.server.now + nanoseconds(seconds, unit=SECOND)
         while self.server.now < until:
             self.server.advance_to(min(until, self.server.now + _PING_NS))
             self._read()
 
     def stream(self, name: str, *subjects: str, **settings: object) -> None:
-        """Create a stream with settings named as in the API (durations in ns); raise ``RefusedError``."""
-        self._api(f"STREAM.CREATE.{name}", {"name": name, "subjects": subjects, **settings})
+        """Create a stream; raise ``RefusedError`` if the server refuses.
+
+        Settings have the API's names.  Write durations as ``max_age="1h"``; a bare number is in nanoseconds.
+        """
+        self._api(f"STREAM.CREATE.{name}", {"name": name, "subjects": subjects, **_for_api(settings)})
 
     def consumer(self, stream: str, name: str, **settings: object) -> None:
-        """Create a durable consumer that wants explicit acks unless told otherwise; raise ``RefusedError``."""
-        config = {"durable_name": name, "ack_policy": "explicit", **settings}
+        """Create a durable consumer, by default with explicit acks; settings and errors are as for ``stream``."""
+        config = {"durable_name": name, "ack_policy": "explicit", **_for_api(settings)}
         self._api(f"CONSUMER.DURABLE.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
 
     def state(self, stream: str) -> State:
@@ -163,7 +184,7 @@ class Workbench:
     def _request(self, subject: bytes, body: bytes, block: bytes) -> bytes:
         answer, *_ = self._ask(subject, body, block)
         if headers.status_line(answer.headers):
-            raise RefusedError(f"nobody listens on {subject.decode()}")
+            raise RefusedError(f"no responders on {subject.decode()}")
         refused = msgspec.json.decode(answer.payload, type=_Status).error
         if refused is not None:
             raise RefusedError(refused.description)
@@ -186,6 +207,21 @@ class Workbench:
                 self._client.send(wire.PONG)
 
 
-def seconds(count: float) -> Nanos:
-    """Return a duration as the API wants it, in ns."""
-    return round(count * SECOND)
+def seconds(count: Duration) -> Nanos:
+    """Return a duration in nanoseconds, the unit of the JetStream API; a bare number is in seconds."""
+    return nanoseconds(count, unit=SECOND)
+
+
+def _for_api(settings: Mapping[str, object]) -> dict[str, object]:
+    """Return ``settings`` with all durations in nanoseconds."""
+    return {name: _setting(name, value) for name, value in settings.items()}
+
+
+def _setting(name: str, value: object) -> object:
+    if name == "consumer_limits" and isinstance(value, Mapping):
+        return _for_api(value)
+    if name not in _DURATION_FIELDS:
+        return value
+    if isinstance(value, list | tuple):
+        return [_setting(name, each) for each in value]
+    return nanoseconds(value) if isinstance(value, str | timedelta) else value

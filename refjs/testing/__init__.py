@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from refjs.server.options import ServerOptions
     from refjs.testing import identities
     from refjs.testing.cluster import ClusterProcesses
+    from refjs.testing.durations import nanoseconds
     from refjs.testing.inprocess import InProcessServer
     from refjs.testing.peer import RealServer, RefjsServer
     from refjs.testing.virtual import VirtualClient, VirtualServer
@@ -24,6 +25,7 @@ else:
             __name__: ("identities",),
             "refjs.server.options": ("ServerOptions",),
             "refjs.testing.cluster": ("ClusterProcesses",),
+            "refjs.testing.durations": ("nanoseconds",),
             "refjs.testing.inprocess": ("InProcessServer",),
             "refjs.testing.peer": ("RealServer", "RefjsServer"),
             "refjs.testing.virtual": ("VirtualClient", "VirtualServer"),
@@ -41,4 +43,5 @@ __all__ = [
     "VirtualClient",
     "VirtualServer",
     "identities",
+    "nanoseconds",
 ]

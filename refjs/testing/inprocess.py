@@ -17,6 +17,7 @@ from refjs.server.log.logs import Log
 from refjs.server.options import ServerOptions
 from refjs.server.ports import RANDOM_PORT
 from refjs.server.server import Server
+from refjs.testing.durations import Duration, nanoseconds
 from refjs.types.units import Nanos
 
 _SECONDS: Final = 60.0
@@ -75,9 +76,12 @@ class InProcessServer:
         """All that the server logged."""
         return self._log_path.read_text(encoding="utf-8")
 
-    def advance(self, duration: Nanos) -> None:
-        """Move the server's clock forward by ``duration`` ns; whatever falls due on the way happens, in order."""
-        self._call(self._advance(duration))
+    def advance(self, duration: Duration) -> None:
+        """Move the server's clock forward by ``duration``, such as ``"30s"``; a bare number is in nanoseconds.
+
+        The timers that expire on the way fire in order.
+        """
+        self._call(self._advance(nanoseconds(duration)))
 
     async def _advance(self, duration: Nanos) -> None:
         for _ in range(_ROUNDS):

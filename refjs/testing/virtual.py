@@ -29,6 +29,7 @@ from refjs.engine.options import BrokerOptions
 from refjs.storage.cipher import Keyring
 from refjs.storage.disk import Disk
 from refjs.storage.memory import MemoryDisk
+from refjs.testing.durations import Duration, nanoseconds
 from refjs.types.log_line import LogLine
 from refjs.types.units import ConnId, Nanos
 from refjs.wire.parser import Parser
@@ -121,9 +122,12 @@ class VirtualServer:
         self.turn(ConnectionOpened(conn, _HOST, _FIRST_PORT + self._last_id))
         return client
 
-    def advance(self, duration: Nanos) -> None:
-        """Move time forward; whatever falls due on the way happens at its time."""
-        self.advance_to(self.now + duration)
+    def advance(self, duration: Duration) -> None:
+        """Move time forward by ``duration``, such as ``"30s"``; a bare number is in nanoseconds.
+
+        Each timer that expires on the way fires at its own time.
+        """
+        self.advance_to(self.now + nanoseconds(duration))
 
     def advance_to(self, time: Nanos) -> None:
         """Move time forward to ``time``, which is not before now."""

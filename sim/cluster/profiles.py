@@ -17,7 +17,8 @@ from functools import partial
 from typing import Final, final
 
 from refjs.raft.config import RaftRules
-from refjs.types.units import MINUTE, Nanos
+from refjs.testing.durations import Duration, nanoseconds
+from refjs.types.units import MINUTE
 from sim.world.disk import Habits
 
 
@@ -79,8 +80,12 @@ class Profile:
     room: int = 0
     """How many values a server may hold before it has reached its limits; 0 for any number."""
 
-    def syncing(self, every_ns: Nanos) -> Profile:
-        """Return this profile with another ``sync_interval``; 0 is ``always``."""
+    def syncing(self, every_ns: Duration) -> Profile:
+        """Return this profile with another ``sync_interval``, such as ``"10s"``.
+
+        A bare number is in nanoseconds, and 0 means ``always``.
+        """
+        every_ns = nanoseconds(every_ns)
         rules = replace(self.rules, ack_before_sync=every_ns > 0)
         return replace(self, rules=rules, habits=Habits(sync_every_ns=every_ns))
 

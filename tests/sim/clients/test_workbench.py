@@ -57,7 +57,7 @@ def test_a_subscription_takes_each_message_once() -> None:
 def test_refusals_are_raised() -> None:
     """An error of the server, and silence, are exceptions that say why."""
     bench = Workbench()
-    with pytest.raises(RefusedError, match="nobody listens on nowhere"):
+    with pytest.raises(RefusedError, match="no responders on nowhere"):
         bench.publish("nowhere")
     with pytest.raises(RefusedError, match="stream not found"):
         bench.state("S")
