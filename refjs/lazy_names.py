@@ -10,6 +10,12 @@ from collections.abc import Callable, Mapping
 from importlib import import_module
 
 
+def missing_extra(feature: str, extra: str, module: str = "") -> str:
+    """Return the message for a ``feature`` that needs ``extra``, because ``module`` is not installed."""
+    reason = f" (the module {module} is missing)" if module else ""
+    return f'{feature} needs the [{extra}] extra: run pip install ".[{extra}]" in a clone of the repository{reason}'
+
+
 def lazy_names(
     package: str, extra: str, modules: Mapping[str, tuple[str, ...]]
 ) -> tuple[Callable[[str], object], Callable[[], list[str]]]:
@@ -29,8 +35,7 @@ def lazy_names(
             missing = error.name or ""
             if missing.partition(".")[0] in {"refjs", "sim"}:
                 raise  # one of our own: no extra brings it
-            needs = f"{package}.{name} needs the [{extra}] extra: pip install 'refjs[{extra}]'"
-            raise ModuleNotFoundError(f"{needs} (there is no module {missing})", name=missing) from error
+            raise ModuleNotFoundError(missing_extra(f"{package}.{name}", extra, missing), name=missing) from error
         setattr(sys.modules[package], name, found)
         return found
 

@@ -22,37 +22,55 @@ OK: Final = 0
 WRONG_USAGE: Final = 2
 _INTERRUPTED: Final = 130
 _PIPE_CLOSED: Final = 141
-_WAITING: Final = (signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
 
 
 class Command(NamedTuple):
-    """A subcommand: the module that has it, the extra it needs, what it does, and an example."""
+    """A subcommand: its module, the extra that it needs, its summary and an example."""
 
     module: str
     extra: str
     purpose: str
     example: str
+    unix_only: bool = False
 
 
 SERVE: Final = "serve"
 COMMANDS: Final = {
     SERVE: Command(
-        "refjs.server.commands.process", "server", "run a server with nats-server's flags", "serve -js -p 4222"
+        "refjs.server.commands.process",
+        "server",
+        "run a server with nats-server's flags",
+        "serve -js -p 4222",
+        unix_only=True,
     ),
     "install-nats-server": Command(
-        "refjs.server.commands.stand_in", "server", "be nats-server for others", "install-nats-server ~/.local/bin"
+        "refjs.server.commands.stand_in",
+        "server",
+        "install refjs as the program nats-server",
+        "install-nats-server ~/.local/bin",
+        unix_only=True,
     ),
     "conform": Command(
-        "refjs.conform.command", "conform", "judge any NATS server", "conform run nats://127.0.0.1:4222"
+        "refjs.conform.command", "conform", "test a NATS server for conformance", "conform run nats://127.0.0.1:4222"
     ),
     "oracle": Command(
-        "refjs.testing.oracle.command", "", "tell what a correct server does next", "oracle < questions.jsonl"
+        "refjs.testing.oracle.command", "", "show how a correct server responds", "oracle < questions.jsonl"
     ),
     "sim": Command("sim.commands.command", "sim", "simulate clusters under faults", "sim list"),
-    "models": Command("refjs.models.command", "sim", "visit every state of a model", "models --json"),
-    "demo": Command("refjs.cli.demo", "demo", "show all of it in half a minute", "demo"),
-    "bench": Command("benchmarks.command", "dev", "measure refjs beside nats-server", "bench --quick"),
+    "models": Command("refjs.models.command", "", "run the model checker", "models --json", unix_only=True),
+    "demo": Command("refjs.cli.demo", "demo", "run a short tour of refjs", "demo", unix_only=True),
+    "bench": Command(
+        "benchmarks.command", "dev", "benchmark refjs against nats-server", "bench --quick", unix_only=True
+    ),
 }
+_UNIX_ONLY_SUBCOMMANDS: Final = (["sim", "campaign"], ["sim", "explore"])
+
+_SERVER: Final = ("bcrypt", "cryptography", "h11", "nacl", "wsproto")
+_CONFORM: Final = ("hypothesis", "jsonschema", "msgspec", "rich")
+_SIM: Final = (*_CONFORM, "matplotlib", "networkx", "numpy", "simpy", "yaml")
+_DEMO: Final = (*_SERVER, *_SIM, "nats")
+EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO, "dev": _DEMO}
+"""The third-party modules that the commands of each extra import."""
 
 
 def main(words: list[str] | None = None) -> int:
@@ -79,7 +97,12 @@ def _dispatch(arguments: list[str]) -> int:
         return OK
     if name not in COMMANDS:
         kind = "option" if name.startswith("-") else "command"
-        sys.stderr.write(f'refjs: unknown {kind} "{name}"; refjs --help lists what there is\n')
+        sys.stderr.write(f'refjs: unknown {kind} "{name}"; run refjs --help to list the commands\n')
+        return WRONG_USAGE
+    is_unix_subcommand = arguments[:2] in _UNIX_ONLY_SUBCOMMANDS
+    if (COMMANDS[name].unix_only or is_unix_subcommand) and not _is_unix():
+        words = " ".join(arguments[:2]) if is_unix_subcommand else name
+        sys.stderr.write(f"refjs {words} needs Unix signals and file locks: run it on Linux, macOS or WSL\n")
         return WRONG_USAGE
     if name == SERVE:
         _expect_signals()
@@ -90,11 +113,20 @@ def _dispatch(arguments: list[str]) -> int:
         return WRONG_USAGE
 
 
+def _is_unix() -> bool:
+    """Return whether this system has Unix signals and ``fcntl``."""
+    try:
+        importlib.import_module("fcntl")
+    except ImportError:
+        return False
+    return hasattr(signal, "SIGHUP") and hasattr(signal, "pthread_sigmask")
+
+
 def _expect_signals() -> None:
     """Let INT and TERM end a server cleanly that is only loading, and others wait until it can obey (CFG-CLI-008)."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: os._exit(OK))
-    signal.pthread_sigmask(signal.SIG_BLOCK, _WAITING)
+    signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2))
 
 
 def _run(name: str, words: list[str]) -> int:
@@ -113,20 +145,42 @@ def _why_unavailable(name: str, error: ModuleNotFoundError) -> str:
     command, missing = COMMANDS[name], error.name or ""
     if command.module == missing or command.module.startswith(f"{missing}."):
         return f"refjs {name} is not part of this installation: run make {name} in a clone of the repository"
-    if missing.startswith("refjs."):
+    if missing.startswith("refjs.") or not command.extra:
         raise error
-    needed = f"refjs {name} needs the [{command.extra}] extra: pip install 'refjs[{command.extra}]'"
-    return f"{needed} (there is no module {missing})"
+    from refjs.lazy_names import missing_extra  # noqa: PLC0415 - nothing is loaded before ``main``
+
+    return missing_extra(f"refjs {name}", command.extra, missing)
 
 
 def _help() -> str:
-    lines = [
-        "refjs: NATS JetStream as a formally tested reference implementation",
-        "",
-        "usage: refjs COMMAND ...",
-        "",
-        *(f"  {name:<21}{command.purpose:<40} refjs {command.example}" for name, command in COMMANDS.items()),
-        "",
-        "refjs COMMAND --help tells more; refjs --version names the release that is followed.",
-    ]
+    """Return the help text, which lists only the commands that work in this installation."""
+    from importlib.util import find_spec  # noqa: PLC0415 - as above
+
+    listed: list[str] = []
+    extras: dict[str, str] = {}
+    unix_only: list[str] = []
+    for name, command in COMMANDS.items():
+        if not _is_shipped(command):
+            continue
+        if command.unix_only and not _is_unix():
+            unix_only.append(name)
+        elif not all(find_spec(module) for module in EXTRA_MODULES[command.extra]):
+            extras[name] = command.extra
+        else:
+            listed.append(f"  {name:<21}{command.purpose:<41} refjs {command.example}")
+    lines = ["refjs: a formally tested reference implementation of NATS JetStream", "", "usage: refjs COMMAND ...", ""]
+    lines += [*listed, ""]
+    if extras:
+        wanted = ",".join(dict.fromkeys(extras.values()))
+        lines.append(f'To get {", ".join(extras)}: run pip install ".[{wanted}]" in a clone of the repository.')
+    if unix_only:
+        lines.append(f"Only on Linux, macOS and WSL: {', '.join(unix_only)}.")
+    lines.append("Run refjs COMMAND --help for details. refjs --version shows which nats-server release refjs matches.")
     return "\n".join(lines) + "\n"
+
+
+def _is_shipped(command: Command) -> bool:
+    """Return whether the command's module is present; the benchmarks exist only in a clone."""
+    if command.module.startswith(("refjs.", "sim.")):
+        return True
+    return os.path.isfile(f"{_CLONE}/{command.module.replace('.', '/')}.py")  # noqa: PTH113

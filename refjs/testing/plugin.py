@@ -6,7 +6,7 @@ Installed with refjs, it is there without being named:
 - ``virtual_server``: a server without sockets in virtual time; one for each test.
 
 pytest loads this module in every environment that has refjs, also for projects that use neither fixture.  So it imports
-nothing of refjs itself: a fixture loads its server when a test asks for it.
+no server: a fixture loads its server when a test asks for it.
 """
 
 from __future__ import annotations
@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 import pytest
+
+from refjs.lazy_names import missing_extra
 
 if TYPE_CHECKING:
     from refjs.testing.inprocess import InProcessServer
@@ -30,15 +32,15 @@ def refjs_server() -> Iterator[InProcessServer]:
         missing = error.name or ""
         if missing.partition(".")[0] == "refjs":
             raise  # one of our own: no extra brings it
-        needs = "the fixture refjs_server needs the [server] extra: pip install 'refjs[server]'"
-        raise pytest.fail.Exception(f"{needs} (there is no module {missing})", pytrace=False) from None
+        message = missing_extra("the fixture refjs_server", "server", missing)
+        raise pytest.fail.Exception(message, pytrace=False) from None
     with InProcessServer() as server:
         yield server
 
 
 @pytest.fixture
 def virtual_server() -> VirtualServer:
-    """Give a server in virtual time: ``connect()`` gives a client in memory, ``advance(ns)`` moves the clock."""
+    """Give a server in virtual time: ``connect()`` gives a client in memory, ``advance("30s")`` moves the clock."""
     from refjs.testing.virtual import VirtualServer  # noqa: PLC0415 - see above
 
     return VirtualServer()

@@ -143,7 +143,9 @@ def test_a_missing_extra_is_named(name: str, extra: str) -> None:
         f"from refjs.testing import VirtualServer; VirtualServer()\n"
         f"try:\n    from {package} import {last}\nexcept ModuleNotFoundError as error: print(error)"
     )
-    assert told.startswith(f"{name} needs the [{extra}] extra: pip install 'refjs[{extra}]' (there is no module ")
+    assert told.startswith(
+        f'{name} needs the [{extra}] extra: run pip install ".[{extra}]" in a clone of the repository'
+    )
 
 
 def test_the_page_lists_what_is_declared() -> None:

@@ -310,5 +310,5 @@ def test_a_missing_extra_is_named() -> None:
         [sys.executable, "-c", without_rich], capture_output=True, text=True, check=False, timeout=120, cwd=ROOT
     )
     assert ran.returncode == 2
-    assert ran.stderr.startswith("refjs conform needs the [conform] extra: pip install 'refjs[conform]'")
+    assert ran.stderr.startswith('refjs conform needs the [conform] extra: run pip install ".[conform]" in a clone')
     assert ran.stderr.count("\n") == 1

@@ -68,6 +68,6 @@ def test_a_missing_extra_is_named(tmp_path: Path) -> None:
     without_extras = "sys.modules.update(dict.fromkeys(['bcrypt', 'cryptography', 'h11', 'nacl', 'uvloop', 'wsproto']))"
     ran = run_pytest(tmp_path, test, before=without_extras)
     assert "1 passed, 1 error" in ran.stdout
-    said = "the fixture refjs_server needs the [server] extra: pip install 'refjs[server]' (there is no module "
+    said = 'the fixture refjs_server needs the [server] extra: run pip install ".[server]" in a clone of the repository'
     assert said in ran.stdout
     assert "Traceback" not in ran.stdout
