@@ -269,7 +269,7 @@ def _refusals(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
 
 def _jetstream(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     if old.jetstream != new.jetstream and new.cluster is not None:
-        yield "config reload to or from JetStream in a cluster is not supported by refjs"
+        yield "enabling or disabling JetStream by config reload in a cluster is not supported by refjs"
     if not (old.jetstream and new.jetstream):
         return
     if old.store_dir != new.store_dir:

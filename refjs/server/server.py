@@ -317,7 +317,7 @@ class Server:
         except DiskError as error:
             raise StartError(f"Can't start JetStream: {error}") from error
         if not self._disk.is_locked:
-            self.log.write(Level.WARN, "Storage directory cannot be locked: no other server may be started on it")
+            self.log.write(Level.WARN, "Storage directory cannot be locked: make sure that no other server uses it")
         if not self.options.store_dir:
             self.log.write(Level.WARN, "Temporary storage directory used, data could be lost on system reboot")
         self.log.note("---------------- JETSTREAM ----------------")
@@ -332,7 +332,7 @@ class Server:
         try:
             self._disk.close()
         except DiskError as error:
-            self.log.write(Level.ERROR, f"JetStream could not store all: {error}")
+            self.log.write(Level.ERROR, f"JetStream could not sync all data at shutdown: {error}")
         self._disk = None
         self.log.note("JetStream Shutdown")
 

@@ -70,7 +70,7 @@ def test_what_is_not_served_stops_nothing() -> None:
         assert exchange(server, b"PING\r\n")[1] == b"PONG\r\n"
         with urllib.request.urlopen(f"{server.monitor_url}/varz", timeout=30) as answer:
             assert json.load(answer)["not_served"] == ["mqtt", "prof_port"]
-        lines = [line for line in server.log.splitlines() if "Not served by refjs: mqtt (" in line]
+        lines = [line for line in server.log.splitlines() if "Not supported by refjs and ignored: mqtt (" in line]
         assert len(lines) == 1
         assert "[WRN]" in lines[0]
         (server.home / "server.conf").write_text(f"{config}syslog: true\n")

@@ -39,67 +39,68 @@ class Flag(NamedTuple):
 
 _SERVER: Final = (
     Flag(("a", "net", "addr"), Kind.TEXT, "host", "listen on this address (default 0.0.0.0)"),
-    Flag(("p", "port"), Kind.NUMBER, "port", f"listen on this port (default {DEFAULT_PORT}; -1 takes a free one)"),
-    Flag(("n", "name", "server_name"), Kind.TEXT, "name", "the server's name (default: its id)"),
-    Flag(("m", "http_port"), Kind.NUMBER, "port", "serve the monitoring pages by HTTP on this port"),
-    Flag(("ms", "https_port"), Kind.NUMBER, "port", "serve the monitoring pages by HTTPS on this port"),
-    Flag(("P", "pid"), Kind.TEXT, "file", "write the process id to this file"),
-    Flag(("ports_file_dir",), Kind.TEXT, "dir", "write the addresses in use to <program>_<pid>.ports in here"),
-    Flag(("c", "config"), Kind.TEXT, "file", "read this configuration file; flags override it, but -sd may not"),
+    Flag(("p", "port"), Kind.NUMBER, "port", f"listen on this port (default {DEFAULT_PORT}; -1 picks a free port)"),
+    Flag(("n", "name", "server_name"), Kind.TEXT, "name", "set the server name (default: the server ID)"),
+    Flag(("m", "http_port"), Kind.NUMBER, "port", "serve HTTP monitoring on this port"),
+    Flag(("ms", "https_port"), Kind.NUMBER, "port", "serve HTTPS monitoring on this port"),
+    Flag(("P", "pid"), Kind.TEXT, "file", "write the process ID to this file"),
+    Flag(("ports_file_dir",), Kind.TEXT, "dir", "write the listening addresses to <dir>/<program>_<pid>.ports"),
+    Flag(("c", "config"), Kind.TEXT, "file", "read this configuration file; all flags except -sd override it"),
     Flag(("t",), Kind.SWITCH, "", "test the configuration file and exit"),
-    Flag(("test_reload",), Kind.TEXT, "file", "with -t: could this file be reloaded (exit 3: it needs a restart)"),
-    Flag(("strict",), Kind.SWITCH, "", "refuse what refjs does not serve, instead of a warning (refjs only)"),
+    Flag(
+        ("test_reload",),
+        Kind.TEXT,
+        "file",
+        "with -t: check if this file can be reloaded (exit code 3: it needs a restart)",
+    ),
+    Flag(("strict",), Kind.SWITCH, "", "treat unsupported settings as errors, not warnings (refjs only)"),
     Flag(
         ("sl", "signal"),
         Kind.TEXT,
         "signal",
-        "send ldm, stop, quit, term, reopen or reload",
+        "signal a running server: ldm, stop, quit, term, reopen or reload",
     ),
-    Flag(("client_advertise",), Kind.TEXT, "host:port", "the address to announce to clients"),
+    Flag(("client_advertise",), Kind.TEXT, "host:port", "advertise this address to clients"),
 )
 _JETSTREAM: Final = (
     Flag(("js", "jetstream"), Kind.SWITCH, "", "enable JetStream"),
-    Flag(("sd", "store_dir"), Kind.TEXT, "dir", "keep JetStream's files in here"),
+    Flag(("sd", "store_dir"), Kind.TEXT, "dir", "store JetStream data in this directory"),
 )
 _SECURITY: Final = (
-    Flag(("user",), Kind.TEXT, "user", "the user that must connect"),
-    Flag(("pass",), Kind.TEXT, "password", "the user's password, plain or hashed by bcrypt"),
-    Flag(("auth",), Kind.TEXT, "token", "the token that must be shown"),
-    Flag(("tls",), Kind.SWITCH, "", "use TLS, without asking clients for certificates"),
-    Flag(
-        ("tlsverify",), Kind.SWITCH, "", "use TLS, and verify the clients' certificates (=optional: if they have any)"
-    ),
-    Flag(("tlscert",), Kind.TEXT, "file", "the server's certificate"),
-    Flag(("tlskey",), Kind.TEXT, "file", "the key of the certificate"),
-    Flag(("tlscacert",), Kind.TEXT, "file", "the authorities that vouch for clients' certificates"),
+    Flag(("user",), Kind.TEXT, "user", "require this user name"),
+    Flag(("pass",), Kind.TEXT, "password", "require this password (plain text or a bcrypt hash)"),
+    Flag(("auth",), Kind.TEXT, "token", "require this token"),
+    Flag(("tls",), Kind.SWITCH, "", "enable TLS without client certificates"),
+    Flag(("tlsverify",), Kind.SWITCH, "", "enable TLS and verify client certificates (=optional: also allow none)"),
+    Flag(("tlscert",), Kind.TEXT, "file", "server certificate"),
+    Flag(("tlskey",), Kind.TEXT, "file", "private key of the server certificate"),
+    Flag(("tlscacert",), Kind.TEXT, "file", "CA certificates for verifying clients"),
 )
 _CLUSTER: Final = (
-    Flag(
-        ("cluster", "cluster_listen"), Kind.TEXT, "url", "listen for the other servers of a cluster (nats://host:port)"
-    ),
-    Flag(("routes",), Kind.TEXT, "urls", "connect to these servers of the cluster, separated by commas"),
-    Flag(("cluster_name",), Kind.TEXT, "name", "the name of the cluster"),
-    Flag(("cluster_advertise",), Kind.TEXT, "host:port", "the address to announce to other servers"),
-    Flag(("no_advertise",), Kind.SWITCH, "", "do not tell clients of the other servers' addresses"),
-    Flag(("connect_retries",), Kind.NUMBER, "number", "how often to try again to reach servers that others know of"),
+    Flag(("cluster", "cluster_listen"), Kind.TEXT, "url", "listen for routes from other servers (nats://host:port)"),
+    Flag(("routes",), Kind.TEXT, "urls", "connect to these routes (comma-separated)"),
+    Flag(("cluster_name",), Kind.TEXT, "name", "set the cluster name"),
+    Flag(("cluster_advertise",), Kind.TEXT, "host:port", "advertise this address to other servers"),
+    Flag(("no_advertise",), Kind.SWITCH, "", "do not advertise the cluster's addresses to clients"),
+    Flag(("connect_retries",), Kind.NUMBER, "number", "number of connection retries for discovered routes"),
 )
 _LOGGING: Final = (
     Flag(("l", "log"), Kind.TEXT, "file", "log to this file instead of stderr"),
-    Flag(("T", "logtime"), Kind.SWITCH, "", "put the time on every line (default true)"),
-    Flag(("logtime_utc",), Kind.SWITCH, "", "in UTC instead of local time"),
+    Flag(("T", "logtime"), Kind.SWITCH, "", "add a timestamp to each line (default true)"),
+    Flag(("logtime_utc",), Kind.SWITCH, "", "write timestamps in UTC instead of local time"),
     Flag(("log_json",), Kind.SWITCH, "", "write each line as a JSON object (refjs only)"),
-    Flag(("D", "debug"), Kind.SWITCH, "", "log connections and what else helps to debug"),
-    Flag(("V", "trace"), Kind.SWITCH, "", "log every protocol line"),
-    Flag(("VV",), Kind.SWITCH, "", "as -V, and of the system account"),
-    Flag(("DV",), Kind.SWITCH, "", "both -D and -V"),
-    Flag(("DVV",), Kind.SWITCH, "", "both -D and -VV"),
-    Flag(("log_size_limit",), Kind.NUMBER, "bytes", "start a new log file when this much is in it"),
-    Flag(("max_traced_msg_len",), Kind.NUMBER, "bytes", "show no more of a traced message"),
+    Flag(("D", "debug"), Kind.SWITCH, "", "enable debug logging"),
+    Flag(("V", "trace"), Kind.SWITCH, "", "trace the protocol"),
+    Flag(("VV",), Kind.SWITCH, "", "trace the protocol, including the system account"),
+    Flag(("DV",), Kind.SWITCH, "", "same as -D -V"),
+    Flag(("DVV",), Kind.SWITCH, "", "same as -D -VV"),
+    Flag(("log_size_limit",), Kind.NUMBER, "bytes", "rotate the log file at this size"),
+    Flag(("max_traced_msg_len",), Kind.NUMBER, "bytes", "truncate traced messages to this length"),
 )
 _COMMON: Final = (
-    Flag(("h", "help"), Kind.SWITCH, "", "show this text"),
-    Flag(("help_tls",), Kind.SWITCH, "", "show how TLS is configured"),
-    Flag(("v", "version"), Kind.SWITCH, "", "show the release that is followed"),
+    Flag(("h", "help"), Kind.SWITCH, "", "show this help"),
+    Flag(("help_tls",), Kind.SWITCH, "", "show help for TLS configuration"),
+    Flag(("v", "version"), Kind.SWITCH, "", "show the nats-server version that refjs matches"),
 )
 _NOT_YET: Final = (
     *(Flag((name,), Kind.SWITCH) for name in ("s", "syslog")),
@@ -120,7 +121,7 @@ _EXAMPLES: Final = (
     "-p 4222 -js -sd /tmp/store",
     "-c nats.conf -p -1",
     "-t -c nats.conf",
-    "--signal ldm=/run/nats.pid     (or the process id itself: --signal ldm=4711)",
+    "--signal ldm=/run/nats.pid     (or with a process ID: --signal ldm=4711)",
 )
 
 _TRUE: Final = frozenset(("1", "t", "T", "true", "TRUE", "True"))
@@ -219,7 +220,7 @@ def usage() -> str:
     lines = ["", "Usage: nats-server [options]   (as refjs: refjs serve [options])"]
     for title, flags in _SECTIONS:
         lines += ["", f"{title} options:", *(_usage_line(flag) for flag in flags)]
-    lines += ["", "Known to nats-server, and taken without effect:"]
+    lines += ["", "Flags of nats-server that refjs accepts and ignores:"]
     names = [f"-{name}" for flag in _NOT_YET for name in flag.names]
     lines += ["    " + ", ".join(names[start : start + 10]) for start in range(0, len(names), 10)]
     lines += ["", "Examples:", *(f"    refjs serve {example}" for example in _EXAMPLES)]

@@ -119,7 +119,9 @@ def _report(failure: asyncio.Future[None], log: Log) -> int:
     error = failure.exception()
     assert error is not None, "a failure is set with its reason"
     if isinstance(error, LostBodyError):
-        log.write(Level.FATAL, f"Stopped serving: a stream's index is lost, {error}; a restart goes on with the rest")
+        log.write(
+            Level.FATAL, f"Stopped serving: a stream's index is lost: {error}; restart to recover the remaining data"
+        )
         return BROKEN
     for line in "".join(traceback.format_exception(error)).splitlines():
         log.write(Level.ERROR, line)

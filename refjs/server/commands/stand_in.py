@@ -39,31 +39,35 @@ _REFUSED: Final = 1
 
 def add_parser(subparsers: SubParsers) -> None:
     """Add ``install-nats-server`` to the command line."""
-    parser = subparsers.add_parser(NAME, help="be nats-server for others", epilog=f"example: refjs {NAME} ~/.local/bin")
+    parser = subparsers.add_parser(
+        NAME, help="install refjs as the program nats-server", epilog=f"example: refjs {NAME} ~/.local/bin"
+    )
     parser.add_argument(
         "directory",
         nargs="?",
         type=Path,
         default=Path(sys.executable).parent,
-        help="where the program goes, which should be on PATH (default: %(default)s)",
+        help="the directory to install into; it should be on PATH (default: %(default)s)",
     )
-    parser.add_argument("--remove", action="store_true", help="take the program away again")
+    parser.add_argument("--remove", action="store_true", help="remove the installed program")
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Write the program, or remove it; return the exit code."""
     path: Path = arguments.directory / PROGRAM
     if os.path.lexists(path) and not is_stand_in(path):
-        sys.stderr.write(f"{path} is not refjs, and stays as it is: name another directory, early on PATH\n")
+        sys.stderr.write(
+            f"{path} is not refjs, so it was left unchanged: choose another directory that comes earlier on PATH\n"
+        )
         return _REFUSED
     try:
         if arguments.remove:
             path.unlink(missing_ok=True)
-            sys.stdout.write(f"there is no {path} any more\n")
+            sys.stdout.write(f"{path} is removed\n")
         else:
             import_module("refjs.server.commands.running")  # which says what is missing here
             _write(path)
-            sys.stdout.write(f"{path} is refjs now{_unless_found(path)}\n")
+            sys.stdout.write(f"{path} now runs refjs{_unless_found(path)}\n")
     except OSError as error:
         sys.stderr.write(f"{path}: {(error.strerror or str(error)).lower()}\n")
         return _REFUSED
@@ -93,4 +97,4 @@ def _unless_found(path: Path) -> str:
     found = shutil.which(PROGRAM)
     if found is not None and Path(found).resolve() == path.resolve():
         return ""
-    return f'; it is found once its directory leads PATH: export PATH="{path.parent.resolve()}:$PATH"'
+    return f'; to use it, put its directory first on PATH: export PATH="{path.parent.resolve()}:$PATH"'

@@ -23,7 +23,7 @@ TLS is configured in a block of the configuration file, for example:
         ]
     }
 
-or by flags: refjs serve --tls --tlscert server-cert.pem --tlskey server-key.pem
+or with flags: refjs serve --tls --tlscert server-cert.pem --tlskey server-key.pem
 """
 
 

@@ -49,7 +49,7 @@ def _parse_file(path: str, environment: Mapping[str, str], outer: _Outer) -> dic
     if path in outer.files:
         raise ConfigError(f"{path} includes itself")
     if len(outer.files) >= _DEPTH_MAX:
-        raise ConfigError(f"includes are nested more than {_DEPTH_MAX} deep")
+        raise ConfigError(f"includes are nested more than {_DEPTH_MAX} levels deep")
     try:
         data = Path(path).read_bytes()
     except IsADirectoryError:
@@ -69,7 +69,7 @@ def strange_encoding(data: bytes, path: str) -> str:
     """Return a line about the file ``path`` where its encoding, which no complaint shows, is what is wrong with it."""
     encoding = encoding_of(data)
     if encoding == "utf-8-sig":
-        return f"\n{path} begins with a byte-order mark, which belongs to the first name: save it as UTF-8 without one"
+        return f"\n{path} starts with a byte-order mark, which corrupts the first key: save it as UTF-8 without one"
     if encoding.startswith(("utf-16", "utf-32")):
         return f"\n{path} is saved as {encoding[:6].upper()}: save it as UTF-8"
     return ""

@@ -156,7 +156,7 @@ class RouteConnection(SocketConnection):
         theirs = self.theirs.name if self.theirs is not None else ""
         stray = strays(told.messages, theirs, self._cluster.hello().name)
         if stray:
-            self.violate(f"a message {stray} came from {theirs}")
+            self.violate(f"received a message {stray} on the route to {theirs}")
             return
         self.in_msgs += len(told.messages)
         self.in_bytes += told.size
@@ -223,7 +223,7 @@ class AcceptedRoute(RouteConnection):
 
     def meet(self, operation: Greeted | Answered | Welcomed) -> None:
         if not isinstance(operation, Answered) or self.theirs is not None:
-            self.violate("this is not how routes begin")
+            self.violate("invalid route handshake")
             return
         self.theirs = operation.hello
         self._cluster.judge(self)
@@ -264,7 +264,7 @@ class DialedRoute(RouteConnection):
             self.joined = self._cluster.join(self)  # at once: what follows in the same read may have to be answered
             self.welcome.set_result("" if self.joined else DUPLICATE)
         else:
-            self.violate("this is not how routes begin")
+            self.violate("invalid route handshake")
 
     def answer(self, ours: Hello, theirs: Hello) -> None:
         """Introduce this server to ``theirs``."""

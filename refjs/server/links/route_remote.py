@@ -29,7 +29,7 @@ _APART_MAX: Final[Nanos] = 30 * SECOND
 _JITTER: Final = 0.3
 _REPORTED_FIRST: Final = 10
 _REPORTED_EVERY: Final = 3600
-_OR_FOR_CLIENTS: Final = "; or is this a port for clients?"
+_OR_FOR_CLIENTS: Final = "; check that this is not a client port"
 
 
 class RouteKeeper(RouteCluster, Protocol):

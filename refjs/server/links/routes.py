@@ -426,10 +426,10 @@ class Routes:
             waited = self._founding.waits_alone
             members = self._founding.consider(theirs, places)
             if self._founding.waits_alone and not waited:
-                self.log.note("JetStream waits for another server: the configured routes lead to this one alone")
+                self.log.note("JetStream is waiting for another server: all configured routes point to this server")
             self._agreed = bool(members)
             if members:
-                self.log.note(f"JetStream cluster is founded by {', '.join(members)}")
+                self.log.note(f"JetStream cluster is bootstrapping with {', '.join(members)}")
                 self._node.hear(ClusterFounded(tuple(ServerId(name) for name in members)))
         cluster, dynamic = self._hello.cluster, self._hello.dynamic
         if dynamic:

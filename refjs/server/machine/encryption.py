@@ -43,7 +43,7 @@ class Aead:
         try:
             return self._aead.decrypt(sealed[:_NONCE_SIZE], sealed[_NONCE_SIZE:], context)
         except (InvalidTag, ValueError) as error:
-            raise WrongKey("what is stored cannot be decrypted") from error
+            raise WrongKey("the stored data cannot be decrypted") from error
 
 
 @final

@@ -91,7 +91,7 @@ def _encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
     if tpm is not None and not isinstance(tpm.content, dict):
         block.note(tpm, f"Expected a map to define JetStreamLimits, got {go_type(tpm.content)}")
     elif tpm is not None and tpm.content:
-        block.note(tpm, "a tpm is not supported by refjs")
+        block.note(tpm, "tpm is not supported by refjs")
     return replace(config, cipher=_CIPHERS.get(cipher.lower(), "chacha"), key=key, prev_key=prev_key)
 
 

@@ -20,7 +20,7 @@ _WITHOUT_EFFECT: Final = ("prof_block_rate", "connect_error_reports", "reconnect
 def warning(not_served: Iterable[NotServed]) -> str:
     """Return the one line that says what refjs does without."""
     names = ", ".join(map(str, not_served))
-    return f"Not served by refjs: {names}; all else is served (with --strict refjs refuses to start instead)"
+    return f"Not supported by refjs and ignored: {names} (use --strict to make this an error)"
 
 
 def refusal(not_served: Iterable[NotServed]) -> str:

@@ -92,7 +92,7 @@ class AskedServer:
     def _connect(self, question: Question) -> None:
         name = question.text("on", "c")
         if name in self._connections:
-            raise QuestionError(f'The connection "{name}" is open already.')
+            raise QuestionError(f'The connection "{name}" is already open.')
         is_raw = question.op == "open"
         client = self._server.connect()
         self._connections[name] = _Connection(name, client, None if is_raw else ClientParser())
@@ -103,13 +103,15 @@ class AskedServer:
         name = question.text("on", "c")
         connection = self._connections.get(name)
         if connection is None:
-            raise QuestionError(f'There is no open connection "{name}": ask {{"op":"connect","on":"{name}"}} first.')
+            raise QuestionError(f'There is no open connection "{name}": send {{"op":"connect","on":"{name}"}} first.')
         return connection
 
     def _parsed(self, question: Question) -> _Connection:
         connection = self._connection(question)
         if connection.parser is None:
-            raise QuestionError(f'The connection "{connection.name}" is raw: "{question.op}" needs one of "connect".')
+            raise QuestionError(
+                f'The connection "{connection.name}" is raw: "{question.op}" needs one that "connect" opened.'
+            )
         return connection
 
     # -- messages -----------------------------------------------------------------------------------------------
@@ -199,7 +201,7 @@ class AskedServer:
 
 def _check_clock(time: Nanos) -> None:
     if time >= FAR:
-        raise QuestionError("The clock of a server ends in the year 2116.")
+        raise QuestionError("The server clock cannot go beyond the year 2116.")
 
 
 def _message(message: MsgReceived, sub: str) -> dict[str, Json]:

@@ -20,14 +20,15 @@ _OK: Final = 0
 _WRONG_USAGE: Final = 2
 _QUESTIONS: Final = "\n".join(f"  {op:<9}{', '.join(members)}" for op, members in OPS.items())
 _EXAMPLES: Final = f"""
-each line asks one thing, and one line answers: what the server sent to whom, and when it next does something by itself
+Each input line is one JSON question. Each output line is the answer: what the server sent to each client, and when its
+next timer fires.
 
   {{"op":"connect"}}
   {{"op":"request","subject":"$JS.API.STREAM.CREATE.S","json":{{"name":"S","subjects":["orders.>"]}}}}
   {{"op":"request","subject":"orders.new","text":"one","headers":{{"Nats-Msg-Id":"1"}}}}
   {{"op":"wait","time":"2m"}}
 
-each "op" with its members; "server" names one of several servers:
+The fields of each "op" (add "server" to use several servers):
 {_QUESTIONS}
 
 examples:
@@ -62,7 +63,7 @@ class Oracle:
         except Exception as error:
             del self._servers[name]  # what it holds is not to be trusted
             reason = f"{type(error).__name__}: {error}"
-            raise QuestionError(f"This is a fault of refjs, and the server is gone: {reason}.") from error
+            raise QuestionError(f"This is a bug in refjs, and the server was discarded: {reason}.") from error
 
     def _start(self, question: Question) -> AskedServer:
         try:
@@ -76,7 +77,7 @@ def add_parser(subparsers: SubParsers) -> None:
     """Add ``oracle`` to the command line."""
     parser = subparsers.add_parser(
         "oracle",
-        description="Tell what a correct NATS server would do next; the program that asks moves its clock.",
+        description="Show how a correct NATS server responds. The calling program controls the server's clock.",
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
@@ -85,7 +86,7 @@ def add_parser(subparsers: SubParsers) -> None:
         dest="release",
         default=DEFAULT.release,
         metavar="RELEASE",
-        help="behave as this nats-server (%(default)s)",
+        help="behave like this nats-server release (default: %(default)s)",
     )
 
 
@@ -97,7 +98,9 @@ def run(args: argparse.Namespace) -> int:
         sys.stderr.write(f"refjs oracle: there is {error}\n")
         return _WRONG_USAGE
     if sys.stdin.isatty():
-        sys.stderr.write('Ask in lines such as {"op":"connect"}; refjs oracle --help shows more, and Ctrl-D ends.\n')
+        sys.stderr.write(
+            'Enter one question per line, such as {"op":"connect"}. Ctrl-D exits. See refjs oracle --help.\n'
+        )
     questions, answers = sys.stdin.buffer, sys.stdout.buffer
     while line := questions.readline(SIZE_MAX):
         answer = _too_long(line, questions) or oracle.answer(line)
@@ -112,4 +115,4 @@ def _too_long(line: bytes, questions: IO[bytes]) -> dict[str, Json] | None:
         return None
     while line and not line.endswith(b"\n"):
         line = questions.readline(SIZE_MAX)
-    return {"error": f"A line has at most {SIZE_MAX} bytes."}
+    return {"error": f"A line must not be longer than {SIZE_MAX} bytes."}

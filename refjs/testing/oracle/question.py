@@ -64,9 +64,9 @@ def _are_headers(value: Json) -> bool:
     )
 
 
-_TEXT: Final = (_is_text, "text")
-_COUNT: Final = (_is_count, "a number from 0")
-_DURATION: Final = (_is_duration, 'a duration, in nanoseconds or as text such as "300ms"')
+_TEXT: Final = (_is_text, "a string")
+_COUNT: Final = (_is_count, "a non-negative integer")
+_DURATION: Final = (_is_duration, 'a duration such as "300ms" or a number of nanoseconds')
 _TYPES: Final[Mapping[str, tuple[Callable[[Json], bool], str]]] = {
     "max": _COUNT,
     "repeat": _COUNT,
@@ -74,7 +74,7 @@ _TYPES: Final[Mapping[str, tuple[Callable[[Json], bool], str]]] = {
     "ping_interval": _DURATION,
     "kill": (lambda value: isinstance(value, bool), "true or false"),
     "options": (lambda value: isinstance(value, dict), "an object"),
-    "headers": (_are_headers, "an object in which each name has a text, or a list of texts"),
+    "headers": (_are_headers, "an object whose values are strings or lists of strings"),
     "json": (lambda _: True, "anything"),
 }
 """What each member is, and how that is said; all others are texts."""
@@ -89,14 +89,14 @@ class Question:
         self._members = members
         self.op: Final = str(members.get("op", ""))
         if self.op not in OPS:
-            raise QuestionError(f'"op" is one of {", ".join(OPS)}, not {_shown(members.get("op"))}.')
+            raise QuestionError(f'"op" must be one of {", ".join(OPS)}, not {_shown(members.get("op"))}.')
         for name, value in members.items():
             if name not in {"op", "server", *OPS[self.op]}:
                 known = ", ".join(OPS[self.op])
-                raise QuestionError(f'"{self.op}" has no member {_shown(name)}: it may have {known}, and server.')
+                raise QuestionError(f'"{self.op}" has no field {_shown(name)}: its fields are {known}, and server.')
             fits, kind = _TYPES.get(name, _TEXT)
             if not fits(value):
-                raise QuestionError(f'"{name}" is {kind}, not {_shown(value)}.')
+                raise QuestionError(f'"{name}" must be {kind}, not {_shown(value)}.')
         needed = _NEEDED.get(self.op)
         if needed is not None and needed not in members:
             raise QuestionError(f'"{self.op}" needs "{needed}".')
@@ -135,11 +135,11 @@ class Question:
     def _data(self) -> bytes:
         given = [name for name in _BYTES if name in self._members]
         if len(given) > 1:
-            raise QuestionError(f"The bytes are told once, not as {' and '.join(given)}.")
+            raise QuestionError(f"Give the payload in only one field, not in {' and '.join(given)}.")
         data = self._told(given[0]) if given else b""
         times = self.count("repeat", 1)
         if max(len(data), 1) * times > SIZE_MAX:
-            raise QuestionError(f"One question sends at most {SIZE_MAX} bytes.")
+            raise QuestionError(f"One question can send at most {SIZE_MAX} bytes.")
         return data * times
 
     def _told(self, how: str) -> bytes:
@@ -157,22 +157,22 @@ class Question:
 def read(line: bytes) -> Question:
     """Return the question that a line asks; raise ``QuestionError`` where it asks none."""
     if not line.strip():
-        raise QuestionError("An empty line asks nothing.")
+        raise QuestionError("The line is empty.")
     try:
         members = json.loads(line)
         if isinstance(members, dict):
             return Question(members)
-        raise QuestionError(f'A question is a JSON object, such as {{"op":"connect"}}, not {_shown(members)}.')
+        raise QuestionError(f'A question must be a JSON object, such as {{"op":"connect"}}, not {_shown(members)}.')
     except (ValueError, RecursionError) as error:
-        raise QuestionError(f"A question is a JSON object in one line; {_why(error)}.") from error
+        raise QuestionError(f"A question must be a JSON object on one line, but {_why(error)}.") from error
 
 
 def _why(error: Exception) -> str:
     if isinstance(error, json.JSONDecodeError):
-        return f"this is no JSON at character {error.pos + 1}: {error.msg}"
+        return f"this line is invalid at character {error.pos + 1}: {error.msg}"
     if isinstance(error, UnicodeDecodeError):
-        return "this is not UTF-8"
-    return "this is nested too deeply, or has a number of thousands of digits"
+        return "this line is not UTF-8"
+    return "this line is nested too deeply or has a number with too many digits"
 
 
 def _written(value: Json) -> bytes:
@@ -180,9 +180,11 @@ def _written(value: Json) -> bytes:
     try:
         data = _encoded(json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")))
     except (ValueError, RecursionError) as error:
-        raise QuestionError(f"{_shown(value)} cannot be sent: it has a number that JSON has not.") from error
+        raise QuestionError(
+            f"{_shown(value)} cannot be sent: it contains a number that JSON cannot represent."
+        ) from error
     if data is None:
-        raise QuestionError("A text has half of a surrogate pair.")
+        raise QuestionError("A string contains an unpaired surrogate.")
     return data
 
 

@@ -221,8 +221,8 @@ def test_all_mistakes_together(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "encoding", "complaint", "cause"),
     [
-        ("port: 4222\n", "utf-8-sig", r'unknown field "\ufeffport"', "begins with a byte-order mark"),
-        ("# a file\nport: 4222\n", "utf-8-sig", "Parse error on line 1", "begins with a byte-order mark"),
+        ("port: 4222\n", "utf-8-sig", r'unknown field "\ufeffport"', "starts with a byte-order mark"),
+        ("# a file\nport: 4222\n", "utf-8-sig", "Parse error on line 1", "starts with a byte-order mark"),
         ("port: 4222\n", "utf-16", "Parse error on line 1", "is saved as UTF-16: save it as UTF-8"),
         ("port: 4222\n", "utf-32-le", "Parse error on line 1", "is saved as UTF-32: save it as UTF-8"),
     ],
@@ -422,7 +422,7 @@ def test_testing_a_file(tmp_path: Path) -> None:
     assert isinstance(verdict, Approve)
     warning, valid = verdict.sentence.splitlines()
     missed = f"mqtt ({path}:1:0), prof_port ({path}:2:1), -profile"
-    assert warning.startswith(f"nats-server: Not served by refjs: {missed}; ")
+    assert warning.startswith(f"nats-server: Not supported by refjs and ignored: {missed} (")
     assert valid.startswith(f"nats-server: configuration file {path} is valid (sha256:")
     path.write_text("max_payload: 100, max_pending: 10\n")
     refused = Refuse("nats-server: max_payload (100) cannot be higher than max_pending (10)")

@@ -28,7 +28,7 @@ def install(*words: str | Path, path: str = "") -> subprocess.CompletedProcess[s
 def test_a_harness_finds_nats_server(tmp_path: Path) -> None:
     """The program on PATH tells nats-server's version, names its ports file after its own pid, and ends cleanly."""
     path = f"{tmp_path}:{os.environ['PATH']}"
-    assert install(tmp_path, path=path).stdout == f"{tmp_path}/nats-server is refjs now\n"
+    assert install(tmp_path, path=path).stdout == f"{tmp_path}/nats-server now runs refjs\n"
     environment = {**os.environ, "PATH": path, "PYTHONPATH": str(ROOT)}
     version = subprocess.run(["nats-server", "--version"], capture_output=True, text=True, check=True, env=environment)
     assert version.stdout == "nats-server: v2.15.3\n"
@@ -58,7 +58,7 @@ def test_only_what_was_installed_is_replaced_or_removed(tmp_path: Path) -> None:
     for words in ((tmp_path,), ("--remove", tmp_path)):
         refused = install(*words)
         assert (refused.returncode, refused.stdout) == (1, "")
-        assert refused.stderr.startswith(f"{program} is not refjs, and stays as it is")
+        assert refused.stderr.startswith(f"{program} is not refjs, so it was left unchanged")
     assert program.read_text() == "#!/bin/sh\n"
     program.unlink()
     assert [install(*words).returncode for words in ((tmp_path,), (tmp_path,), ("--remove", tmp_path))] == [0, 0, 0]

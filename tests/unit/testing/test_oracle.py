@@ -65,37 +65,52 @@ def test_the_page_has_every_question() -> None:
 @pytest.mark.parametrize(
     ("line", "complaint"),
     [
-        (b"\n", "An empty line asks nothing."),
-        (b"hello", "A question is a JSON object in one line; this is no JSON at character 1: Expecting value."),
-        (b"\xff\xfe\xfd", "A question is a JSON object in one line; this is not UTF-8."),
-        (b"[" * 100_000, "A question is a JSON object in one line; this is nested too deeply, or has a number of "),
-        (b"9" * 5000, "A question is a JSON object in one line; this is nested too deeply, or has a number of "),
-        (b'["connect"]', 'A question is a JSON object, such as {"op":"connect"}, not ["connect"].'),
-        (b"{}", '"op" is one of new, connect, open, '),
-        (b'{"op":"pub","subject":"a","subjct":"b"}', '"pub" has no member "subjct": it may have on, subject, '),
+        (b"\n", "The line is empty."),
+        (
+            b"hello",
+            "A question must be a JSON object on one line, but this line is invalid at character 1: Expecting value.",
+        ),
+        (b"\xff\xfe\xfd", "A question must be a JSON object on one line, but this line is not UTF-8."),
+        (b"[" * 100_000, "A question must be a JSON object on one line, but this line is nested too deeply or has "),
+        (b"9" * 5000, "A question must be a JSON object on one line, but this line is nested too deeply or has "),
+        (b'["connect"]', 'A question must be a JSON object, such as {"op":"connect"}, not ["connect"].'),
+        (b"{}", '"op" must be one of new, connect, open, '),
+        (b'{"op":"pub","subject":"a","subjct":"b"}', '"pub" has no field "subjct": its fields are on, subject, '),
         (b'{"op":"pub"}', '"pub" needs "subject".'),
-        (b'{"op":"pub","subject":7}', '"subject" is text, not 7.'),
-        (b'{"op":"pub","subject":"\\ud800"}', '"subject" is text, not "\\ud800".'),
-        (b'{"op":"pub","subject":"a","text":"x","json":1}', "The bytes are told once, not as text and json."),
-        (b'{"op":"pub","subject":"a","json":1e999}', "Infinity cannot be sent: it has a number that JSON has not."),
-        (b'{"op":"pub","subject":"a","json":"\\ud800"}', "A text has half of a surrogate pair."),
+        (b'{"op":"pub","subject":7}', '"subject" must be a string, not 7.'),
+        (b'{"op":"pub","subject":"\\ud800"}', '"subject" must be a string, not "\\ud800".'),
+        (
+            b'{"op":"pub","subject":"a","text":"x","json":1}',
+            "Give the payload in only one field, not in text and json.",
+        ),
+        (
+            b'{"op":"pub","subject":"a","json":1e999}',
+            "Infinity cannot be sent: it contains a number that JSON cannot represent.",
+        ),
+        (b'{"op":"pub","subject":"a","json":"\\ud800"}', "A string contains an unpaired surrogate."),
         (b'{"op":"pub","subject":"a","base64":"\xc3\xa9"}', '"\\u00e9" is not base64.'),
-        (b'{"op":"pub","subject":"a","text":"x","repeat":1e9}', '"repeat" is a number from 0, not 1000000000.0.'),
-        (b'{"op":"pub","subject":"a","text":"x","repeat":999999999}', "One question sends at most 67108864 bytes."),
-        (b'{"op":"pub","subject":"a","headers":{"A":1}}', '"headers" is an object in which each name has a text, '),
+        (
+            b'{"op":"pub","subject":"a","text":"x","repeat":1e9}',
+            '"repeat" must be a non-negative integer, not 1000000000.0.',
+        ),
+        (b'{"op":"pub","subject":"a","text":"x","repeat":999999999}', "One question can send at most 67108864 bytes."),
+        (b'{"op":"pub","subject":"a","headers":{"A":1}}', '"headers" must be an object whose values are strings '),
         (
             b'{"op":"pub","subject":"a","on":"d"}',
-            'There is no open connection "d": ask {"op":"connect","on":"d"} first.',
+            'There is no open connection "d": send {"op":"connect","on":"d"} first.',
         ),
-        (b'{"op":"sub","subject":"a","on":"raw"}', 'The connection "raw" is raw: "sub" needs one of "connect".'),
-        (b'{"op":"connect"}', 'The connection "c" is open already.'),
+        (
+            b'{"op":"sub","subject":"a","on":"raw"}',
+            'The connection "raw" is raw: "sub" needs one that "connect" opened.',
+        ),
+        (b'{"op":"connect"}', 'The connection "c" is already open.'),
         (b'{"op":"unsub","sub":"a"}', 'There is no subscription "a".'),
         (
             b'{"op":"wait","time":"soon"}',
-            '"time" is a duration, in nanoseconds or as text such as "300ms", not "soon".',
+            '"time" must be a duration such as "300ms" or a number of nanoseconds, not "soon".',
         ),
-        (b'{"op":"wait","time":-1}', '"time" is a duration, in nanoseconds or as text such as "300ms", not -1.'),
-        (b'{"op":"wait","time":99999999999999999999}', "The clock of a server ends in the year 2116."),
+        (b'{"op":"wait","time":-1}', '"time" must be a duration such as "300ms" or a number of nanoseconds, not -1.'),
+        (b'{"op":"wait","time":99999999999999999999}', "The server clock cannot go beyond the year 2116."),
         (b'{"op":"new","as":"1.0"}', "There is no profile for release '1.0': known are 2.10.25 to "),
     ],
 )
@@ -126,7 +141,7 @@ def test_any_line_gets_an_answer(lines: list[bytes]) -> None:
     for line in lines:
         answer = json.loads(json.dumps(oracle.answer(line)))
         assert set(answer) in ({"now", "sent", "next"}, {"error"})
-        assert "fault of refjs" not in answer.get("error", "")
+        assert "bug in refjs" not in answer.get("error", "")
 
 
 def test_each_client_gets_what_is_for_it() -> None:
@@ -238,7 +253,7 @@ def test_a_line_is_answered_at_once() -> None:
             answers.append(json.loads(process.stdout.readline()))
         assert '"version":"2.12.8"' in answers[0]["sent"][0]["text"]
         assert [set(answer) for answer in answers[1:]] == [{"error"}] * 3
-        assert answers[2] == {"error": f"A line has at most {SIZE_MAX} bytes."}
+        assert answers[2] == {"error": f"A line must not be longer than {SIZE_MAX} bytes."}
         out, err = process.communicate(b'{"op":"wait"}')  # the last line needs no end
         assert (json.loads(out)["now"], err, process.returncode) == (0, b"", 0)
 
