@@ -30,7 +30,7 @@ NAMES = {
     signal: "ITIMER_PROF SIGALRM SIGCHLD SIGCONT SIGHUP SIGKILL SIGPIPE SIGPROF SIGQUIT SIGSTOP SIGUSR1 SIGUSR2 "
     "SIGWINCH alarm pause pthread_kill pthread_sigmask setitimer",
     os: "O_CLOEXEC O_DIRECTORY O_NONBLOCK chown fchmod fdatasync fork getegid geteuid getgid getloadavg getpgid getuid "
-    "killpg mkfifo nice posix_fadvise pread pwrite register_at_fork sched_getaffinity setsid statvfs sysconf writev",
+    "killpg mkfifo posix_fadvise pread pwrite register_at_fork sched_getaffinity setsid statvfs sysconf writev",
     socket: "SO_REUSEPORT",
 }
 BINARY = 1 << 30
