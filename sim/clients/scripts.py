@@ -13,8 +13,8 @@ import msgspec
 from msgspec.structs import replace
 
 from refjs.conform.families import cases
-from refjs.conform.families.script import Case
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import Observations, without_times
 from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.moments import moved

@@ -11,9 +11,11 @@ from refjs.conform import corpus
 from refjs.conform.endpoint import endpoint_of
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.command import duration
-from refjs.conform.hunting.pursuits import Comparison, Pack, Script
+from refjs.conform.hunting.scheduler import Comparison, Scheduler
 from refjs.conform.hunting.scripts import Need, at_random, generated, need_of
+from refjs.conform.hunting.triage import Triage
 from refjs.conform.hunting.verdicts import Operated, portions
+from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import ANY_TIME, compare
 from refjs.conform.traces.run import Finding, play_here
 from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
@@ -32,8 +34,8 @@ class BetweenReleases(Comparison):
     def has_room(self) -> bool:
         return len(self._begun) < 20
 
-    def begin(self, trace: Trace, calm: int) -> str:
-        assert calm in (0, 1, 2)
+    def begin(self, trace: Trace, speed: int) -> str:
+        assert speed in (0, 1, 2)
         self._begun[str(id(trace))] = trace
         return str(id(trace))
 
@@ -56,10 +58,11 @@ def _hunt(other: Profile, traces: int) -> list[Cause]:
     """Return the causes that come out of so many random traces."""
     causes, told = Causes(), list[Cause]()
     written = (stream_trace(3, number) for number in count())
-    timeless = (Script(trace) for trace in written if not depends_on_time(trace))
-    pack = Pack(BetweenReleases(other), causes, lambda cause, _: told.append(cause))
-    pack.run(islice(timeless, traces), lambda: False)
-    pack.close()
+    timeless = (Case("", "", (), trace) for trace in written if not depends_on_time(trace))
+    scheduler = Scheduler(BetweenReleases(other))
+    triage = Triage(scheduler, causes, lambda cause, _: told.append(cause))
+    scheduler.run(map(triage.investigate, islice(timeless, traces)))
+    triage.finish()
     assert told == list(causes)
     return told
 
@@ -92,15 +95,15 @@ def test_vectors_that_need_no_operator_come_first() -> None:
 
 
 def test_a_comparison_that_is_given_up_leaves_nothing_behind() -> None:
-    """A server may have been only busy: the next comparison uses the same names for streams."""
+    """A server may have been only busy, and then it still has the streams of the traces that were running."""
     first = BetweenReleases(DEFAULT)
-    pack = Pack(first, Causes(), lambda *_: None)
-    pack.recover(BetweenReleases(DEFAULT), None)
+    scheduler = Scheduler(first)
+    scheduler.recover(BetweenReleases(DEFAULT), None)
     assert first.closed
-    pack.close()
+    scheduler.close()
 
 
-def _first(need: Need) -> Iterator[Script]:
+def _first(need: Need) -> Iterator[Case]:
     return chain(islice(generated(need, DEFAULT, 1), 50), islice(at_random(need, 1), 20))
 
 

@@ -9,8 +9,9 @@ from typing import Final
 
 import pytest
 
+from refjs.conform.hunting.comparisons import restarter
 from refjs.conform.link import TargetError
-from refjs.conform.traces.restartable_server import RestartableServer
+from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.trace import Restart
 
 SERVER: Final = """
@@ -46,9 +47,9 @@ def test_it_is_there_again_after_each_restart(url: str, tmp_path: Path) -> None:
     """A server that is told to end can prepare for it, one that is killed cannot; after both another one greets."""
     program, log = tmp_path / "server.py", tmp_path / "log"
     program.write_text(SERVER)
-    with RestartableServer(f"{sys.executable} {program} {url.rpartition(':')[2]} {log}", url) as server:
+    with OwnedServer(f"{sys.executable} {program} {url.rpartition(':')[2]} {log}", url) as server:
         for kill in (False, True):
-            server.restart(Restart(at=0, kill=kill))
+            restarter(server)(Restart(at=0, kill=kill))
     words = [line.split() for line in log.read_text().splitlines()]
     assert [word for word, _ in words] == ["started", "ended", "started", "started", "ended"]
     assert len({process for _, process in words}) == 3
@@ -57,13 +58,13 @@ def test_it_is_there_again_after_each_restart(url: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("command", ["/no/such/server", f"{sys.executable} -c pass"])
 def test_what_does_not_serve_is_refused(url: str, command: str) -> None:
     """A command that cannot be run, or ends, is told by name."""
-    with pytest.raises(TargetError, match=command.partition(" ")[0]), RestartableServer(command, url):
+    with pytest.raises(TargetError, match=command.partition(" ")[0]), OwnedServer(command, url):
         pass
 
 
 def test_a_port_that_is_taken_is_refused() -> None:
     """Nobody else's server is restarted."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        server = RestartableServer("nats-server", f"nats://127.0.0.1:{listener.getsockname()[1]}")
+        server = OwnedServer("nats-server", f"nats://127.0.0.1:{listener.getsockname()[1]}")
         with pytest.raises(TargetError, match="already"):
-            server.restart(Restart(at=0))
+            restarter(server)(Restart(at=0))

@@ -11,18 +11,18 @@ from refjs.conform.traces.compare import compare, observe
 from refjs.conform.traces.play import play
 from refjs.conform.traces.restart_traces import restart_trace
 from refjs.conform.traces.run import play_here
-from refjs.conform.traces.script import Script
 from refjs.conform.traces.trace import Ack, Request, Restart, Subscribe, Trace, Unsubscribe, encode
 from refjs.engine.options import BrokerOptions
 from refjs.storage.memory import MemoryDisk
 from refjs.types.units import SECOND, Nanos
+from tests.support.stream_scenario import Scenario
 
 HOUR = 3600 * SECOND
 
 
 def test_a_server_may_have_another_name_after_each_restart() -> None:
     """What it said under the old name is no difference: nats-server without a name takes a new one at each start."""
-    script = Script(storage="file")
+    script = Scenario(storage="file")
     for _ in range(3):
         script.api("STREAM.INFO.%S")
         script.restart()

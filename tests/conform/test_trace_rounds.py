@@ -8,13 +8,14 @@ from refjs.broker.broker import Broker
 from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Observations
+from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import Recording, play
-from refjs.conform.traces.rounds import find, hastened, said
-from refjs.conform.traces.script import PACE, Script
+from refjs.conform.traces.replay import find, hastened
 from refjs.conform.traces.trace import Trace
 from refjs.engine.options import BrokerOptions
 from refjs.types.profile import DEFAULT, Profile, profile
 from refjs.types.units import MILLISECOND
+from tests.support.stream_scenario import PACE, Scenario
 
 FACTOR = 5
 BEAT = 392
@@ -32,7 +33,7 @@ def played(trace: Trace, release: Profile = DEFAULT) -> Recording:
 
 def redelivered(count: int) -> Trace:
     """Return a trace in which ``count`` messages are stored just when others are due for the fifth time."""
-    script = Script()
+    script = Scenario()
     script.consumer(deliver_subject="%d.C", ack_wait=750 * MILLISECOND)
     script.listen("sub", "%d.C")
     script.publish(count)
@@ -43,7 +44,7 @@ def redelivered(count: int) -> Trace:
 
 def beating(count: int, gap: int) -> Trace:
     """Return a trace with a message ``gap`` ms behind the last of ``count`` heartbeats, which alone tells news."""
-    script = Script()
+    script = Scenario()
     script.consumer()
     script.pull("one", body={"batch": 1})
     script.pull("beats", body={"batch": 1, "expires": 60_000 * MILLISECOND, "idle_heartbeat": BEAT * MILLISECOND})
@@ -59,7 +60,7 @@ def is_same_where_timers_are_late(trace: Trace, late: int) -> bool:
     recording = played(hastened(trace, late))
     recording.times[:] = [step.at for step in trace.steps]
     recording.ended = trace.end
-    return find(trace, recording, FACTOR) is None
+    return find(trace, recording, FACTOR, jitter=True) is None
 
 
 @pytest.mark.parametrize(("late", "same"), [(LATE, True), (LATE // 10, False)])
@@ -77,7 +78,7 @@ def test_heartbeats_that_fall_behind_a_little_are_no_difference(late: int, same:
 def test_the_name_of_the_release_is_no_difference() -> None:
     """Streams name the release of their server, which may be another one that does the same."""
     trace = redelivered(1)
-    assert find(trace, played(trace, profile("2.15.1")), FACTOR) is None
+    assert find(trace, played(trace, profile("2.15.1")), FACTOR, jitter=True) is None
 
 
 def test_who_is_pinned_for_nothing_does_not_count() -> None:

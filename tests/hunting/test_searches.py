@@ -9,14 +9,14 @@ from itertools import islice
 from refjs.conform.families import cases
 from refjs.conform.families.streams import expiry
 from refjs.conform.hunting.causes import Cause, Causes
-from refjs.conform.hunting.comparisons import InSteps, InTime, is_outlived
+from refjs.conform.hunting.comparisons import InTime, Target, is_outlived
 from refjs.conform.hunting.fatal import find_fatal
-from refjs.conform.hunting.pursuits import Pack, Script
+from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import Need, need_of
+from refjs.conform.hunting.triage import Triage
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.play import Heard, Recording
 from refjs.conform.traces.trace import Request, Restart, Step, Trace
-from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
 from refjs.wire.client import MsgReceived
 from tests.hunting.broken_rules import BROKEN
@@ -27,12 +27,11 @@ _SERVE = "serve -js -a 127.0.0.1 -p {port} -sd {store}"
 def _causes(command: str) -> list[Cause]:
     """Return what comes of the cases about purges on the server that ``command`` runs."""
     chosen = [each for each in cases() if 'purge={"keep":1}' in each.name and need_of(each.trace) is Need.NOTHING]
-    scripts = (Script(each.trace, each.rules, each.title) for each in islice(chosen, 20))
     found = Causes()
     with OwnedServer(command) as server:
-        pack = Pack(InSteps(server.url, "t", DEFAULT), found, lambda *_: None)
-        pack.run(scripts, lambda: False)
-        pack.close()
+        scheduler = Scheduler(Target(server.url).comparison(Need.NOTHING))
+        scheduler.run(map(Triage(scheduler, found, lambda *_: None).investigate, islice(chosen, 20)))
+        scheduler.close()
     return list(found)
 
 
@@ -66,7 +65,7 @@ def test_what_differs_while_the_machine_is_busy_is_played_again() -> None:
     number = next(number for number, rule in enumerate(BROKEN) if rule.sound.startswith("self.window.window ="))
     case = next(each for each in expiry.cases() if each.name.startswith("expiry/duplicates/update/"))
     with OwnedServer(f"{sys.executable} -m tests.hunting.broken_server {number} {_SERVE}") as server:
-        comparison = InTime(server.url, "t", DEFAULT)
+        comparison = Target(server.url).comparison(Need.TIME)
         name, busy = comparison.begin(case.trace, 0), time.monotonic() + 1.5
         while not (findings := comparison.turn()):
             if time.monotonic() < busy:
@@ -74,14 +73,16 @@ def test_what_differs_while_the_machine_is_busy_is_played_again() -> None:
         comparison.close()
 
     assert list(findings) == [name]
-    assert findings[name] is not None
+    finding = findings[name]
+    assert finding is not None
+    assert not finding.inconclusive
 
 
 def test_traces_with_timers_begin_a_few_at_a_time() -> None:
     """More begin only when some have been on time."""
     case = next(iter(expiry.cases()))
     with OwnedServer(f"{sys.executable} -m refjs {_SERVE}") as server:
-        comparison, begun = InTime(server.url, "t", DEFAULT), 0
+        comparison, begun = Target(server.url).comparison(Need.TIME), 0
         for _ in range(10):
             while comparison.has_room():
                 comparison.begin(case.trace, 0)

@@ -11,8 +11,8 @@ from typing import Final
 import pytest
 
 from refjs.conform import corpus, families
-from refjs.conform.families.script import needs_time
 from refjs.conform.reports.as_vector import as_vector
+from refjs.conform.traces.builder import needs_time
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.conform.test_in_process import expectations, spoiled
 from tests.support.toolchains import node

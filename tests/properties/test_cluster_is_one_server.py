@@ -13,7 +13,8 @@ from typing import Final
 import pytest
 
 from refjs.conform.traces.compare import ANY_TIME, compare
-from refjs.conform.traces.run import TOLERANCE, generate, play_here, steady
+from refjs.conform.traces.mixed_traces import mixed_trace
+from refjs.conform.traces.run import TOLERANCE, play_here, steady
 from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
 from refjs.conform.traces.trace import Trace, encode
 from tests.support.group_traces import at_leisure, placeless, play_there, unplaced
@@ -36,11 +37,16 @@ def same(trace: Trace, number: int, *, crashes: bool, tolerance: int = TOLERANCE
     return played.troubles
 
 
+def mixed_traces(seed: int) -> list[Trace]:
+    """Return one part of the random traces that mix streams and consumers."""
+    return [mixed_trace(seed, number) for number in range(COUNT // PARTS)]
+
+
 @pytest.mark.req("CLU-PUB-006", "CLU-CON-001", "CLU-MET-002")
 @pytest.mark.parametrize("part", range(PARTS))
 def test_a_cluster_answers_as_one_server_does(part: int) -> None:
     """In a trace without faults a replicated stream answers, delivers and expires as one on a lone server does."""
-    for number, trace in enumerate(generate(COUNT // PARTS, SEED + part)):
+    for number, trace in enumerate(mixed_traces(SEED + part)):
         if steady(trace):
             same(trace, number, crashes=False)
 
@@ -49,7 +55,7 @@ def test_a_cluster_answers_as_one_server_does(part: int) -> None:
 @pytest.mark.parametrize("part", FIRST_OF_MANY)
 def test_a_lost_leader_changes_nothing_for_those_who_did_not_wait(part: int) -> None:
     """Where leaders crash or hand over between two bursts of a trace, clients observe what one server does."""
-    traces = generate(COUNT // PARTS, SEED + PARTS + part)
+    traces = mixed_traces(SEED + PARTS + part)
     lost = sum(same(trace, number, crashes=True) for number, trace in enumerate(traces) if steady(trace))
     assert lost >= len(traces) // 4
 

@@ -7,8 +7,8 @@ from typing import Final
 
 from refjs.conform.families import consumers, streams
 from refjs.conform.families.needs import needed_level
-from refjs.conform.families.script import Case, Family
 from refjs.conform.families.streams import paging
+from refjs.conform.traces.builder import Case, Family
 from refjs.types.profile import DEFAULT, Profile
 
 FAMILIES: Final[tuple[Family, ...]] = (*streams.FAMILIES, *consumers.FAMILIES, paging.cases)

@@ -16,7 +16,7 @@ import msgspec
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import UNORDERED, Observations, without_times
-from refjs.conform.traces.rounds import said
+from refjs.conform.traces.normalize import said
 from refjs.conform.traces.trace import Trace
 
 FILE: Final = Path(__file__).with_name("recorded.txt")

@@ -1,3 +1,7 @@
-"""The hunt: where a server does something else than the reference, found, made small and told once."""
+"""The engine that finds, confirms and shrinks differences between a server and refjs.
+
+``scheduler`` runs tasks on one of the ``comparisons``.  ``triage`` has the tasks of ``refjs conform hunt``, which
+reports each cause once.  ``check`` has those of ``refjs conform trace``, which gives each trace a verdict.
+"""
 
 from __future__ import annotations

@@ -1,142 +1,183 @@
-"""How traces are played on a server and compared with the reference: step by step, or each at its own times."""
+"""The three ways to play traces on a server: in lockstep, on schedule, and on schedule with restarts."""
 
 from __future__ import annotations
 
+import secrets
 import time
 from abc import abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform.hunting.fatal import check_alive
-from refjs.conform.hunting.pursuits import Comparison
+from refjs.conform.hunting.scheduler import FAST, Comparison
+from refjs.conform.hunting.scripts import Need
 from refjs.conform.link import SocketLink, TargetError
+from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.compare import ANY_TIME, compare_as, observe
 from refjs.conform.traces.lockstep import Pace
-from refjs.conform.traces.play import LOST, Player, Recording, Restarter
-from refjs.conform.traces.rounds import Round, Rounds, find, said
+from refjs.conform.traces.normalize import said
+from refjs.conform.traces.play import LOST, Player, Recording, Restarter, play
+from refjs.conform.traces.replay import find
 from refjs.conform.traces.run import Finding, try_here
 from refjs.conform.traces.stage import Performer, Stage
 from refjs.conform.traces.stretch import stretched
 from refjs.conform.traces.trace import Request, Trace
-from refjs.types.profile import Profile
+from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
+STRETCHED: Final = (3, 5, 8)
+"""The factor by which a timed trace is slowed down at each speed."""
+UNSTRETCHED: Final = (1, 1, 1)
+"""For traces from files.  They may contain durations that ``stretched`` does not know, such as a message TTL."""
 _SILENCES: Final = (25 * MILLISECOND, 150 * MILLISECOND, 600 * MILLISECOND)
-"""How long a silence stands for an answer that is not expected, the calmer the longer."""
+"""How long lockstep waits, at each speed, after a step that refjs does not answer."""
 _PATIENCE: Final = (SECOND, 4 * SECOND, 15 * SECOND)
-"""How long is waited for an answer that the reference gives."""
-_PARTING: Final = 10 * SECOND
-"""How long the server may take to remove the streams of what was not played to its end."""
+"""How long lockstep waits, at each speed, for a reply that refjs sends.  nats-server retries a source after 10 s."""
+_CLEANUP: Final = 10 * SECOND
+"""How long the server may take to delete the streams of aborted traces."""
+_GREETING: Final = 10 * SECOND
 _LATENESS: Final = 40 * MILLISECOND
-"""Where steps were later than that, the machine was busy, and a difference tells nothing."""
+"""If a step was later than this, the machine was busy and a difference is inconclusive."""
 _SHORTEST_LIFE: Final = 4 * SECOND
-"""So long an ephemeral consumer surely lives that nothing uses: the server deletes it after five seconds."""
+"""An idle ephemeral consumer lives at least this long.  The server deletes it after five seconds."""
 _SLOW: Final = SECOND
-"""A trace without waits is over sooner, unless answers have to be waited for in vain."""
+"""A lockstep trace takes less than this, unless the server is busy or a reply is missing."""
 _FEWEST: Final = 8
 _AT_A_TURN: Final = 8
-"""So many traces begin before the others are heard again: the reference plays each first, which takes a while."""
+"""How many traces start before the running ones are served again.  refjs plays each one first, which takes time."""
 _TIMERS: Final = frozenset({"Nats-Schedule", "Nats-TTL"})
-"""Headers that let something happen by itself, after a second at the soonest."""
+"""Headers that start a timer of at least one second."""
 _SHARING: Final = 100
 """How many traces share the restarts of a server."""
-_FACTORS: Final = (3, 5, 8)
-"""How much more slowly traces are played whose times matter."""
-_RESTARTING: Final = (1, 3, 5)
-"""The same for traces in which the server restarts: most of them say nothing about time."""
 _TRIES: Final = 3
-"""So often a trace is played in which the servers differ while the machine is too busy to tell."""
+"""How often a trace is played if it differs while the machine is too busy."""
 
-Judged: TypeAlias = Callable[[Recording], tuple[Finding | None, bool]]
-"""Compares what a server did in one trace with the reference, and tells whether it came too late for that."""
+Evaluate: TypeAlias = Callable[[Recording], Finding | None]
+
+
+class Target(NamedTuple):
+    """A server, and how to compare it with refjs."""
+
+    url: str
+    profile: Profile = DEFAULT
+    """The release that refjs imitates."""
+    restart: Restarter | None = None
+    factors: Sequence[int] = STRETCHED
+    at_first: int = 16
+    """How many timed traces start at once.  Hundreds would all be late.  On a busy machine, half as many run."""
+
+    def comparison(self, need: Need) -> Comparison:
+        """Return a new comparison for traces that have this ``need``."""
+        if need is Need.RESTARTS:
+            return Interrupted(self)
+        if need is Need.TIME:
+            return InTime(self, self.at_first, max(_FEWEST, self.at_first // 2))
+        return InSteps(self, InSteps.at_once, _FEWEST)
+
+
+def restarter(server: OwnedServer) -> Restarter:
+    """Return a function that restarts ``server`` as a ``Restart`` step asks."""
+    return lambda step: server.restart(kill=step.kill)
+
+
+def check_alive(url: str) -> None:
+    """Raise ``TargetError`` unless the server at ``url`` sends something to a new connection."""
+    link = SocketLink(url)
+    try:
+        link.open("new")
+        arrivals = link.arrivals(link.now() + _GREETING)
+        if not arrivals or arrivals[0].data is None:
+            raise TargetError("The server no longer sends INFO to new connections.")
+    finally:
+        link.close_all()
+
+
+def _new_prefix() -> str:
+    """Return a unique prefix that is as long as the one refjs uses, and sorts like it."""
+    return f"x0{secrets.token_hex(4)}"
+
+
+def _clock_offset() -> Nanos:
+    return time.time_ns() - time.monotonic_ns()
 
 
 class _Try(NamedTuple):
-    """A trace that is being played, under the name of its first try."""
+    """A running trace.  ``name`` is the key of its first try."""
 
     name: str
     trace: Trace
-    calm: int
-    judge: Judged
+    speed: int
+    evaluate: Evaluate
     number: int
 
 
-class _SideBySide(Comparison):
-    """Plays ``at_first`` so many traces on connections of their own, then up to ``at_once``; fewer where it is slow.
-
-    What comes late tells nothing, and the more traces there are the later all is.  ``salt`` and a number, from
-    ``count`` on, make the names of each trace its own.
-    """
+class _Concurrent(Comparison):
+    """Plays each trace on its own connection: ``at_first`` at the start, then between ``fewest`` and ``at_once``."""
 
     at_once: int
-    at_first: int
 
-    def __init__(self, url: str, salt: str, profile: Profile, count: int = 0) -> None:
-        self._url = url
-        self._stage = Stage(SocketLink(url), time.time_ns() - time.monotonic_ns())
-        self._salt = salt
-        self._profile = profile
-        self._count = count
+    def __init__(self, target: Target, at_first: int, fewest: int) -> None:
+        self._target = target
+        self._stage = Stage(SocketLink(target.url), _clock_offset())
         self._tries: dict[str, _Try] = {}
-        self._room = float(self.at_first)
+        self._room = float(at_first)
+        self._fewest = fewest
         self._was_ever_slow = False
         self._begun = 0
 
     @abstractmethod
-    def _prepare(self, trace: Trace, prefix: str, calm: int) -> tuple[Performer, Judged]:
-        """Return what plays ``trace``, and what judges it then."""
+    def _prepare(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
+        """Return the object that plays ``trace`` and the function that evaluates its recording."""
 
     @abstractmethod
     def _was_slow(self, recording: Recording) -> bool:
-        """Tell whether the server took so long in a trace that little can be said of it."""
+        """Return whether the recording shows that the machine is overloaded."""
 
     def has_room(self) -> bool:
         return self._begun < _AT_A_TURN and len(self._stage) < self._room
 
     def _adapt(self, recording: Recording) -> None:
-        """Play more at a time until one is slow, then fewer, and slowly more again; all that play may be slow, too."""
+        """Raise the concurrency until a trace is slow.  Then lower it, and raise it again gradually."""
         if self._was_slow(recording):
             self._was_ever_slow = True
-            self._room = max(_FEWEST, self._room * (1 - 1 / (2 * self._room)))
+            self._room = max(self._fewest, self._room * (1 - 1 / (2 * self._room)))
         else:
             self._room = min(self.at_once, self._room + (1 / self._room if self._was_ever_slow else 1))
 
-    def begin(self, trace: Trace, calm: int) -> str:
-        return self._try("", trace, calm, 1)
+    def begin(self, trace: Trace, speed: int) -> str:
+        return self._try("", trace, speed, 1)
 
-    def _try(self, first: str, trace: Trace, calm: int, number: int) -> str:
-        self._count += 1
+    def _try(self, first: str, trace: Trace, speed: int, number: int) -> str:
         self._begun += 1
-        performer, judge = self._prepare(trace, f"x{self._salt:0>2}q{self._count:06d}", calm)
+        performer, evaluate = self._prepare(trace, speed)
         name = self._stage.begin(performer)
-        self._tries[name] = _Try(first or name, trace, calm, judge, number)
+        self._tries[name] = _Try(first or name, trace, speed, evaluate, number)
         return name
 
     def turn(self) -> Mapping[str, Finding | None]:
         self._begun = 0
         ended = self._stage.turn()
         if any(recording.errors[-1:] == [LOST] for recording in ended.values()):
-            check_alive(self._url)  # else the server has ended with them
+            check_alive(self._target.url)  # a crash is not a difference in every running trace
         findings: dict[str, Finding | None] = {}
         for name, recording in ended.items():
             self._adapt(recording)
             tried = self._tries.pop(name)
-            finding, is_late = tried.judge(recording)
-            if finding is not None and is_late and tried.number < _TRIES:
-                self._try(tried.name, tried.trace, tried.calm, tried.number + 1)
+            finding = tried.evaluate(recording)
+            if finding is not None and finding.inconclusive and tried.number < _TRIES:
+                self._try(tried.name, tried.trace, tried.speed, tried.number + 1)
             else:
-                findings[tried.name] = None if is_late else finding
+                findings[tried.name] = finding
         return findings
 
     def close(self) -> None:
-        with suppress(TargetError):  # a server that is gone keeps nothing
-            self._stage.clear(_PARTING)
+        with suppress(TargetError):  # the server is gone
+            self._stage.clear(_CLEANUP)
         self._stage.link.close_all()
 
 
 def is_outlived(trace: Trace, recording: Recording, lane: str) -> bool:
-    """Tell whether what came on ``lane`` came so late that a server may have done something by itself meanwhile."""
+    """Return whether the reply on ``lane`` came so late that one of the server's timers may have fired before it."""
     heard = recording.lanes.get(lane, [])
     headers = {name for step in trace.steps if isinstance(step, Request) for name in step.headers}
     lasts = _SHORTEST_LIFE if _TIMERS.isdisjoint(headers) else SECOND
@@ -144,83 +185,92 @@ def is_outlived(trace: Trace, recording: Recording, lane: str) -> bool:
 
 
 @final
-class InSteps(_SideBySide):
-    """Plays traces in which no time matters: the next step comes when the answers to the last have come."""
+class InSteps(_Concurrent):
+    """Plays traces that do not depend on time.  Each step is sent after the replies to the previous one."""
 
-    at_once = at_first = 160
+    at_once = 160
 
     def _was_slow(self, recording: Recording) -> bool:
         return bool(recording.times) and recording.times[-1] * MILLISECOND > _SLOW
 
-    def _prepare(self, trace: Trace, prefix: str, calm: int) -> tuple[Performer, Judged]:
-        ours = try_here(trace, self._profile)
+    def _prepare(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
+        ours = try_here(trace, self._target.profile)
 
-        def judge(recording: Recording) -> tuple[Finding | None, bool]:
+        def evaluate(recording: Recording) -> Finding | None:
             expected, came = said(ours), said(observe(recording))
-            mismatch = compare_as(self._profile, expected, came, ANY_TIME)
+            mismatch = compare_as(self._target.profile, expected, came, ANY_TIME)
             if mismatch is None:
-                return None, False
-            return Finding(trace, mismatch, expected, came), is_outlived(trace, recording, mismatch.lane)
+                return None
+            return Finding(trace, mismatch, expected, came, is_outlived(trace, recording, mismatch.lane))
 
-        return Pace(trace, prefix, ours, _SILENCES[calm], _PATIENCE[calm]), judge
+        return Pace(trace, _new_prefix(), ours, _SILENCES[speed], _PATIENCE[speed]), evaluate
 
 
 @final
 class _Punctual(Performer):
-    """Takes each step when it is due."""
+    """Sends each step when it is due."""
 
-    def __init__(self, trace: Trace, prefix: str) -> None:
-        self.player = Player(trace, prefix, checks=True)
+    def __init__(self, trace: Trace) -> None:
+        self.player = Player(trace, _new_prefix(), checks=True)
 
     def turn(self, now: Nanos) -> bytes:
         return self.player.act(now) if now >= self.player.due() else b""
 
 
-@final
-class InTime(_SideBySide):
-    """Plays traces each at its own times, stretched; the reference then plays them at the times that it came to."""
+def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording) -> Finding | None:
+    """Compare the ``recording`` of a stretched ``trace`` with refjs.  The finding holds the original trace."""
+    factor = target.factors[speed]
+    finding = find(stretched(trace, factor), recording, factor, target.profile, jitter=speed != FAST)
+    return finding and finding._replace(trace=trace)
 
-    at_once = 300  # most of them wait
-    at_first = 16  # hundreds that begin together are all late, and the first ones are the best
+
+@final
+class InTime(_Concurrent):
+    """Plays traces on schedule, slowed down.  refjs then replays each one at the recorded times."""
+
+    at_once = 300  # most of them are waiting
 
     def _was_slow(self, recording: Recording) -> bool:
         return recording.late > _LATENESS
 
-    def _prepare(self, trace: Trace, prefix: str, calm: int) -> tuple[Performer, Judged]:
-        factor = _FACTORS[calm]
-        slower = stretched(trace, factor)
+    def _prepare(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
+        factor = self._target.factors[speed]
 
-        def judge(recording: Recording) -> tuple[Finding | None, bool]:
-            finding = find(slower, recording, factor, self._profile)
-            return None if finding is None else finding._replace(trace=trace), recording.late > factor * _LATENESS
+        def evaluate(recording: Recording) -> Finding | None:
+            finding = _find_timed(self._target, trace, speed, recording)
+            return finding and finding._replace(inconclusive=recording.late > factor * _LATENESS)
 
-        return _Punctual(slower, prefix), judge
+        return _Punctual(stretched(trace, factor)), evaluate
 
 
 @final
 class Interrupted(Comparison):
-    """Plays traces in which the server restarts, a batch of them at a time: all share its restarts."""
+    """Plays traces that restart the server.  They run in batches, and all traces of a batch share the restarts."""
 
-    def __init__(self, url: str, salt: str, profile: Profile, restart: Restarter) -> None:
-        self._rounds = Rounds(url, salt, restart, profile)
-        self._count = 0
+    def __init__(self, target: Target) -> None:
+        self._target = target
         self._next: dict[str, tuple[Trace, int]] = {}
 
     def has_room(self) -> bool:
         return len(self._next) < _SHARING
 
-    def begin(self, trace: Trace, calm: int) -> str:
-        self._count += 1
-        self._next[str(self._count)] = trace, calm
-        return str(self._count)
+    def begin(self, trace: Trace, speed: int) -> str:
+        prefix = _new_prefix()
+        self._next[prefix] = trace, speed
+        return prefix
 
     def turn(self) -> Mapping[str, Finding | None]:
-        calm = max(calm for _, calm in self._next.values())  # they are few, and hold up others the least
-        begun = {name: trace for name, (trace, wanted) in self._next.items() if wanted == calm}
-        self._next = {name: each for name, each in self._next.items() if name not in begun}
-        findings = self._rounds.sift(list(begun.values()), Round(_RESTARTING[calm], _SHARING))
-        pairs = zip(begun.items(), findings, strict=True)
-        return {name: None if found is None else found._replace(trace=trace) for (name, trace), found in pairs}
+        target = self._target
+        speed = max(speed for _, speed in self._next.values())  # these are few, so they delay the others least
+        batch = {prefix: trace for prefix, (trace, wanted) in self._next.items() if wanted == speed}
+        self._next = {prefix: each for prefix, each in self._next.items() if prefix not in batch}
+        slower = [stretched(trace, target.factors[speed]) for trace in batch.values()]
+        link = SocketLink(target.url)
+        try:
+            recordings = play(link, slower, list(batch), _clock_offset(), target.restart, checks=True)
+        finally:
+            link.close_all()
+        return {each.prefix: _find_timed(target, batch[each.prefix], speed, each) for each in recordings}
 
     def close(self) -> None:
         self._next.clear()

@@ -6,8 +6,6 @@ a good part of the time is over: a server may take as long to start as for hundr
 
 from __future__ import annotations
 
-import secrets
-import string
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import field, replace
@@ -24,7 +22,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.known import FailedVector
 from refjs.conform.hunting.scripts import Need
-from refjs.conform.hunting.search import Caught, Done, Fatal, Task, Through, search
+from refjs.conform.hunting.search import Caught, Done, Fatal, Search, Through, search
 from refjs.conform.hunting.symptoms import name_of
 from refjs.conform.hunting.verdicts import FATAL, Operated, judge_vectors, portions
 from refjs.conform.link import TargetError
@@ -72,7 +70,6 @@ class Hunt:
     """Where searches find the server; empty where each has its own."""
     _is_through: bool = False
     """Whether all generated cases were tried that need nothing but requests."""
-    _salt: str = field(default_factory=lambda: secrets.choice(string.ascii_lowercase))
     _began: float = field(default_factory=time.monotonic)
 
     def run(self, seconds: float) -> None:
@@ -178,7 +175,7 @@ class Hunt:
         """Start the process of a search, which tells what it finds until ``end``."""
         ours, theirs = _SPAWN.Pipe(duplex=False)
         seconds = end - time.monotonic()
-        task = Task(need, self._place, self.command, self.release, self._salt, self.seed, seconds)
+        task = Search(need, self._place, self.command, self.release, self.seed, seconds)
         process = _SPAWN.Process(target=search, args=(task, theirs))
         process.start()
         theirs.close()
@@ -222,8 +219,7 @@ class Hunt:
     def _note_end(self, fatal: Fatal) -> None:
         """Tell what ended the server, once for each request behind which it does."""
         steps = () if fatal.trace is None else fatal.trace.steps
-        asked = name_of(steps[-1]) if steps else "something that was under way"
-        title = f"The server ended behind {asked}"
+        title = f"The server crashed or hung after {name_of(steps[-1]) if steps else 'an unidentified request'}"
         for place, known in enumerate(self.deviations):
             if known.title == title:
                 self.deviations[place] = msgspec.structs.replace(known, explains=known.explains + 1)
@@ -244,8 +240,8 @@ class Hunt:
     def _deviation(self, caught: Caught) -> Deviation:
         trace, mismatch = caught.finding.trace, caught.finding.mismatch
         return Deviation(
-            rules=caught.script.rules or rules_for(trace, *mismatch)[:_RULES],
-            title=caught.script.title,
+            rules=caught.case.rules or rules_for(trace, *mismatch)[:_RULES],
+            title=caught.case.title,
             trace=trace,
             lane=mismatch.lane,
             place=mismatch.place,

@@ -11,9 +11,8 @@ from random import Random
 from typing import Final
 
 from refjs.conform.families import cases
-from refjs.conform.families.script import needs_time
-from refjs.conform.hunting.pursuits import Script
 from refjs.conform.hunting.symptoms import ingredients
+from refjs.conform.traces.builder import Case, needs_time
 from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.restart_traces import restart_trace
 from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
@@ -26,7 +25,7 @@ _DRAWN: Final = 3
 
 @unique
 class Need(Enum):
-    """What a script needs beside requests and answers."""
+    """What a case needs beside requests and answers."""
 
     NOTHING = ""
     TIME = "time"
@@ -40,28 +39,27 @@ def need_of(trace: Trace) -> Need:
     return Need.TIME if needs_time(trace) or depends_on_time(trace) else Need.NOTHING
 
 
-def generated(need: Need, profile: Profile, seed: int) -> Iterator[Script]:
+def generated(need: Need, profile: Profile, seed: int) -> Iterator[Case]:
     """Yield the cases that need this much and concern the release, in an order that ``seed`` gives.
 
     First there is one for each rule, then a second one, and so on: a hunt comes by every rule soon.
     """
-    known = (case for case in cases(profile) if need_of(case.trace) is need)
-    chosen = [Script(case.trace, case.rules, case.title, case.name) for case in known]
+    chosen = [case for case in cases(profile) if need_of(case.trace) is need]
     Random(seed).shuffle(chosen)  # noqa: S311 - not a secret
-    yield from _in_turns(_in_turns(chosen, lambda script: script.title), lambda script: script.rules[0])
+    yield from _in_turns(_in_turns(chosen, lambda case: case.title), lambda case: case.rules[0])
 
 
-def _in_turns(scripts: Iterable[Script], kind: Callable[[Script], str]) -> list[Script]:
-    """Return the first script of each kind, then the second ones, and so on."""
+def _in_turns(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]:
+    """Return the first case of each kind, then the second ones, and so on."""
     known = Counter[str]()
-    turns: list[tuple[int, Script]] = []
-    for script in scripts:
-        turns.append((known[kind(script)], script))
-        known[kind(script)] += 1
-    return [script for _, script in sorted(turns, key=itemgetter(0))]
+    turns: list[tuple[int, Case]] = []
+    for case in chosen:
+        turns.append((known[kind(case)], case))
+        known[kind(case)] += 1
+    return [case for _, case in sorted(turns, key=itemgetter(0))]
 
 
-def at_random(need: Need, seed: int) -> Iterator[Script]:
+def at_random(need: Need, seed: int) -> Iterator[Case]:
     """Yield random traces that need this much, the same for the same ``seed``, without an end.
 
     Of a few that were drawn it is each time the one that brings most together that has not met yet.
@@ -72,7 +70,7 @@ def at_random(need: Need, seed: int) -> Iterator[Script]:
         choices = [(_meetings(trace), trace) for trace in islice(drawn, _DRAWN)]
         meetings, trace = max(choices, key=lambda choice: len(choice[0] - met))
         met |= meetings
-        yield Script(trace)
+        yield Case("", "", (), trace)
 
 
 def _meetings(trace: Trace) -> set[frozenset[str]]:

@@ -6,30 +6,33 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator
+from contextlib import nullcontext
 from itertools import takewhile
 from multiprocessing.connection import Connection
 from typing import Final, NamedTuple
 
-from refjs.conform.hunting.causes import Cause, Causes
-from refjs.conform.hunting.comparisons import InSteps, Interrupted, InTime
-from refjs.conform.hunting.fatal import check_alive, find_fatal
-from refjs.conform.hunting.pursuits import Comparison, Pack, Script
+from refjs.conform.hunting.causes import Causes
+from refjs.conform.hunting.comparisons import Target, check_alive, restarter
+from refjs.conform.hunting.fatal import find_fatal
+from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import Need, at_random, generated
+from refjs.conform.hunting.triage import Triage
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
+from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import Restart, Trace
+from refjs.conform.traces.trace import Trace
 from refjs.types.profile import Profile, profile
 
-_LETTERS: Final = {Need.NOTHING: "a", Need.TIME: "b", Need.RESTARTS: "c"}
+_RESTARTING: Final = (1, 3, 5)
+"""The slow-down at each speed for traces with restarts.  Most of them do not depend on time."""
 _NICE: Final = 5
 _FRESH: Final = 0.85
 """For so much of the time new scripts are tried; what is left is for what they have shown."""
 
 
-class Task(NamedTuple):
+class Search(NamedTuple):
     """What a search is to do, judged as which release and for how long.
 
     Where there is a ``command`` the search runs a server of its own by it, otherwise it goes to the one at ``url``.
@@ -39,7 +42,6 @@ class Task(NamedTuple):
     url: str
     command: str
     release: str
-    salt: str
     seed: int
     seconds: float
 
@@ -49,7 +51,7 @@ class Caught(NamedTuple):
 
     need: Need
     finding: Finding
-    script: Script
+    case: Case
 
 
 class Fatal(NamedTuple):
@@ -74,46 +76,47 @@ class Done(NamedTuple):
     explains: tuple[int, ...]
 
 
-def search(task: Task, out: Connection) -> None:
-    """Carry out ``task`` and send what comes of it: ``Caught``, ``Fatal`` and ``Through``, then ``Done``."""
+def search(task: Search, out: Connection) -> None:
+    """Run ``task``.  Send ``Caught``, ``Fatal`` and ``Through`` as they occur, and ``Done`` at the end."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the hunt ends its searches itself
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     parent, end = os.getppid(), time.monotonic() + task.seconds
     fresh = time.monotonic() + _FRESH * task.seconds
-    causes = Causes()
-
-    def tell(cause: Cause, script: Script) -> None:
-        out.send(Caught(task.need, cause.finding, script))
+    causes, played = Causes(), 0
 
     def is_over() -> bool:
         return time.monotonic() > end or os.getppid() != parent
 
-    release, played = profile(task.release), 0
     try:
-        with _server(task) as (url, server):
-            pack = Pack(_comparison(task, url, server, release, 0), causes, tell)
-            tried = takewhile(lambda _: time.monotonic() < fresh, _scripts(task, release, out))
+        with OwnedServer(task.command, task.url or None) if task.command else nullcontext() as server:
+            target = Target(server.url if server else task.url, profile(task.release))
+            if server is not None and task.need is Need.RESTARTS:
+                target = target._replace(restart=restarter(server), factors=_RESTARTING)
+            scheduler = Scheduler(target.comparison(task.need))
+            triage = Triage(scheduler, causes, lambda cause, case: out.send(Caught(task.need, cause.finding, case)))
+            cases = takewhile(lambda _: time.monotonic() < fresh, _cases(task, target.profile, out))
             while not is_over():
                 try:
-                    pack.run(tried, is_over)
+                    scheduler.run(map(triage.investigate, cases), is_over)
                     break
                 except TargetError as error:
                     found: Trace | None = None
-                    if not _is_alive(url):
+                    if not _is_alive(target.url):
                         if server is None:
                             raise
-                        found = find_fatal(server, pack.under_way(), is_over)
+                        found = find_fatal(server, scheduler.running(), is_over)
                         out.send(Fatal(task.need, str(error), found))
-                    pack.recover(_comparison(task, url, server, release, pack.played), found)
-            pack.close()
-            played = pack.played
+                    scheduler.recover(target.comparison(task.need), found)
+            scheduler.close()
+            triage.finish()
+            played = scheduler.played
     except TargetError as error:
         out.send(Fatal(task.need, str(error), None))
     out.send(Done(task.need, played, tuple(cause.explains for cause in causes)))
 
 
-def _scripts(task: Task, release: Profile, out: Connection) -> Iterator[Script]:
-    """Yield the cases, then random traces, which leave the processors to searches that still have cases to try."""
+def _cases(task: Search, release: Profile, out: Connection) -> Iterator[Case]:
+    """Yield the generated cases, then random traces at a lower CPU priority than searches that still have cases."""
     yield from generated(task.need, release, task.seed)
     out.send(Through(task.need))
     if sys.platform != "win32":
@@ -128,29 +131,3 @@ def _is_alive(url: str) -> bool:
     except TargetError:
         return False
     return True
-
-
-@contextmanager
-def _server(task: Task) -> Iterator[tuple[str, OwnedServer | None]]:
-    if not task.command:
-        yield task.url, None
-        return
-    with OwnedServer(task.command, task.url or None) as server:
-        yield server.url, server
-
-
-def _comparison(task: Task, url: str, server: OwnedServer | None, release: Profile, played: int) -> Comparison:
-    """Return how traces are compared; ``played`` keeps the names of their streams apart from earlier ones."""
-    salt = f"{task.salt}{_LETTERS[task.need]}"
-    match task.need:
-        case Need.NOTHING:
-            return InSteps(url, salt, release, played)
-        case Need.TIME:
-            return InTime(url, salt, release, played)
-        case Need.RESTARTS:
-            assert server is not None, "restarts need a server that the oracle owns"
-            return Interrupted(url, salt, release, _restarter(server))
-
-
-def _restarter(server: OwnedServer) -> Callable[[Restart], None]:
-    return lambda how: server.restart(kill=how.kill)

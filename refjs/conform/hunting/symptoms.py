@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeGuard
 
 from refjs.conform.endpoint import PUBLISH, endpoint_of
 from refjs.conform.matching import Json
@@ -47,6 +47,11 @@ def symptom_of(finding: Finding) -> Symptom:
     if ".config" in place:  # which is told in many answers, and everywhere the same
         request, place = request.partition(".")[0], place[place.index(".config") :]
     return Symptom(request, place, _change(mismatch.ours, mismatch.theirs))
+
+
+def shows(finding: Finding | None, symptom: Symptom) -> TypeGuard[Finding]:
+    """Return whether ``finding`` is conclusive and has this ``symptom``."""
+    return finding is not None and not finding.inconclusive and symptom_of(finding) == symptom
 
 
 def cut(finding: Finding) -> Finding:

@@ -1,9 +1,9 @@
-"""Random traces: what one client does to a server, played on refjs and on another server, and compared.
+"""Traces: what one client sends to a server.  A trace has no expected replies; refjs supplies them.
 
-- a trace: ``trace`` (plain JSON), ``script`` (written by hand), ``moments`` and ``stretch`` (its times)
-- random ones: ``strategy`` (for Hypothesis), ``stream_traces``, ``consumer_traces``, ``source_traces``,
-  ``restart_traces``
-- played: ``play`` (many at once), ``lockstep`` (step by step), ``rounds`` (until a difference is sure), ``run`` (here)
-- judged: ``compare`` holds two servers' answers against each other, ``shrink`` finds the smallest trace that differs
-- ``campaign`` plays thousands, ``command`` is ``refjs conform trace``
+- The format: ``trace`` (JSON), ``moments`` and ``stretch`` (times).
+- Writing traces: ``builder`` by hand, ``draft`` at random.  The random kinds are ``stream_traces``, ``source_traces``,
+  ``consumer_traces``, ``mixed_traces`` and ``restart_traces``.
+- Playing them: ``play`` (on schedule), ``lockstep`` (step by step), ``stage`` (many at once), ``run`` (on refjs).
+- Comparing replies: ``compare``, ``normalize`` and ``replay``.
+- ``command`` and ``campaign`` implement ``refjs conform trace`` on the engine in ``refjs.conform.hunting``.
 """

@@ -1,36 +1,47 @@
-"""``refjs conform trace``: whether refjs and a server do the same, in a trace from a file or in many random ones."""
+"""``refjs conform trace``: compares a server with refjs on one saved trace or on many random ones."""
 
 from __future__ import annotations
 
 import argparse
 import json
-import secrets
-import string
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+import msgspec
 from rich.console import Console
 
-from refjs.conform.matching import Json
+from refjs.conform.hunting.check import shrink_all
+from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, restarter
+from refjs.conform.limits import MAX_SEED, whole_number
+from refjs.conform.owned import OwnedServer
+from refjs.conform.redaction import Secrets
 from refjs.conform.traces import trace
-from refjs.conform.traces.campaign_command import run_campaign
-from refjs.conform.traces.run import Finding, Judge, TraceVerdict, generate, steady
-from refjs.conform.traces.shrink import shrink
-from refjs.conform.traces.trace import Trace
+from refjs.conform.traces.campaign import Campaign, Source
+from refjs.conform.traces.consumer_traces import consumer_trace
+from refjs.conform.traces.mixed_traces import mixed_trace
+from refjs.conform.traces.restart_traces import restart_trace
+from refjs.conform.traces.run import Finding
+from refjs.conform.traces.stream_traces import stream_trace
+from refjs.conform.traces.trace import TraceError, has_restarts
+from refjs.terminal import Progress
 
 if TYPE_CHECKING:
     SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (it has no other name)
 
 SAME: Final = 0
 DIFFERENT: Final = 1
+INTERRUPTED: Final = 4
 
-_CHUNK: Final = 60
-_SHOWN: Final = 5
-_LETTERS: Final = string.ascii_lowercase
-_EXAMPLES: Final = """
+_MAX_TRACES: Final = 1_000_000
+_MAX_JOBS: Final = 64
+_SHRUNK: Final = 5
+"""How many kinds of difference are shrunk.  Any others are printed as they were found."""
+_EXAMPLES: Final = f"""
 examples:
   refjs conform trace found.json --against nats://127.0.0.1:4222
   refjs conform trace --random 1000 --seed 7 --against nats://127.0.0.1:4222 --json summary.json
@@ -38,88 +49,95 @@ examples:
   refjs conform trace --consumers 20000 --state run.json --against nats://127.0.0.1:4222
   refjs conform trace --consumers 500 --restarts 'nats-server -js -sd store -p 4333' --against nats://127.0.0.1:4333
 
+limits:
+  at most {_MAX_TRACES:,} traces and {_MAX_JOBS} jobs; a seed has at most 64 bits
+
 exit codes:
-  0  refjs and the server do the same
-  1  they differ; the difference is printed, and can be tried again from a file
-  2  wrong usage, or a file that holds no trace
-  3  the server cannot be reached or does not speak NATS
-  4  interrupted; with --state the same command goes on
+  0  no difference was confirmed
+  1  the server differs from refjs; each difference is printed as a trace that you can save and replay
+  2  usage error, or an invalid trace or state file
+  3  the server is unreachable or is not a NATS server
+  4  interrupted; with --state, the same command resumes the run
 """
+_RESTARTS_HELP: Final = (
+    "start the server with COMMAND, which must use an empty store. With --consumers, each trace restarts the server"
+    " once or twice: bit 0 of the seed makes the first restart a kill, and bit 1 the second. With FILE, the trace's own"
+    " restart steps are carried out"
+)
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add ``trace``; the parsed result is for ``run``."""
+    """Add ``trace``; pass the parsed arguments to ``run``."""
     parser = subparsers.add_parser(
         "trace",
-        help="do the same on refjs and on a server, and compare",
-        description="Play traces on refjs in virtual time and on a server in real time, and compare what they do.",
+        help="play the same traces on refjs and on a server, and compare the replies",
+        description="Play traces on refjs in virtual time and on a server in real time, and compare the replies.",
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
+    count, jobs, seed = whole_number(0, _MAX_TRACES), whole_number(1, _MAX_JOBS), whole_number(-MAX_SEED, MAX_SEED)
     what = parser.add_mutually_exclusive_group(required=True)
-    what.add_argument("file", nargs="?", type=Path, metavar="FILE", help="a trace, as a difference is printed")
-    what.add_argument("--random", type=int, metavar="N", help="N random traces")
-    what.add_argument("--streams", type=int, metavar="N", help="N random traces of the stream API")
-    what.add_argument("--consumers", type=int, metavar="N", help="N random traces of consumers")
-    parser.add_argument("--state", type=Path, metavar="FILE", help="where a long run stands, to go on")
-    parser.add_argument("--jobs", type=int, default=1, metavar="N", help="with --streams: so many processes at a time")
-    parser.add_argument(
-        "--restarts",
-        metavar="COMMAND",
-        help="with --consumers: traces in which the server restarts; it is run by COMMAND, on an empty store; killed"
-        " the first time where the lowest bit of the seed is set, the second time where the next one is",
-    )
-    parser.add_argument("--against", required=True, metavar="URL", help="the server: nats://host:port")
-    parser.add_argument("--seed", type=int, default=1, metavar="S", help="which random traces (default: %(default)s)")
+    what.add_argument("file", nargs="?", type=Path, metavar="FILE", help="replay a trace that an earlier run printed")
+    what.add_argument("--random", type=count, metavar="N", help="play N random traces that mix streams and consumers")
+    what.add_argument("--streams", type=count, metavar="N", help="play N random traces of the stream API")
+    what.add_argument("--consumers", type=count, metavar="N", help="play N random traces of consumers")
+    parser.add_argument("--against", required=True, metavar="URL", help="the server: nats://[user:password@]host:port")
+    parser.add_argument("--state", type=Path, metavar="FILE", help="save progress in FILE, and resume from it")
+    parser.add_argument("--jobs", type=jobs, default=1, metavar="N", help="use N processes (ignored with --restarts)")
+    parser.add_argument("--restarts", metavar="COMMAND", help=_RESTARTS_HELP)
+    parser.add_argument("--seed", type=seed, default=1, metavar="S", help="the random seed (default: %(default)s)")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write a summary as JSON")
-    parser.add_argument("--no-shrink", action="store_true", help="print the differences as they were found")
+    parser.add_argument("--no-shrink", action="store_true", help="print differences without shrinking their traces")
 
 
 def run(args: argparse.Namespace, console: Console) -> int:
-    """Carry out a parsed ``refjs conform trace`` and return the exit code.
+    """Run a parsed ``refjs conform trace`` and return the exit code.
 
-    Raises ``TraceError`` where the file holds no trace, ``TargetError`` where the server cannot be reached.
+    Raises ``TraceError`` for invalid input, and ``TargetError`` if the server cannot be reached.
     """
-    if args.streams is not None or args.consumers is not None:
-        return run_campaign(args, console, describe)
-    salt = "".join(secrets.choice(_LETTERS) for _ in range(2))
-    judge = Judge(args.against, salt)
+    source, count = _source(args)
+    began, target = time.monotonic(), Target(args.against, at_first=100)
+    campaign = Campaign(source, args.seed, None if args.file else args.state)
     if args.file is not None:
-        candidates: Sequence[Trace] = [trace.read(args.file)]
-    else:
-        candidates = [each for each in generate(args.random, args.seed) if steady(each)]
-        console.print(f"{len(candidates)} of {args.random} traces do not depend on milliseconds.", highlight=False)
-    began = time.monotonic()
-    verdicts = _judge(judge, candidates, console)
-    findings = _distinct([verdict.finding for verdict in verdicts if verdict.finding is not None])
-    shown = findings[:_SHOWN]
-    if not args.no_shrink and args.file is None:
-        shown = [shrink(finding, judge) for finding in shown]
-    return _tell(args, console, _summary(verdicts, findings, time.monotonic() - began), shown)
+        target = target._replace(factors=UNSTRETCHED)
+    found, interrupted = None, False
+    try:
+        with ExitStack() as stack, Progress("Playing traces", count) as progress:
+            if args.restarts is not None:
+                server = stack.enter_context(OwnedServer(args.restarts, args.against))
+                target = target._replace(restart=restarter(server))
+            campaign.run(target, count, progress, jobs=1 if args.restarts or args.file else args.jobs)
+            found = _distinct(campaign.findings)
+            if found and not args.no_shrink and args.file is None:
+                progress.update(description="Shrinking the differences")
+                found[:_SHRUNK] = shrink_all(target, found[:_SHRUNK])
+    except KeyboardInterrupt:
+        interrupted = True
+    _report(args, console, campaign, found or _distinct(campaign.findings), time.monotonic() - began)
+    if interrupted:
+        console.print(f"Interrupted.{' Run the same command again to resume.' if args.state else ''}")
+        return INTERRUPTED
+    return DIFFERENT if campaign.state.different else SAME
 
 
-def _tell(args: argparse.Namespace, console: Console, summary: Mapping[str, Json], found: Sequence[Finding]) -> int:
-    """Print the first differences of those ``found`` and the summary, write all as JSON, and return the exit code."""
-    for finding in found[:_SHOWN]:
-        console.print(describe(finding), highlight=False, markup=False, soft_wrap=True)
-    console.print(", ".join(f"{name} {value}" for name, value in summary.items() if name != "kinds"), highlight=False)
-    if args.json is not None:
-        details = [{"trace": json.loads(trace.encode(each.trace)), **each.mismatch._asdict()} for each in found]
-        args.json.write_text(json.dumps({**summary, "seed": args.seed, "differences": details}, indent=2) + "\n")
-    return DIFFERENT if found else SAME
-
-
-def _judge(judge: Judge, candidates: Sequence[Trace], console: Console) -> list[TraceVerdict]:
-    verdicts: list[TraceVerdict] = []
-    for at in range(0, len(candidates), _CHUNK):
-        verdicts += judge.judge(candidates[at : at + _CHUNK])
-        different = sum(verdict.finding is not None for verdict in verdicts)
-        console.print(f"{len(verdicts)} of {len(candidates)} played, {different} differ", highlight=False)
-    return verdicts
+def _source(args: argparse.Namespace) -> tuple[Source, int]:
+    """Return the function that produces each trace, and the number of traces."""
+    if args.file is not None:
+        saved = trace.read(args.file)
+        if has_restarts(saved) and args.restarts is None:
+            raise TraceError(f"{args.file} restarts the server: pass the command that starts it with --restarts.")
+        return lambda _: saved, 1
+    if args.consumers is not None:
+        return partial(consumer_trace if args.restarts is None else restart_trace, args.seed), args.consumers
+    if args.restarts is not None:
+        raise TraceError("--restarts works only with --consumers or a trace file.")
+    if args.streams is not None:
+        return partial(stream_trace, args.seed), args.streams
+    return partial(mixed_trace, args.seed), args.random
 
 
 def _distinct(findings: Sequence[Finding]) -> list[Finding]:
-    """Return the smallest finding of each kind, the most frequent kind first."""
+    """Return the shortest finding of each kind, the most frequent kind first."""
     count = Counter(finding.mismatch.kind for finding in findings)
     smallest: dict[str, Finding] = {}
     for finding in sorted(findings, key=lambda found: len(found.trace.steps)):
@@ -127,29 +145,37 @@ def _distinct(findings: Sequence[Finding]) -> list[Finding]:
     return [smallest[kind] for kind, _ in count.most_common()]
 
 
-def _summary(verdicts: Sequence[TraceVerdict], findings: Sequence[Finding], seconds: float) -> Mapping[str, Json]:
-    return {
-        "played": len(verdicts),
-        "same": sum(verdict.told and verdict.finding is None for verdict in verdicts),
-        "different": sum(verdict.finding is not None for verdict in verdicts),
-        "untold": sum(not verdict.told for verdict in verdicts),
-        "kinds": [finding.mismatch.kind for finding in findings],
-        "seconds": round(seconds, 1),
-    }
+def _report(
+    args: argparse.Namespace, console: Console, campaign: Campaign, found: Sequence[Finding], seconds: float
+) -> None:
+    state, secrets = campaign.state, Secrets.of(args.against, args.restarts)
+    for finding in found:
+        console.print(secrets.redact(describe(finding)), soft_wrap=True)
+    console.print(f"Traces: {state}.", soft_wrap=True)
+    if args.json is not None:
+        summary = msgspec.structs.asdict(state)
+        if args.streams is None and args.consumers is None:
+            summary["different"] = len(state.different)  # the other two modes list the trace numbers
+        summary["seconds"] = round(seconds, 1)
+        summary["kinds"] = [each.mismatch.kind for each in found]
+        summary["differences"] = [
+            {"trace": msgspec.to_builtins(each.trace), **each.mismatch._asdict()} for each in found
+        ]
+        args.json.write_text(json.dumps(secrets.redact_json(summary), indent=2) + "\n")
 
 
 def describe(finding: Finding) -> str:
-    """Return a finding as a report: the trace as JSON, ready to be saved and tried again, and where it differs."""
+    """Return a report of ``finding``: its trace as JSON, ready to save and replay, and the first difference."""
     lane, place, ours, theirs = finding.mismatch
     return "\n".join(
         [
-            "The servers differ in this trace (save it and try again: refjs conform trace FILE --against URL):",
+            "The server differs from refjs in this trace (replay it with: refjs conform trace FILE --against URL):",
             trace.encode(finding.trace).rstrip(),
-            f"on lane {lane} at {place or 'all of it'}:",
-            f"  refjs:      {json.dumps(ours)}",
-            f"  the server: {json.dumps(theirs)}",
-            "all that came on that lane:",
-            f"  refjs:      {json.dumps(finding.ours.get(lane, []))}",
-            f"  the server: {json.dumps(finding.theirs.get(lane, []))}",
+            f"First difference, on lane {lane}{place and f' at {place}'}:",
+            f"  refjs:  {json.dumps(ours)}",
+            f"  server: {json.dumps(theirs)}",
+            "All messages on that lane:",
+            f"  refjs:  {json.dumps(finding.ours.get(lane, []))}",
+            f"  server: {json.dumps(finding.theirs.get(lane, []))}",
         ]
     )

@@ -8,16 +8,14 @@ left out here, each with its reason in docs/divergences.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from random import Random
-from typing import Final, TypeAlias, final
+from collections.abc import Callable, Sequence
+from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.trace import Ack, Confirm, Request, Step, Subscribe, Trace, Unsubscribe
+from refjs.conform.traces.builder import Object
+from refjs.conform.traces.draft import Choices, Draft
+from refjs.conform.traces.trace import Trace
 from refjs.types.units import MILLISECOND
-
-Object: TypeAlias = dict[str, Json]
-Choices: TypeAlias = Mapping[str, Sequence[Json]]
 
 _PACE: Final = 30
 _SETTLE: Final = 250
@@ -77,17 +75,19 @@ ACKS: Final = (
 )
 
 
-@final
-class _Draft:
-    """A trace being written."""
+class ConsumerDraft(Draft):
+    """A random trace with one stream and its consumers, while it is being generated."""
 
-    def __init__(self, chance: Random) -> None:
-        self.chance = chance
-        self.steps: list[Step] = []
-        self.now = 0
-        self.removes = chance.random() < 0.5  # noqa: PLR2004 - other traces let everything in the stream
-        self.retention = chance.choice(("limits", "limits", "limits", "interest", "workqueue"))
-        self.configs: dict[str, Object] = {}
+    def __init__(self, seed: int, number: int) -> None:
+        super().__init__(seed, number, _PACE, _SETTLE)
+        self.removes = self.happens(0.5)
+        """Whether messages may be removed anywhere in the stream."""
+        self.trims = self.removes
+        """Whether the oldest messages may be removed."""
+        self.retention = self.chance.choice(("limits", "limits", "limits", "interest", "workqueue"))
+        self.frozen: Sequence[str] = _KEPT
+        """The fields that no consumer update may change."""
+        self.consumers: dict[str, Object] = {}
         self.kept: dict[str, Object] = {}
         """What stays as it was first in each consumer's configuration."""
         self.asked: list[tuple[str, Object]] = []
@@ -103,28 +103,8 @@ class _Draft:
         self.paused: dict[str, int] = {}
         """Until when, at most."""
 
-    def some(self, choices: Choices, most: int) -> Object:
-        """Choose at most ``most`` members and a value for each."""
-        names = self.chance.sample(list(choices), min(self.chance.randint(0, most), len(choices)))
-        return {name: self.chance.choice(choices[name]) for name in names}
-
-    def rarely(self) -> bool:
-        return self.chance.random() < 0.1  # noqa: PLR2004
-
-    def lane(self, kind: str) -> str:
-        return f"{kind}{len(self.steps)}"
-
-    def add(self, step: Step) -> None:
-        self.steps.append(step)
-        self.now += _PACE
-
-    def ask(self, kind: str, endpoint: str, body: Json = None, text: str = "") -> str:
-        lane = self.lane(kind)
-        self.add(Request(at=self.now, lane=lane, subject=f"$JS.API.{endpoint}", json=body, text=text))
-        return lane
-
     def consumer(self) -> str:
-        return self.chance.choice(list(self.configs) or _NAMES)
+        return self.chance.choice(list(self.consumers) or _NAMES)
 
     def may_have(self, name: str, key: str, value: Json = None) -> bool:
         """Tell whether the consumer may be configured with ``key``, and with that ``value`` if there is one."""
@@ -136,60 +116,62 @@ class _Draft:
 # -- the stream
 
 
-def _create_stream(draft: _Draft) -> None:
+def _create_stream(draft: ConsumerDraft) -> None:
     config: Object = {"name": "%S", "subjects": ["%.>"], "storage": "memory", "retention": draft.retention}
     if draft.removes:
         config.update(draft.some({"max_msgs": (3, 5), "max_msgs_per_subject": (2,)}, 1))
-    draft.ask("create", "STREAM.CREATE.%S", config)
+    draft.ask("STREAM.CREATE.%S", config, "create")
 
 
-def _publish(draft: _Draft) -> None:
+def _publish(draft: ConsumerDraft) -> None:
     for _ in range(draft.chance.choice((1, 1, 2, 3))):
         headers = {"X": "y"} if draft.rarely() else {}
         text = draft.chance.choice(("x", "", "a longer message, of 36 characters.."))
-        draft.add(Request(at=draft.now, subject=draft.chance.choice(_SUBJECTS), headers=headers, text=text))
+        draft.publish(draft.chance.choice(_SUBJECTS), text, "", headers=headers)
         draft.published += 1
 
 
-def _remove(draft: _Draft) -> None:
+def _remove(draft: ConsumerDraft) -> None:
     if not draft.removes:
         return
-    if draft.chance.random() < 0.6:  # noqa: PLR2004
-        draft.ask("remove", "STREAM.MSG.DELETE.%S", {"seq": draft.chance.randint(1, 6)})
+    if draft.happens(0.6):
+        draft.ask("STREAM.MSG.DELETE.%S", {"seq": draft.chance.randint(1, 6)}, "remove")
     elif not any("max_ack_pending" in config for _, config in draft.asked):  # no waiting request would learn of it
-        draft.ask("purge", "STREAM.PURGE.%S")  # what is left by a purge moves ack floors in odd ways
+        draft.ask("STREAM.PURGE.%S", kind="purge")  # what is left by a purge moves ack floors in odd ways
 
 
-def _stream_info(draft: _Draft) -> None:
-    draft.ask("stream", "STREAM.INFO.%S", {"deleted_details": True})
+def _stream_info(draft: ConsumerDraft) -> None:
+    draft.ask("STREAM.INFO.%S", {"deleted_details": True}, "stream")
 
 
 # -- consumers
 
 
-def _create(draft: _Draft) -> None:
+def _create(draft: ConsumerDraft) -> None:
     name = draft.chance.choice(_NAMES)
     config: Object = {"ack_policy": draft.chance.choice(("explicit", "explicit", "explicit", "all", "none"))}
     config.update(draft.some(CONFIG, 4))
     kind = draft.chance.random()
     if kind < 0.25:  # noqa: PLR2004
         config.update(draft.some(PUSH, 2), deliver_subject=f"%d.{name}")
-        if draft.chance.random() < 0.3:  # noqa: PLR2004
+        if draft.happens(0.3):
             config["ack_policy"] = "flow_control"
     elif kind < 0.6:  # noqa: PLR2004
         config.update(priority_policy=draft.chance.choice(list(PRIORITIES)), priority_groups=["g", "h"])
         config["priority_timeout"] = draft.chance.choice(_ms(262, 532))
-    draft.configs[name] = config
-    _put(draft, name)
+    draft.consumers[name] = config
+    put_consumer(draft, name)
     if "deliver_subject" in config:
-        _subscribe(draft)
+        subscribe(draft)
 
 
-def _mend(draft: _Draft, config: Object) -> None:
+def _mend(draft: ConsumerDraft, config: Object) -> None:
     """Make most configurations acceptable, and none that suffers from a fault of nats-server."""
     policy = config.get("deliver_policy")
     if draft.removes and (policy == "last_per_subject" or config["ack_policy"] in ("all", "flow_control")):
         config.update(deliver_policy="all", ack_policy="explicit")
+    if draft.trims and policy == "last_per_subject":
+        config["deliver_policy"] = "all"
     if draft.retention == "workqueue" and not draft.rarely():
         config.update(deliver_policy="all", ack_policy="explicit")
     if _loses(config):
@@ -231,13 +213,14 @@ def _mend_push(config: Object) -> None:
         config.setdefault("idle_heartbeat", 350 * MILLISECOND)
 
 
-def _put(draft: _Draft, name: str) -> None:
-    _mend(draft, draft.configs[name])
-    config = {**draft.configs[name], "durable_name": name}
+def put_consumer(draft: ConsumerDraft, name: str) -> None:
+    """Send the current configuration of consumer ``name``, as a creation or an update."""
+    _mend(draft, draft.consumers[name])
+    config = {**draft.consumers[name], "durable_name": name}
     if config.get("priority_policy") == "pinned_client":
         draft.pinned.add(name)
-    kept = draft.kept.setdefault(name, {key: config[key] for key in _KEPT if key in config})
-    config = {**{key: value for key, value in config.items() if key not in _KEPT and key not in kept}, **kept}
+    kept = draft.kept.setdefault(name, {key: config[key] for key in draft.frozen if key in config})
+    config = {**{key: value for key, value in config.items() if key not in draft.frozen and key not in kept}, **kept}
     if _loses(config):  # with what it kept
         config["deliver_policy"] = "all"
         config.pop("opt_start_time", None)
@@ -246,144 +229,149 @@ def _put(draft: _Draft, name: str) -> None:
     if "filter_subject" in config:
         subject += f".{config['filter_subject']}"
     action = draft.chance.choice(("", "", "", "create", "update"))
-    draft.ask("consumer", subject, {"stream_name": "%S", "config": config, "action": action})
+    draft.ask(subject, {"stream_name": "%S", "config": config, "action": action}, "consumer")
 
 
-def _update(draft: _Draft) -> None:
+def update_consumer(draft: ConsumerDraft) -> None:
+    """Change up to two fields of a consumer."""
     name = draft.consumer()
-    if name in draft.configs:
+    if name in draft.consumers:
         changes = draft.some(CONFIG, 2)
         if not draft.rarely():
             changes = {key: value for key, value in changes.items() if key not in ("deliver_policy", "max_waiting")}
-        draft.configs[name] = {**draft.configs[name], **changes}
-        _put(draft, name)
+        draft.consumers[name] = {**draft.consumers[name], **changes}
+        put_consumer(draft, name)
 
 
-def _delete(draft: _Draft) -> None:
+def delete_consumer(draft: ConsumerDraft) -> None:
+    """Delete a consumer."""
     name = draft.consumer()
     if draft.paused.get(name, -1) >= draft.now or name in draft.pinned:
         return  # it would be said to go on, or to be unpinned, when it is gone
-    draft.ask("drop", f"CONSUMER.DELETE.%S.{name}")
+    draft.ask(f"CONSUMER.DELETE.%S.{name}", kind="drop")
 
 
-def _info(draft: _Draft) -> None:
-    draft.ask("info", f"CONSUMER.INFO.%S.{draft.consumer()}")
+def consumer_info(draft: ConsumerDraft) -> None:
+    """Request the info of a consumer."""
+    draft.ask(f"CONSUMER.INFO.%S.{draft.consumer()}", kind="info")
 
 
-def _reset(draft: _Draft) -> None:
+def _reset(draft: ConsumerDraft) -> None:
     body: Json = draft.chance.choice((None, None, {"seq": draft.chance.randint(1, draft.published + 1)}))
     name = draft.consumer()
     if body is None and name in draft.restarted and (draft.removes or draft.retention != "limits"):
         body = {"seq": 1}  # else it may begin behind what was settled and removed before the reset before
-    if name in draft.configs and not draft.may_have(name, "deliver_policy", "last_per_subject"):
+    if name in draft.consumers and not draft.may_have(name, "deliver_policy", "last_per_subject"):
         draft.restarted.add(name)
-        draft.ask("reset", f"CONSUMER.RESET.%S.{name}", body)
+        draft.ask(f"CONSUMER.RESET.%S.{name}", body, "reset")
 
 
-def _pause(draft: _Draft) -> None:
+def _pause(draft: ConsumerDraft) -> None:
     until = draft.now + draft.chance.choice((172, 322, 502))
     name = draft.consumer()
     draft.paused[name] = until
-    draft.ask("pause", f"CONSUMER.PAUSE.%S.{name}", {"pause_until": f"{{@{until}}}"})
+    draft.ask(f"CONSUMER.PAUSE.%S.{name}", {"pause_until": f"{{@{until}}}"}, "pause")
 
 
-def _unpin(draft: _Draft) -> None:
-    draft.ask("unpin", f"CONSUMER.UNPIN.%S.{draft.consumer()}", {"group": draft.chance.choice(_GROUPS)})
+def _unpin(draft: ConsumerDraft) -> None:
+    draft.ask(f"CONSUMER.UNPIN.%S.{draft.consumer()}", {"group": draft.chance.choice(_GROUPS)}, "unpin")
 
 
 # -- delivery
 
 
-def _pull(draft: _Draft) -> None:
+def pull(draft: ConsumerDraft) -> None:
+    """Send a pull request."""
     name = draft.consumer()
     body = draft.some(PULL, 3)
     body["batch"] = draft.chance.choice((1, 1, 2, 3, 5))
-    policy = draft.configs.get(name, {}).get("priority_policy")
+    policy = draft.consumers.get(name, {}).get("priority_policy")
     if policy is not None and not draft.rarely():
         wish = draft.chance.choice(PRIORITIES[str(policy)])
         assert isinstance(wish, dict)
         body.update(wish, group=draft.chance.choice(_GROUPS))
         if policy == "overflow" and wish:
-            draft.kept[name] |= {key: draft.configs[name][key] for key in _GROUPED}
+            draft.kept[name] |= {key: draft.consumers[name][key] for key in _GROUPED}
     text = draft.chance.choice(("", "1", "3")) if draft.rarely() else None
     loses = draft.may_have(name, "deliver_policy", "last_per_subject")
     if loses:  # a message that is too large for the request (CON-POS-006)
         body.pop("max_bytes", None)
-    lane = draft.ask("pull", f"CONSUMER.MSG.NEXT.%S.{name}", None if text is not None else body, text or "")
+    lane = draft.ask(f"CONSUMER.MSG.NEXT.%S.{name}", None if text is not None else body, "pull", text=text or "")
     if not loses and name not in draft.pinned:  # with the client that leaves, or that client is pinned
         draft.pulls.append(lane)
 
 
-def _ack(draft: _Draft) -> None:
+def ack(draft: ConsumerDraft) -> None:
+    """Acknowledge a delivery, with any kind of acknowledgement."""
     text, name = draft.chance.choice(ACKS), draft.consumer()
-    lane = draft.lane("ack") if text.startswith("+NXT") or draft.chance.random() < 0.5 else ""  # noqa: PLR2004
+    confirmed = text.startswith("+NXT") or draft.happens(0.5)
     nth = draft.chance.randint(-3, 2)
     if name in draft.restarted and draft.may_have(name, "ack_policy", "all"):
         return  # an ack from before a reset would count for what was not delivered yet
-    draft.add(Ack(at=draft.now, lane=lane, consumer=f"%S.{name}", nth=nth, text=text))
+    draft.ack(f"%S.{name}", nth, text, confirmed=confirmed)
 
 
-def _subscribe(draft: _Draft) -> None:
-    names = [name for name, config in draft.configs.items() if "deliver_subject" in config]
+def subscribe(draft: ConsumerDraft) -> None:
+    """Subscribe to the deliver subject of a push consumer."""
+    names = [name for name, config in draft.consumers.items() if "deliver_subject" in config]
     if not names:
         return
     name = draft.chance.choice(names)
-    queue = "g" if "deliver_group" in draft.configs[name] and name not in draft.grouped else ""
+    queue = "g" if "deliver_group" in draft.consumers[name] and name not in draft.grouped else ""
     if queue:
         draft.grouped.add(name)  # which member of a group gets a message is chance
-    lane = draft.lane("sub")
-    draft.pushes.append(lane)
-    draft.add(Subscribe(at=draft.now, lane=lane, subject=f"%d.{name}", queue=queue))
+    draft.pushes.append(draft.subscribe(f"%d.{name}", queue))
 
 
-def _confirm(draft: _Draft) -> None:
+def _confirm(draft: ConsumerDraft) -> None:
     if draft.pushes:
         told = {"Nats-Last-Consumer": "{consumer}", "Nats-Last-Stream": "{stream}"}
-        draft.add(Confirm(at=draft.now, lane=draft.chance.choice(draft.pushes), headers=told))
+        draft.confirm(draft.chance.choice(draft.pushes), told)
 
 
-def _unsubscribe(draft: _Draft) -> None:
+def unsubscribe(draft: ConsumerDraft) -> None:
+    """Leave a pull request or a push subscription."""
     lanes = draft.pulls + draft.pushes
     if lanes:
-        draft.add(Unsubscribe(at=draft.now, lane=draft.chance.choice(lanes)))
+        draft.unsubscribe(draft.chance.choice(lanes))
 
 
-def _pass_time(draft: _Draft) -> None:
-    draft.now += draft.chance.choice(_GAPS)
+def pass_time(draft: ConsumerDraft) -> None:
+    """Wait long enough for some timers to fire."""
+    draft.wait(draft.chance.choice(_GAPS))
 
 
-_WEIGHTS: Final[dict[Callable[[_Draft], None], int]] = {
+_WEIGHTS: Final[dict[Callable[[ConsumerDraft], None], int]] = {
     _publish: 16,
-    _pull: 15,
-    _ack: 14,
-    _info: 7,
-    _pass_time: 9,
+    pull: 15,
+    ack: 14,
+    consumer_info: 7,
+    pass_time: 9,
     _create: 3,
-    _update: 3,
-    _delete: 1,
+    update_consumer: 3,
+    delete_consumer: 1,
     _remove: 4,
     _reset: 2,
     _pause: 1,
     _unpin: 1,
-    _subscribe: 1,
+    subscribe: 1,
     _confirm: 2,
-    _unsubscribe: 1,
+    unsubscribe: 1,
     _stream_info: 1,
 }
 
 
 def consumer_trace(seed: int, number: int) -> Trace:
     """Return the trace ``number`` of ``seed``: a stream with up to two consumers, for about two seconds."""
-    draft = _Draft(Random(f"{seed}/{number}"))  # noqa: S311 - not a secret
+    draft = ConsumerDraft(seed, number)
     _create_stream(draft)
-    draft.add(Subscribe(at=draft.now, lane="any advisory", subject="$JS.EVENT.ADVISORY.CONSUMER.*.%S.*"))
+    draft.subscribe("$JS.EVENT.ADVISORY.CONSUMER.*.%S.*", lane="any advisory")
     if draft.retention != "interest":
         _publish(draft)
     _create(draft)
-    count = draft.chance.randint(8, 26)
-    for action in draft.chance.choices(tuple(_WEIGHTS), tuple(_WEIGHTS.values()), k=count):
+    for action in draft.actions(_WEIGHTS, 8, 26):
         action(draft)
-    for name in draft.configs:
-        draft.ask("info", f"CONSUMER.INFO.%S.{name}")
+    for name in draft.consumers:
+        draft.ask(f"CONSUMER.INFO.%S.{name}", kind="info")
     _stream_info(draft)
-    return Trace(steps=draft.steps, end=draft.now + _SETTLE)
+    return draft.trace()

@@ -1,79 +1,61 @@
-"""A random trace of the stream API while it is being written: its chance, its clock, and what its streams are like."""
+"""``Draft``: a trace builder with a seeded random generator.  Every random trace is written with one.
+
+A random trace depends only on a seed and a number.  The simulator and ``families/recorded.txt`` rely on that, so a
+change to the order or the number of random choices changes their results.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from random import Random
-from typing import Final, TypeAlias, final
+from typing import Self, TypeAlias
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.trace import REST, Request, Step, Trace
+from refjs.conform.traces.builder import Object, TraceBuilder
 
-Object: TypeAlias = dict[str, Json]
 Choices: TypeAlias = Mapping[str, Sequence[Json]]
-
-_TIMED: Final = 0.15
-"""How many traces let time pass, which is what makes a trace slow."""
-_PACE: Final = 12
-"""Ms between two steps."""
-_SETTLE: Final = 60
-"""Ms after the last step, where nothing has to do with time."""
-_SETTLE_TIMED: Final = 400
-_STREAMS: Final = ("%S", "%S", "%S", "%T")
+"""The values that each field may take."""
 
 
-@final
-class Draft:
-    """A trace being written; ``timed`` ones let messages and ids grow old."""
+class Draft(TraceBuilder):
+    """Trace ``number`` of ``seed`` while it is being generated."""
 
-    def __init__(self, chance: Random) -> None:
-        self.chance = chance
-        self.timed = chance.random() < _TIMED
-        self.steps: list[Step] = []
-        self.now = 0
+    def __init__(self, seed: int, number: int, pace: int, settle: int) -> None:
+        super().__init__(pace, settle)
+        self.chance = Random(f"{seed}/{number}")  # noqa: S311 - not a secret
+        self.timed = False
+        """Whether messages and message IDs may expire."""
         self.batch = 0
-        self.streams: Sequence[str] = _STREAMS
-        """The streams that requests are about, each as often as it stands here."""
+        self.streams: Sequence[str] = ("%S", "%S", "%S", "%T")
+        """The streams that requests choose from.  A repeated name is chosen more often."""
         self.gone: dict[str, None] = {}
-        """Streams that were deleted, or are a source no more: nats-server may not begin anew (docs/divergences.md)."""
+        """Streams that were deleted or removed as a source.  nats-server may keep their state (docs/divergences.md)."""
         self.configs: dict[str, Object] = {}
-
-    def trace(self) -> Trace:
-        """Return what was written."""
-        return Trace(steps=self.steps, end=self.now + (_SETTLE_TIMED if self.timed else _SETTLE))
+        """The configuration of each stream."""
 
     def some(self, choices: Choices, most: int) -> Object:
-        """Choose at most ``most`` members and a value for each."""
+        """Choose at most ``most`` fields and a value for each."""
         names = self.chance.sample(list(choices), min(self.chance.randint(0, most), len(choices)))
         return {name: self.chance.choice(choices[name]) for name in names}
 
-    def lane(self, kind: str) -> str:
-        """Return the name of the next step's lane."""
-        return f"{kind}{len(self.steps)}"
-
-    def add(self, step: Step) -> None:
-        """Append a step, and let a moment pass."""
-        self.steps.append(step)
-        self.now += _PACE
-
-    def ask(self, kind: str, endpoint: str, body: Json = None, headers: dict[str, str] | None = None) -> None:
-        """Ask ``$JS.API.<endpoint>``."""
-        subject = f"$JS.API.{endpoint}"
-        self.add(Request(at=self.now, lane=self.lane(kind), subject=subject, headers=headers or {}, json=body))
-
-    def rest(self, stream: str, time: int) -> None:
-        """Wait until ``stream`` has come to rest, which takes refjs less than ``time`` ms."""
-        self.now += time
-        self.ask(REST, f"STREAM.INFO.{stream}", {"subjects_filter": ">", "deleted_details": True})
+    def actions(
+        self, weights: Mapping[Callable[[Self], None], int], least: int, most: int
+    ) -> list[Callable[[Self], None]]:
+        """Choose between ``least`` and ``most`` actions, each in proportion to its weight."""
+        return self.chance.choices(tuple(weights), tuple(weights.values()), k=self.chance.randint(least, most))
 
     def stream(self) -> str:
-        """Choose the stream that a request is about."""
+        """Choose the stream for a request."""
         return self.chance.choice(self.streams)
 
-    def happens(self, chance: float) -> bool:
-        """Toss a coin that falls like this so often."""
-        return self.chance.random() < chance
+    def happens(self, probability: float) -> bool:
+        """Return True with the given probability."""
+        return self.chance.random() < probability
 
     def often(self) -> bool:
-        """Tell whether to do what makes sense, as most of what is sent does."""
+        """Return True nine times out of ten.  Generators use it to keep most requests valid."""
         return self.happens(0.9)
+
+    def rarely(self) -> bool:
+        """Return True one time out of ten."""
+        return self.happens(0.1)

@@ -11,17 +11,13 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final, final
 
-from refjs.conform.link import Link
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import ANY_TIME, Observations, agrees
-from refjs.conform.traces.play import Player, Recording
-from refjs.conform.traces.stage import Performer, Stage
+from refjs.conform.traces.play import Player
+from refjs.conform.traces.stage import Performer
 from refjs.conform.traces.trace import REST, Request, Trace
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
-PATIENCE: Final = 40 * SECOND
-"""How long an answer that refjs gives may take, and until all is at rest: nats-server tries to copy again every ten
-seconds."""
 _GAP_MAX: Final = SECOND
 _GLANCE: Final = 8 * MILLISECOND
 """How often all players are looked at: those that heard nothing may have waited long enough."""
@@ -34,9 +30,7 @@ class Pace(Performer):
     An answer that is ``expected`` is waited for as long as ``patience``; ``silence`` stands for one that is not.
     """
 
-    def __init__(
-        self, trace: Trace, prefix: str, expected: Observations, silence: Nanos, patience: Nanos = PATIENCE
-    ) -> None:
+    def __init__(self, trace: Trace, prefix: str, expected: Observations, silence: Nanos, patience: Nanos) -> None:
         self.player = Player(trace, prefix)
         self._lanes = [step.lane if isinstance(step, Request) else "" for step in trace.steps]
         self._starts = [*(step.at for step in trace.steps), ANY_TIME]
@@ -125,27 +119,3 @@ class Pace(Performer):
 def _times_of(heard: Sequence[Json]) -> list[int]:
     """Return when each message came, in ms; errors have no time, and are not waited for."""
     return sorted(int(str(each["at"])[1:]) for each in heard if isinstance(each, dict))
-
-
-def play_in_steps(  # noqa: PLR0913 - the last two are for those who judge many traces
-    link: Link,
-    traces: Sequence[Trace],
-    prefixes: Sequence[str],
-    expected: Sequence[Observations],
-    silence: int,
-    *,
-    patience: Nanos = PATIENCE,
-    ahead: Nanos = 0,
-) -> list[Recording]:
-    """Play ``traces`` side by side and return what was heard; ``silence``, in ms, stands for an answer not expected.
-
-    One that is expected may take as long as ``patience``; ``ahead`` is how far the server's clock is ahead.
-    """
-    stage = Stage(link, ahead)
-    paces = [Pace(*each, silence * MILLISECOND, patience) for each in zip(traces, prefixes, expected, strict=True)]
-    names = [stage.begin(pace) for pace in paces]
-    recordings: dict[str, Recording] = {}
-    while len(recordings) < len(names):
-        recordings |= stage.turn()
-    stage.clear()
-    return [recordings[name] for name in names]

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conform.traces.draft import Choices, Draft, Object
-from refjs.conform.traces.trace import Request
+from refjs.conform.traces.builder import Object
+from refjs.conform.traces.draft import Choices, Draft
 from refjs.types.units import MILLISECOND, SECOND
 
 _GAPS: Final = (300, 700, 1_100)
@@ -103,11 +103,11 @@ def _config(draft: Draft, name: str) -> Object:
     storage = draft.chance.choice(("memory", "memory", "memory", "file"))
     config: Object = {"subjects": ["%.>"], "storage": storage, **draft.some(choices, 5), "name": name}
     if draft.often():
-        _mend(config)
+        make_valid(config)
     return config
 
 
-def _mend(config: Object) -> None:
+def make_valid(config: Object) -> None:
     """Take out the commonest contradictions: a stream that is not there shows little."""
     if config.get("discard_new_per_subject"):
         config["discard"] = "new"
@@ -142,7 +142,7 @@ def create_stream(draft: Draft) -> None:
     elif name == "%T" and draft.often():
         config["subjects"] = ["t%.>"]
     draft.configs.setdefault(name, config)
-    draft.ask("create", f"STREAM.CREATE.{name}", dict(config), _level(draft))
+    draft.ask(f"STREAM.CREATE.{name}", dict(config), "create", headers=_level(draft))
 
 
 def _level(draft: Draft) -> dict[str, str]:
@@ -160,14 +160,14 @@ def update_stream(draft: Draft) -> None:
         changed.pop(key, None)
     config = {**draft.configs.get(name, {"name": name}), **changed}
     if draft.often():
-        _mend(config)
+        make_valid(config)
         config["storage"] = draft.configs.get(name, {}).get("storage", "memory")
     if config.get("storage") == "file":
         config.pop("max_age", None)
     if "max_age" in config and "subject_delete_marker_ttl" in config:
         config.pop("subject_transform", None)  # markers would go through it (docs/divergences.md)
     draft.configs[name] = config
-    draft.ask("update", f"STREAM.UPDATE.{name}", dict(config), _level(draft))
+    draft.ask(f"STREAM.UPDATE.{name}", dict(config), "update", headers=_level(draft))
 
 
 def publish(draft: Draft) -> None:
@@ -180,8 +180,7 @@ def publish(draft: Draft) -> None:
     if draft.configs.get("%S", {}).get("allow_msg_counter") and draft.often():
         headers, text = {**headers, "Nats-Incr": draft.chance.choice(("1", "+2", "-3", "99999999999999999999"))}, ""
     subject = draft.chance.choice(SUBJECTS)
-    lane = draft.lane("pub") if draft.often() else ""
-    draft.add(Request(at=draft.now, lane=lane, subject=subject, headers=headers, text=text))
+    draft.publish(subject, text, "pub" if draft.often() else "", headers=headers)
 
 
 def publish_schedule(draft: Draft) -> None:
@@ -193,8 +192,7 @@ def publish_schedule(draft: Draft) -> None:
     others = draft.some(SCHEDULED, 2) if draft.happens(0.4) else {}
     others |= draft.some(HEADERS, 1) if draft.happens(0.2) else {}
     headers = pairs | {name: str(value) for name, value in others.items()}
-    subject, text = draft.chance.choice(SUBJECTS), draft.chance.choice(PAYLOADS)
-    draft.add(Request(at=draft.now, lane=draft.lane("schedule"), subject=subject, headers=headers, text=text))
+    draft.publish(draft.chance.choice(SUBJECTS), draft.chance.choice(PAYLOADS), "schedule", headers=headers)
     if headers.get("Nats-Schedule") == PAST:
         draft.rest("%S", _FIRING)
 
@@ -210,27 +208,26 @@ def publish_batch(draft: Draft) -> None:
         if draft.happens(0.3):
             headers.update({name: str(value) for name, value in draft.some(HEADERS, 1).items()})
         if draft.often():
-            subject, text = draft.chance.choice(SUBJECTS), draft.chance.choice(PAYLOADS)
-            draft.add(Request(at=draft.now, lane=draft.lane("batch"), subject=subject, headers=headers, text=text))
+            draft.publish(draft.chance.choice(SUBJECTS), draft.chance.choice(PAYLOADS), "batch", headers=headers)
 
 
 def get_message(draft: Draft) -> None:
     """Ask for a message."""
-    draft.ask("get", f"STREAM.MSG.GET.{draft.stream()}", draft.some(GET, 2) or None)
+    draft.ask(f"STREAM.MSG.GET.{draft.stream()}", draft.some(GET, 2) or None, "get")
 
 
 def direct_get(draft: Draft) -> None:
     """Ask for a message without the envelope of the API."""
     if draft.happens(0.7):
-        draft.ask("direct", f"DIRECT.GET.{draft.stream()}", draft.some(GET, 2) or None)
+        draft.ask(f"DIRECT.GET.{draft.stream()}", draft.some(GET, 2) or None, "direct")
     else:
-        draft.ask("direct", f"DIRECT.GET.{draft.stream()}.{draft.chance.choice(SUBJECTS)}")
+        draft.ask(f"DIRECT.GET.{draft.stream()}.{draft.chance.choice(SUBJECTS)}", kind="direct")
 
 
 def delete_message(draft: Draft) -> None:
     """Delete a message."""
     body: Object = {"seq": draft.chance.randint(0, 6)}
-    draft.ask("remove", f"STREAM.MSG.DELETE.{draft.stream()}", body | draft.some({"no_erase": (True, False)}, 1))
+    draft.ask(f"STREAM.MSG.DELETE.{draft.stream()}", body | draft.some({"no_erase": (True, False)}, 1), "remove")
 
 
 def purge(draft: Draft) -> None:
@@ -239,18 +236,18 @@ def purge(draft: Draft) -> None:
     retentions = [draft.configs.get(each, {}).get("retention") for each in (name, "%S")]
     if "mirror" in draft.configs.get(name, {}) and "interest" in retentions:
         wanted.pop("seq", None)  # nats-server loses count ahead of the origin (docs/divergences.md)
-    draft.ask("purge", f"STREAM.PURGE.{name}", wanted or None)
+    draft.ask(f"STREAM.PURGE.{name}", wanted or None, "purge")
 
 
 def ask_info(draft: Draft) -> None:
     """Ask how a stream is."""
-    draft.ask("info", f"STREAM.INFO.{draft.stream()}", draft.some(INFO, 2) or None)
+    draft.ask(f"STREAM.INFO.{draft.stream()}", draft.some(INFO, 2) or None, "info")
 
 
 def list_streams(draft: Draft) -> None:
     """Ask which streams there are."""
     endpoint = draft.chance.choice(("STREAM.NAMES", "STREAM.LIST"))
-    draft.ask("list", endpoint, {"subject": draft.chance.choice(PATTERNS), **draft.some({"offset": (0, 1, 9)}, 1)})
+    draft.ask(endpoint, {"subject": draft.chance.choice(PATTERNS), **draft.some({"offset": (0, 1, 9)}, 1)}, "list")
 
 
 def delete_stream(draft: Draft) -> None:
@@ -258,10 +255,10 @@ def delete_stream(draft: Draft) -> None:
     name = draft.stream()
     draft.configs.pop(name, None)
     draft.gone[name] = None
-    draft.ask("delete", f"STREAM.DELETE.{name}", draft.chance.choice((None, None, {}, {"a": 1})))
+    draft.ask(f"STREAM.DELETE.{name}", draft.chance.choice((None, None, {}, {"a": 1})), "delete")
 
 
 def pass_time(draft: Draft) -> None:
     """Let messages grow old."""
     if draft.timed:
-        draft.now += draft.chance.choice(_GAPS)
+        draft.wait(draft.chance.choice(_GAPS))

@@ -1,4 +1,4 @@
-"""Random traces of consumers in which the server restarts: those of ``trace_consumers``, interrupted once or twice.
+"""Random traces of consumers in which the server restarts: those of ``consumer_traces``, interrupted once or twice.
 
 All traces of a run share these restarts, and its seed tells which are kills: the lowest bit the first one, the next bit
 the second.

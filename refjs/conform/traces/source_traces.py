@@ -12,8 +12,8 @@ from typing import Final
 
 from refjs.conform.matching import Json
 from refjs.conform.traces import publish_requests as requests
-from refjs.conform.traces.draft import Choices, Draft, Object
-from refjs.conform.traces.trace import Request
+from refjs.conform.traces.builder import Object
+from refjs.conform.traces.draft import Choices, Draft
 
 _COPY: Final = "%C"
 _ORIGINS: Final = ("%S", "%T")
@@ -71,15 +71,15 @@ def write_copies(draft: Draft) -> None:
         storage = draft.chance.choice(("memory", "memory", "file"))
         config = {"name": name, "subjects": _SUBJECTS[name], "storage": storage, "retention": retention}
         draft.configs[name] = {**config, **draft.some(_ORIGIN, 2)}
-        draft.ask("create", f"STREAM.CREATE.{name}", dict(draft.configs[name]))
+        draft.ask(f"STREAM.CREATE.{name}", dict(draft.configs[name]), "create")
     for _ in range(draft.chance.choice((0, 0, 2, 5))):
         requests.publish(draft)
     _create(draft)
-    for action in draft.chance.choices(_ACTIONS, tuple(_WEIGHTS.values()), k=draft.chance.randint(4, 16)):
+    for action in draft.actions(_WEIGHTS, 4, 16):
         action(draft)
         _rest(draft)
     for seq in range(1, 5):
-        draft.ask("get", f"STREAM.MSG.GET.{_COPY}", {"seq": seq})
+        draft.ask(f"STREAM.MSG.GET.{_COPY}", {"seq": seq}, "get")
 
 
 def _rest(draft: Draft) -> None:
@@ -93,7 +93,7 @@ def _create(draft: Draft) -> None:
     """Create the stream that copies, or ask for it again."""
     if _COPY not in draft.configs:
         draft.configs[_COPY] = _config(draft)
-    draft.ask("create", f"STREAM.CREATE.{_COPY}", dict(draft.configs[_COPY]))
+    draft.ask(f"STREAM.CREATE.{_COPY}", dict(draft.configs[_COPY]), "create")
     _rest(draft)
 
 
@@ -139,14 +139,14 @@ def _update(draft: Draft) -> None:
         config.pop("mirror_direct", None)
         config["subjects"] = ["o%.>"]
     draft.configs[_COPY] = config
-    draft.ask("update", f"STREAM.UPDATE.{_COPY}", config)
+    draft.ask(f"STREAM.UPDATE.{_COPY}", config, "update")
 
 
 def _delete(draft: Draft) -> None:
     """Delete the copy, and make another one."""
     draft.configs.pop(_COPY, None)
     draft.gone[_COPY] = None
-    draft.ask("delete", f"STREAM.DELETE.{_COPY}")
+    draft.ask(f"STREAM.DELETE.{_COPY}", kind="delete")
     if draft.configs["%S"]["retention"] != "limits":
         draft.rest("%S", _TOLD)
     _create(draft)
@@ -154,9 +154,7 @@ def _delete(draft: Draft) -> None:
 
 def _publish_own(draft: Draft) -> None:
     """Publish to the second origin, or to the subjects of the copy."""
-    subject = draft.chance.choice(("t%.a", "o%.a"))
-    text = draft.chance.choice(requests.PAYLOADS)
-    draft.add(Request(at=draft.now, lane=draft.lane("pub"), subject=subject, text=text))
+    draft.publish(draft.chance.choice(("t%.a", "o%.a")), draft.chance.choice(requests.PAYLOADS), "pub")
 
 
 _WEIGHTS: Final[dict[Callable[[Draft], None], int]] = {
@@ -171,4 +169,3 @@ _WEIGHTS: Final[dict[Callable[[Draft], None], int]] = {
     _update: 3,
     _delete: 1,
 }
-_ACTIONS: Final = tuple(_WEIGHTS)

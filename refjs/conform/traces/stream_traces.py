@@ -1,24 +1,22 @@
-"""Random traces of the stream API and of everything that a publisher may say in headers.
-
-A trace is a function of a seed and its number, so that a run can be taken up again anywhere, and any trace told from
-any other by two numbers.
-"""
+"""Random traces of the stream API, and of every header that a publisher can send."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from random import Random
 from typing import Final
 
 from refjs.conform.matching import Json
 from refjs.conform.traces import publish_requests as requests
 from refjs.conform.traces.draft import Draft
 from refjs.conform.traces.source_traces import write_copies
-from refjs.conform.traces.trace import Request, Subscribe, Trace
+from refjs.conform.traces.trace import Request, Trace
 from refjs.types.units import SECOND
 
 _LONG: Final = 60 * SECOND
 """No trace lasts so long."""
+_TIMED: Final = 0.15
+"""The share of traces that let time pass.  These take longest to play."""
+_SETTLE_TIMED: Final = 400
 _COPYING: Final = 0.12
 """How many traces are about a stream that copies others."""
 _WEIGHTS: Final[dict[Callable[[Draft], None], int]] = {
@@ -35,27 +33,24 @@ _WEIGHTS: Final[dict[Callable[[Draft], None], int]] = {
     requests.delete_stream: 1,
     requests.pass_time: 3,
 }
-_ACTIONS: Final = tuple(_WEIGHTS)
 
 
 def stream_trace(seed: int, number: int) -> Trace:
     """Return the trace ``number`` of ``seed``: up to three streams, and what is done to them."""
-    draft = Draft(Random(f"{seed}/{number}"))  # noqa: S311 - not a secret
-    draft.add(Subscribe(at=0, lane="republished", subject="r%.>"))
+    draft = Draft(seed, number, pace=12, settle=60)
+    draft.timed = draft.happens(_TIMED)
+    draft.subscribe("r%.>", lane="republished")
     if draft.happens(_COPYING):
         write_copies(draft)
     else:
-        _write_any(draft)
+        requests.create_stream(draft)
+        for action in draft.actions(_WEIGHTS, 4, 24):
+            action(draft)
+        for name in ("%S", "%T"):
+            draft.look(name, "info")
+    if draft.timed:
+        draft.settle = _SETTLE_TIMED
     return draft.trace()
-
-
-def _write_any(draft: Draft) -> None:
-    """Write whatever may be asked of two streams."""
-    requests.create_stream(draft)
-    for action in draft.chance.choices(_ACTIONS, tuple(_WEIGHTS.values()), k=draft.chance.randint(4, 24)):
-        action(draft)
-    for name in ("%S", "%T"):
-        draft.ask("info", f"STREAM.INFO.{name}", {"subjects_filter": ">", "deleted_details": True})
 
 
 def depends_on_time(trace: Trace) -> bool:

@@ -127,10 +127,10 @@ def decode(data: bytes | str, name: str = "the trace") -> Trace:
     try:
         trace = msgspec.json.decode(data, type=Trace)
     except (msgspec.DecodeError, RecursionError) as error:
-        raise TraceError(f"{name} holds no trace: {error}.") from error
+        raise TraceError(f"{name} is not a valid trace: {error}.") from error
     times = [step.at for step in trace.steps]
     if times != sorted(times):
-        raise TraceError(f"{name} holds no trace: its steps are not in the order of their times.")
+        raise TraceError(f"{name} is not a valid trace: its steps must be sorted by time.")
     return trace
 
 

@@ -6,14 +6,14 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.script import Script
 from refjs.types.units import MILLISECOND
+from tests.support.stream_scenario import Scenario
 
 
 class Case(NamedTuple):
     """One script."""
 
-    write: Callable[[], Script]
+    write: Callable[[], Scenario]
     requirements: tuple[str, ...]
 
     @property
@@ -26,16 +26,16 @@ def _ms(time: int) -> int:
     return time * MILLISECOND
 
 
-def _grouped(policy: str, timeout: int = 0, ack_wait: int = 30_000) -> Script:
+def _grouped(policy: str, timeout: int = 0, ack_wait: int = 30_000) -> Scenario:
     """Begin with a consumer that has one priority group."""
-    script = Script()
+    script = Scenario()
     script.consumer(
         priority_policy=policy, priority_groups=["g"], priority_timeout=_ms(timeout), ack_wait=_ms(ack_wait)
     )
     return script
 
 
-def _ask(script: Script, lane: str, batch: int = 1, **body: Json) -> None:
+def _ask(script: Scenario, lane: str, batch: int = 1, **body: Json) -> None:
     """Ask for messages as a member of the group."""
     script.pull(lane, "C", {"batch": batch, "group": "g", "expires": _ms(1500), **body})
 
@@ -43,7 +43,7 @@ def _ask(script: Script, lane: str, batch: int = 1, **body: Json) -> None:
 # -- priority groups
 
 
-def overflow_waits_for_a_backlog() -> Script:
+def overflow_waits_for_a_backlog() -> Scenario:
     """Who has a condition is passed over, and keeps its place."""
     script = _grouped("overflow")
     _ask(script, "late", 9, min_pending=3)
@@ -58,7 +58,7 @@ def overflow_waits_for_a_backlog() -> Script:
     return script
 
 
-def overflow_waits_for_acks() -> Script:
+def overflow_waits_for_acks() -> Scenario:
     """Open acks are as good as a backlog."""
     script = _grouped("overflow")
     script.publish(6)
@@ -74,7 +74,7 @@ def overflow_waits_for_acks() -> Script:
     return script
 
 
-def overflow_redeliveries() -> Script:
+def overflow_redeliveries() -> Scenario:
     """A redelivery counts as part of the backlog."""
     script = _grouped("overflow", ack_wait=300)
     script.publish(2)
@@ -86,7 +86,7 @@ def overflow_redeliveries() -> Script:
     return script
 
 
-def overflow_without_waiting() -> Script:
+def overflow_without_waiting() -> Scenario:
     """Who would not wait is sent away where the condition does not hold."""
     script = _grouped("overflow")
     script.publish()
@@ -98,7 +98,7 @@ def overflow_without_waiting() -> Script:
     return script
 
 
-def prioritized_serves_lower_numbers_first() -> Script:
+def prioritized_serves_lower_numbers_first() -> Scenario:
     """Equal numbers take turns; higher ones wait until nobody else does."""
     script = _grouped("prioritized")
     for lane, priority in (("two", 2), ("one", 1), ("another", 1), ("zero", 0), ("nine", 9)):
@@ -108,7 +108,7 @@ def prioritized_serves_lower_numbers_first() -> Script:
     return script
 
 
-def pinned_client_is_served_alone() -> Script:
+def pinned_client_is_served_alone() -> Scenario:
     """Until it has not asked for the timeout; then another one is pinned, and the first is told."""
     script = _grouped("pinned_client", 400)
     script.listen("advisories", "$JS.EVENT.ADVISORY.CONSUMER.*.%S.C")
@@ -124,7 +124,7 @@ def pinned_client_is_served_alone() -> Script:
     return script
 
 
-def pinned_client_asks_under_its_name() -> Script:
+def pinned_client_asks_under_its_name() -> Scenario:
     """Which keeps it pinned; who uses another name is refused at once."""
     script = _grouped("pinned_client", 500)
     script.publish()
@@ -145,7 +145,7 @@ def pinned_client_asks_under_its_name() -> Script:
     return script
 
 
-def nobody_is_pinned_under_a_former_name() -> Script:
+def nobody_is_pinned_under_a_former_name() -> Scenario:
     """A name that nobody has waits until there is a message."""
     script = _grouped("pinned_client", 400)
     _ask(script, "stranger", 1, id="nobody")
@@ -157,7 +157,7 @@ def nobody_is_pinned_under_a_former_name() -> Script:
     return script
 
 
-def unpinned_by_an_operator() -> Script:
+def unpinned_by_an_operator() -> Scenario:
     """UNPIN lets the next one be pinned; it is refused where it names no group."""
     script = _grouped("pinned_client", 900)
     script.listen("advisories", "$JS.EVENT.ADVISORY.CONSUMER.*.%S.C")
@@ -173,9 +173,9 @@ def unpinned_by_an_operator() -> Script:
     return script
 
 
-def requests_of_priority_groups() -> Script:
+def requests_of_priority_groups() -> Scenario:
     """What a request may say depends on the policy."""
-    script = Script()
+    script = Scenario()
     for policy in ("overflow", "pinned_client", "prioritized"):
         script.consumer(policy, priority_policy=policy, priority_groups=["g", "h"])
     script.consumer("none")
@@ -197,9 +197,9 @@ def requests_of_priority_groups() -> Script:
 # -- reset
 
 
-def reset_to_the_ack_floor() -> Script:
+def reset_to_the_ack_floor() -> Scenario:
     """What was delivered and not acknowledged comes again, as if for the first time."""
-    script = Script()
+    script = Scenario()
     script.publish(6)
     script.consumer()
     script.pull(text="3")
@@ -213,9 +213,9 @@ def reset_to_the_ack_floor() -> Script:
     return script
 
 
-def reset_to_a_sequence() -> Script:
+def reset_to_a_sequence() -> Scenario:
     """Forth, back, and beyond the end; who waits gets what there is."""
-    script = Script()
+    script = Scenario()
     script.publish(6)
     script.consumer()
     script.pull("first", text="3")
@@ -228,9 +228,9 @@ def reset_to_a_sequence() -> Script:
     return script
 
 
-def resets_that_are_refused() -> Script:
+def resets_that_are_refused() -> Scenario:
     """Only where a consumer may begin can it begin again."""
-    script = Script()
+    script = Scenario()
     script.publish(6)
     script.consumer("new", deliver_policy="new")
     script.consumer("last", deliver_policy="last")
@@ -244,9 +244,9 @@ def resets_that_are_refused() -> Script:
     return script
 
 
-def reset_of_a_push_consumer() -> Script:
+def reset_of_a_push_consumer() -> Scenario:
     """Its subscriber gets everything again at once."""
-    script = Script()
+    script = Scenario()
     script.publish(3)
     script.consumer(deliver_subject="d.%")
     script.listen("push", "d.%")
@@ -259,9 +259,9 @@ def reset_of_a_push_consumer() -> Script:
 # -- acknowledgement by flow control
 
 
-def flow_control_acknowledges() -> Script:
+def flow_control_acknowledges() -> Scenario:
     """The answer to a flow-control request settles all up to the delivery that it names."""
-    script = Script(retention="workqueue")
+    script = Scenario(retention="workqueue")
     script.consumer(ack_policy="flow_control", deliver_subject="d.%", max_ack_pending=3)
     script.listen("push", "d.%")
     script.publish(8)
@@ -275,9 +275,9 @@ def flow_control_acknowledges() -> Script:
     return script
 
 
-def flow_control_without_numbers() -> Script:
+def flow_control_without_numbers() -> Scenario:
     """An answer that names nothing acknowledges nothing; the next heartbeat asks again."""
-    script = Script()
+    script = Scenario()
     script.consumer(ack_policy="flow_control", deliver_subject="d.%", max_ack_pending=3)
     script.listen("push", "d.%")
     script.publish(4)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.script import Script
 from refjs.types.units import MILLISECOND
 from tests.differential.consumers.consumer_cases import Case
+from tests.support.stream_scenario import Scenario
 
 _ADVISORIES: Final = "$JS.EVENT.ADVISORY.CONSUMER.*.%S.*"
 
@@ -16,18 +16,18 @@ def _ms(time: int) -> int:
     return time * MILLISECOND
 
 
-def _watched(**stream: Json) -> Script:
+def _watched(**stream: Json) -> Scenario:
     """Begin with somebody who hears of everything."""
-    script = Script(**stream)
+    script = Scenario(**stream)
     script.listen("any advisory", _ADVISORIES)
     return script
 
 
-def _grouped(script: Script, policy: str, timeout: int = 0) -> None:
+def _grouped(script: Scenario, policy: str, timeout: int = 0) -> None:
     script.consumer(priority_policy=policy, priority_groups=["g"], priority_timeout=_ms(timeout))
 
 
-def _pin(script: Script) -> None:
+def _pin(script: Scenario) -> None:
     """Pin a client, which then waits for more."""
     _grouped(script, "pinned_client", 400)
     script.publish()
@@ -38,7 +38,7 @@ def _pin(script: Script) -> None:
 # -- priority groups
 
 
-def a_pin_outlives_its_policy() -> Script:
+def a_pin_outlives_its_policy() -> Scenario:
     """Who is pinned stays so under another policy, until the time is over that counted when it asked."""
     script = _watched()
     _pin(script)
@@ -49,7 +49,7 @@ def a_pin_outlives_its_policy() -> Script:
     return script
 
 
-def a_pin_is_there_when_its_policy_comes_back() -> Script:
+def a_pin_is_there_when_its_policy_comes_back() -> Scenario:
     """A request of the pinned client is served under its name when the policy was away for a moment."""
     script = _watched()
     _pin(script)
@@ -60,9 +60,9 @@ def a_pin_is_there_when_its_policy_comes_back() -> Script:
     return script
 
 
-def nobody_waits_who_would_not() -> Script:
+def nobody_waits_who_would_not() -> Scenario:
     """Who would not wait is sent away where there are messages, but none for it."""
-    script = Script()
+    script = Scenario()
     _grouped(script, "overflow")
     script.publish(4)
     script.pull("later", body={"batch": 1, "group": "g", "no_wait": True, "min_pending": 9})
@@ -74,9 +74,9 @@ def nobody_waits_who_would_not() -> Script:
     return script
 
 
-def who_would_not_wait_for_acks() -> Script:
+def who_would_not_wait_for_acks() -> Scenario:
     """Who got something, would not wait and finds the consumer full is sent away at its first heartbeat."""
-    script = Script()
+    script = Scenario()
     script.publish(3)
     script.consumer(max_ack_pending=1)
     script.pull("some", body={"batch": 2, "no_wait": True, "expires": _ms(900), "idle_heartbeat": _ms(200)})
@@ -87,9 +87,9 @@ def who_would_not_wait_for_acks() -> Script:
     return script
 
 
-def who_says_nothing_is_served_last() -> Script:
+def who_says_nothing_is_served_last() -> Scenario:
     """A request that is no JSON, and so has no priority, comes behind the lowest."""
-    script = Script()
+    script = Scenario()
     _grouped(script, "prioritized")
     script.pull("silent", text="3")
     script.pull("nine", body={"group": "g", "batch": 3, "priority": 9})
@@ -101,9 +101,9 @@ def who_says_nothing_is_served_last() -> Script:
 # -- requests
 
 
-def who_left_is_not_counted() -> Script:
+def who_left_is_not_counted() -> Scenario:
     """Info counts only those requests whose inbox somebody still listens on."""
-    script = Script()
+    script = Scenario()
     script.consumer()
     script.pull("gone", body={"batch": 2})
     script.pull("there", body={"batch": 2})
@@ -114,9 +114,9 @@ def who_left_is_not_counted() -> Script:
     return script
 
 
-def a_replay_keeps_those_who_would_not_wait() -> Script:
+def a_replay_keeps_those_who_would_not_wait() -> Scenario:
     """During an original replay a message whose time has not come is one: nobody is told that there is none."""
-    script = Script()
+    script = Scenario()
     script.publish()
     script.wait(400)
     script.publish()
@@ -129,7 +129,7 @@ def a_replay_keeps_those_who_would_not_wait() -> Script:
 # -- pauses and the same configuration again
 
 
-def a_pause_says_until_when() -> Script:
+def a_pause_says_until_when() -> Scenario:
     """Each advisory of a pause names its end, also the one that says that it is over, and called off it is no time."""
     script = _watched()
     script.consumer()
@@ -140,7 +140,7 @@ def a_pause_says_until_when() -> Script:
     return script
 
 
-def a_pause_that_is_over_is_changed() -> Script:
+def a_pause_that_is_over_is_changed() -> Scenario:
     """Every change of a pause is said, also where the consumer goes on as before; what is no change is not."""
     script = _watched()
     script.consumer()
@@ -150,7 +150,7 @@ def a_pause_that_is_over_is_changed() -> Script:
     return script
 
 
-def created_again_while_paused() -> Script:
+def created_again_while_paused() -> Scenario:
     """Creating what is there changes nothing: a pause goes on, and is announced again."""
     script = _watched()
     script.consumer()
@@ -164,9 +164,9 @@ def created_again_while_paused() -> Script:
     return script
 
 
-def a_negative_priority_timeout() -> Script:
+def a_negative_priority_timeout() -> Scenario:
     """It asks for an API level as any value does, at an update too, and not where the consumer is there already."""
-    script = Script()
+    script = Scenario()
     script.consumer()
     script.consumer(action="create", priority_timeout=-1)
     script.info()
@@ -180,7 +180,7 @@ def a_negative_priority_timeout() -> Script:
 # -- resets and acks
 
 
-def acks_of_what_a_reset_took_back() -> Script:
+def acks_of_what_a_reset_took_back() -> Scenario:
     """What is not delivered cannot be settled, and that is not confirmed; all other words are."""
     script = _watched()
     script.publish(3)
@@ -195,9 +195,9 @@ def acks_of_what_a_reset_took_back() -> Script:
     return script
 
 
-def a_reset_takes_back_all_that_is_pending() -> Script:
+def a_reset_takes_back_all_that_is_pending() -> Scenario:
     """What was refused, or waits for its ack, fills up ``max_ack_pending`` no longer, and comes at no deadline."""
-    script = Script()
+    script = Scenario()
     script.publish(6)
     script.consumer(ack_wait=_ms(400), max_ack_pending=3)
     script.pull(body={"batch": 3})
@@ -220,7 +220,7 @@ def a_reset_takes_back_all_that_is_pending() -> Script:
     return script
 
 
-def given_up_for_good() -> Script:
+def given_up_for_good() -> Scenario:
     """A reset that names no sequence begins behind what was delivered too often; one that does lets it come again."""
     script = _watched()
     script.publish()
@@ -235,9 +235,9 @@ def given_up_for_good() -> Script:
     return script
 
 
-def acks_from_before_a_reset() -> Script:
+def acks_from_before_a_reset() -> Scenario:
     """A work queue lets go what was delivered before a reset that leaves it out, and is acknowledged behind it."""
-    script = Script(retention="workqueue")
+    script = Scenario(retention="workqueue")
     script.consumer()
     script.publish(4)
     script.pull(body={"batch": 2})
@@ -249,9 +249,9 @@ def acks_from_before_a_reset() -> Script:
     return script
 
 
-def a_reset_before_the_start_time() -> Script:
+def a_reset_before_the_start_time() -> Scenario:
     """Where the stream has nothing since the start time, everything that it had lies before."""
-    script = Script()
+    script = Scenario()
     script.consumer(deliver_policy="by_start_time", opt_start_time="{@10}")
     script.publish(2)
     script.wait(50)
@@ -264,9 +264,9 @@ def a_reset_before_the_start_time() -> Script:
 # -- retention
 
 
-def the_last_consumer_goes() -> Script:
+def the_last_consumer_goes() -> Scenario:
     """With its last consumer an interest stream is purged, which shows where nothing was ever stored."""
-    script = Script(retention="interest")
+    script = Scenario(retention="interest")
     for name in ("C", "D"):
         script.consumer(name)
     for name in ("C", "D"):
@@ -276,7 +276,7 @@ def the_last_consumer_goes() -> Script:
     return script
 
 
-def nothing_is_said_of_what_another_filter_excludes() -> Script:
+def nothing_is_said_of_what_another_filter_excludes() -> Scenario:
     """A pending message that is removed is not said to be terminated where the filter excludes it by now."""
     script = _watched(max_msgs=2)
     script.consumer()
@@ -294,9 +294,9 @@ def nothing_is_said_of_what_another_filter_excludes() -> Script:
 # -- endpoints and configurations
 
 
-def every_endpoint() -> Script:
+def every_endpoint() -> Scenario:
     """What can be asked about a consumer is answered, and a subject that lacks its name by nobody."""
-    script = Script()
+    script = Scenario()
     script.api("CONSUMER.DURABLE.CREATE.%S.C", {"stream_name": "%S", "config": {"durable_name": "C"}})
     script.api("CONSUMER.DURABLE.CREATE.%S", {"stream_name": "%S", "config": {"durable_name": "C"}})
     script.publish()
@@ -311,9 +311,9 @@ def every_endpoint() -> Script:
     return script
 
 
-def consumers_for_servers_are_not_listed() -> Script:
+def consumers_for_servers_are_not_listed() -> Scenario:
     """A direct consumer is in no list, and the stream does not count it; who knows its name can ask for it."""
-    script = Script()
+    script = Scenario()
     script.listen("push", "%d")
     body: dict[str, Json] = {"name": "%hidden", "direct": True, "deliver_subject": "%d"}
     script.api("CONSUMER.CREATE.%S.%hidden", {"stream_name": "%S", "config": body})
@@ -323,9 +323,9 @@ def consumers_for_servers_are_not_listed() -> Script:
     return script
 
 
-def priority_groups_are_checked() -> Script:
+def priority_groups_are_checked() -> Scenario:
     """Each mistake in the configuration of priority groups has its answer, and any ack policy will do."""
-    script = Script()
+    script = Scenario()
     groups: list[Json] = ["g"]
     wrong: tuple[dict[str, Json], ...] = (
         {"priority_policy": "overflow"},
@@ -348,7 +348,7 @@ def priority_groups_are_checked() -> Script:
 # -- inactivity
 
 
-def a_subscriber_may_come_back() -> Script:
+def a_subscriber_may_come_back() -> Scenario:
     """A push consumer goes when nobody has listened for its threshold, however long somebody did before."""
     script = _watched()
     script.listen("push", "%d.C")
@@ -361,12 +361,12 @@ def a_subscriber_may_come_back() -> Script:
     return script
 
 
-def what_is_pending_keeps_its_consumer() -> Script:
+def what_is_pending_keeps_its_consumer() -> Scenario:
     """Silence counts from the end of the last ack wait, or of one more where the message is due again.
 
     nats-server looks up to a second later.
     """
-    script = Script()
+    script = Scenario()
     for name, ack in (("C", ""), ("D", "-NAK 800ms"), ("E", "+ACK")):
         script.consumer(name, inactive_threshold=_ms(200), ack_wait=_ms(400))
         script.publish()

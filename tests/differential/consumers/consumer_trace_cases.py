@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.script import Script
 from refjs.types.units import MILLISECOND
 from tests.differential.consumers.consumer_cases import Case
+from tests.support.stream_scenario import Scenario
 
 _ADVISORIES: Final = "$JS.EVENT.ADVISORY.CONSUMER.*.%S.*"
 
@@ -16,9 +16,9 @@ def _ms(time: int) -> int:
     return time * MILLISECOND
 
 
-def _delivered(count: int, batch: int, **config: Json) -> Script:
+def _delivered(count: int, batch: int, **config: Json) -> Scenario:
     """Begin with ``count`` messages and the consumer ``C``, which has delivered ``batch`` of them."""
-    script = Script()
+    script = Scenario()
     script.listen("any advisory", _ADVISORIES)
     script.publish(count)
     script.consumer("C", "", **config)
@@ -29,9 +29,9 @@ def _delivered(count: int, batch: int, **config: Json) -> Script:
 # -- requests that wait
 
 
-def who_would_not_wait_may_wait_for_acks() -> Script:
+def who_would_not_wait_may_wait_for_acks() -> Scenario:
     """Served in part by a consumer full of open acks, one waits until any request's heartbeat or end is due."""
-    script = Script()
+    script = Scenario()
     script.publish()
     for name, beat in (("C", 0), ("D", 300)):
         script.consumer(name, max_ack_pending=1)
@@ -42,9 +42,9 @@ def who_would_not_wait_may_wait_for_acks() -> Script:
     return script
 
 
-def who_waits_for_acks_learns_of_a_pause() -> Script:
+def who_waits_for_acks_learns_of_a_pause() -> Scenario:
     """Under a pause nobody waits for acks any more once something could have been delivered: news, or a request."""
-    script = Script()
+    script = Scenario()
     script.publish(2)
     for name in ("C", "D", "E"):
         script.consumer(name, max_ack_pending=1)
@@ -61,7 +61,7 @@ def who_waits_for_acks_learns_of_a_pause() -> Script:
     return script
 
 
-def nothing_is_there_though_acks_are_open() -> Script:
+def nothing_is_there_though_acks_are_open() -> Scenario:
     """Who would not wait learns that nothing is there before it learns that too many wait."""
     script = _delivered(1, 1, max_waiting=1)
     script.pull("waits", body={"batch": 1, "expires": _ms(900)})
@@ -70,9 +70,9 @@ def nothing_is_there_though_acks_are_open() -> Script:
     return script
 
 
-def who_left_keeps_its_place_for_a_second() -> Script:
+def who_left_keeps_its_place_for_a_second() -> Scenario:
     """A full queue is looked through for those who left only where nothing moved in it for a second."""
-    script = Script()
+    script = Scenario()
     for name, time in (("C", 300), ("D", 1300)):
         script.consumer(name, max_waiting=1)
         script.pull(f"gone {name}", name, {"batch": 1, "expires": _ms(3000)})
@@ -83,9 +83,9 @@ def who_left_keeps_its_place_for_a_second() -> Script:
     return script
 
 
-def who_left_is_dropped_where_somebody_joins() -> Script:
+def who_left_is_dropped_where_somebody_joins() -> Scenario:
     """A new request, or a heartbeat, lets the consumer look who is still there."""
-    script = Script()
+    script = Scenario()
     script.consumer(max_waiting=2)
     script.pull("gone", body={"batch": 1, "expires": _ms(3000)})
     script.leave("gone")
@@ -94,7 +94,7 @@ def who_left_is_dropped_where_somebody_joins() -> Script:
     return script
 
 
-def who_left_asks_for_nothing() -> Script:
+def who_left_asks_for_nothing() -> Scenario:
     """Requests Pending counts only those whose inbox somebody still listens on."""
     script = _delivered(2, 1, max_ack_pending=1, max_waiting=1)
     script.pull("gone", body={"batch": 3, "expires": _ms(2000)})
@@ -104,9 +104,9 @@ def who_left_asks_for_nothing() -> Script:
     return script
 
 
-def nothing_is_given_up_for_who_left() -> Script:
+def nothing_is_given_up_for_who_left() -> Scenario:
     """The end of a request lets the consumer look who is still there: then nobody waits for the last verdict."""
-    script = Script()
+    script = Scenario()
     script.listen("any advisory", _ADVISORIES)
     script.publish()
     script.consumer(max_deliver=2, ack_wait=_ms(400), max_ack_pending=1)
@@ -123,9 +123,9 @@ def nothing_is_given_up_for_who_left() -> Script:
 # -- priority groups
 
 
-def a_stranger_is_refused_first() -> Script:
+def a_stranger_is_refused_first() -> Scenario:
     """Who names another client than the pinned one learns that, however many wait, and for whatever."""
-    script = Script()
+    script = Scenario()
     script.publish(2)
     script.consumer(max_waiting=1, priority_policy="pinned_client", priority_groups=["g"], priority_timeout=_ms(60_000))
     script.pull("pinned", body={"batch": 1, "group": "g"})
@@ -135,9 +135,9 @@ def a_stranger_is_refused_first() -> Script:
     return script
 
 
-def room_for_one_more_is_room() -> Script:
+def room_for_one_more_is_room() -> Scenario:
     """Who would not wait, and whose turn cannot come, is sent away at once where one more ack may be open."""
-    script = Script()
+    script = Scenario()
     script.publish(3)
     script.consumer(max_ack_pending=2, priority_policy="overflow", priority_groups=["g"])
     body: dict[str, Json] = {"batch": 5, "group": "g", "min_pending": 3, "no_wait": True}
@@ -146,9 +146,9 @@ def room_for_one_more_is_room() -> Script:
     return script
 
 
-def a_pinned_client_is_served_alone_under_any_policy() -> Script:
+def a_pinned_client_is_served_alone_under_any_policy() -> Scenario:
     """Others wait for the end of its time, though the consumer pins nobody any more."""
-    script = Script()
+    script = Scenario()
     script.publish(4)
     script.consumer(priority_policy="pinned_client", priority_groups=["g"], priority_timeout=_ms(700))
     script.pull("pinned", body={"batch": 2, "group": "g"})
@@ -160,9 +160,9 @@ def a_pinned_client_is_served_alone_under_any_policy() -> Script:
     return script
 
 
-def each_message_names_its_own_client() -> Script:
+def each_message_names_its_own_client() -> Scenario:
     """Messages that go out together say whether their client was pinned when its turn came."""
-    script = Script()
+    script = Scenario()
     script.consumer(priority_policy="pinned_client", priority_groups=["g"], pause_until="{@400}")
     script.publish(3)
     script.pull("nameless", text="1")
@@ -171,9 +171,9 @@ def each_message_names_its_own_client() -> Script:
     return script
 
 
-def without_acks_none_are_open() -> Script:
+def without_acks_none_are_open() -> Scenario:
     """Who waits for open acks waits for ever where the consumer wants none."""
-    script = Script()
+    script = Scenario()
     script.publish(3)
     script.consumer(ack_policy="none", priority_policy="overflow", priority_groups=["g"])
     script.pull("never", body={"batch": 1, "group": "g", "min_ack_pending": 1, "expires": _ms(400)})
@@ -182,9 +182,9 @@ def without_acks_none_are_open() -> Script:
     return script
 
 
-def who_is_passed_over_goes_last() -> Script:
+def who_is_passed_over_goes_last() -> Scenario:
     """A request whose condition was not met when its turn came takes its next turn behind all others."""
-    script = Script()
+    script = Scenario()
     script.consumer(priority_policy="overflow", priority_groups=["g"])
     script.pull("picky", body={"batch": 1, "group": "g", "min_ack_pending": 1})
     for lane in ("second", "third"):
@@ -193,9 +193,9 @@ def who_is_passed_over_goes_last() -> Script:
     return script
 
 
-def the_last_one_is_too_small() -> Script:
+def the_last_one_is_too_small() -> Scenario:
     """Where the last in line is sent away because a message is too large for it, the first one goes last."""
-    script = Script()
+    script = Scenario()
     script.consumer(priority_policy="overflow", priority_groups=["g"])
     for lane in ("first", "second", "third"):
         script.pull(lane, body={"batch": 1, "group": "g", "min_ack_pending": 1})
@@ -206,9 +206,9 @@ def the_last_one_is_too_small() -> Script:
     return script
 
 
-def who_waits_already_keeps_its_turn() -> Script:
+def who_waits_already_keeps_its_turn() -> Scenario:
     """Requests are not put in order when the policy becomes prioritized; later ones are put among them."""
-    script = Script()
+    script = Scenario()
     for name, policy in (("C", "overflow"), ("D", "none")):
         groups: dict[str, Json] = {} if policy == "none" else {"priority_policy": policy, "priority_groups": ["g"]}
         script.consumer(name, "", **groups)
@@ -221,9 +221,9 @@ def who_waits_already_keeps_its_turn() -> Script:
     return script
 
 
-def a_priority_counts_though_nobody_asked_for_it() -> Script:
+def a_priority_counts_though_nobody_asked_for_it() -> Scenario:
     """Who asked before a consumer became prioritized has its place among later ones; a plain request has the last."""
-    script = Script()
+    script = Scenario()
     script.consumer()
     script.pull("five", body={"batch": 1, "priority": 5})
     script.pull("none", text="1")
@@ -234,9 +234,9 @@ def a_priority_counts_though_nobody_asked_for_it() -> Script:
     return script
 
 
-def what_nobody_may_have_is_put_back() -> Script:
+def what_nobody_may_have_is_put_back() -> Scenario:
     """A message that is due, and that nobody who waits may have, lets the others that are due go first."""
-    script = Script()
+    script = Scenario()
     script.publish(3)
     script.consumer(priority_policy="overflow", priority_groups=["g"])
     script.pull("first", body={"batch": 3, "group": "g"})
@@ -248,9 +248,9 @@ def what_nobody_may_have_is_put_back() -> Script:
     return script
 
 
-def what_does_not_fit_is_put_back() -> Script:
+def what_does_not_fit_is_put_back() -> Scenario:
     """A message that is due, and too large for who asks, lets the others that are due go first."""
-    script = Script()
+    script = Scenario()
     for count, text in ((1, "x"), (1, "x" * 90), (2, "x")):
         script.publish(count, text=text)
     script.consumer(ack_wait=_ms(150))
@@ -264,9 +264,9 @@ def what_does_not_fit_is_put_back() -> Script:
 # -- acknowledgements
 
 
-def a_refusal_with_a_delay_counts_the_back_off() -> Script:
+def a_refusal_with_a_delay_counts_the_back_off() -> Scenario:
     """A delay comes on top of what the back-off has grown by since the first delivery."""
-    script = Script()
+    script = Scenario()
     script.publish()
     script.consumer(backoff=[_ms(200), _ms(700)])
     script.pull("all", body={"batch": 9})
@@ -276,7 +276,7 @@ def a_refusal_with_a_delay_counts_the_back_off() -> Script:
     return script
 
 
-def a_refusal_from_before_a_reset() -> Script:
+def a_refusal_from_before_a_reset() -> Scenario:
     """A refusal counts up to the next consumer sequence; one that names a later one changes nothing."""
     script = _delivered(2, 2)
     for _ in range(2):
@@ -291,7 +291,7 @@ def a_refusal_from_before_a_reset() -> Script:
     return script
 
 
-def a_refusal_below_the_ack_floor() -> Script:
+def a_refusal_below_the_ack_floor() -> Scenario:
     """Acknowledging a redelivery settles no later message, and yet the first delivery of that is refused in vain."""
     script = _delivered(2, 2, ack_policy="all")
     script.ack(0, "-NAK")
@@ -304,7 +304,7 @@ def a_refusal_below_the_ack_floor() -> Script:
     return script
 
 
-def given_up_under_another_limit() -> Script:
+def given_up_under_another_limit() -> Scenario:
     """It is told how often a message was delivered, whatever the limit is by now; info counts none under 1."""
     script = _delivered(1, 2, max_deliver=4, ack_wait=_ms(200))
     script.wait(350)
@@ -315,9 +315,9 @@ def given_up_under_another_limit() -> Script:
     return script
 
 
-def a_limit_below_what_was_delivered() -> Script:
+def a_limit_below_what_was_delivered() -> Scenario:
     """A message that was delivered more often than it may be by now is given up when its ack wait is over."""
-    script = Script()
+    script = Scenario()
     script.listen("any advisory", _ADVISORIES)
     script.publish()
     for name, limit in (("C", 2), ("D", 3)):
@@ -332,7 +332,7 @@ def a_limit_below_what_was_delivered() -> Script:
     return script
 
 
-def given_up_and_removed() -> Script:
+def given_up_and_removed() -> Scenario:
     """The removal of a message that was given up is heard of like an ack, but not that of a purge."""
     script = _delivered(3, 2, max_deliver=1, ack_wait=_ms(200))
     script.wait(300)
@@ -345,9 +345,9 @@ def given_up_and_removed() -> Script:
     return script
 
 
-def an_ack_of_what_was_looked_past() -> Script:
+def an_ack_of_what_was_looked_past() -> Scenario:
     """An ack from before a reset is confirmed once the consumer has looked for messages behind its own in vain."""
-    script = Script(retention="workqueue")
+    script = Scenario(retention="workqueue")
     script.publish(2)
     script.consumer()
     script.pull("two", body={"batch": 2})
@@ -358,9 +358,9 @@ def an_ack_of_what_was_looked_past() -> Script:
     return script
 
 
-def an_ack_from_before_a_reset_under_flow_control() -> Script:
+def an_ack_from_before_a_reset_under_flow_control() -> Scenario:
     """An ack of what is to be delivered again is confirmed and heard of, and counts for nothing."""
-    script = Script(retention="workqueue")
+    script = Scenario(retention="workqueue")
     script.publish(2)
     script.consumer(deliver_subject="%d.C", flow_control=True, idle_heartbeat=_ms(800))
     script.listen("sub", "%d.C")
@@ -373,9 +373,9 @@ def an_ack_from_before_a_reset_under_flow_control() -> Script:
     return script
 
 
-def last_of_nothing() -> Script:
+def last_of_nothing() -> Scenario:
     """The last message of a stream that was emptied is the next one."""
-    script = Script()
+    script = Scenario()
     script.publish(3)
     script.api("STREAM.PURGE.%S")
     script.consumer(deliver_policy="last")

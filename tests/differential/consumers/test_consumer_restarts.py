@@ -8,12 +8,13 @@ from typing import Final
 import pytest
 
 from refjs.cli.main import main
+from refjs.conform.hunting.check import check
+from refjs.conform.hunting.comparisons import Target
 from refjs.conform.matching import Json
 from refjs.conform.traces.command import describe
-from refjs.conform.traces.rounds import Outcome, Rounds
-from refjs.conform.traces.script import Script
 from refjs.testing.peer import RealServer
 from refjs.types.units import MILLISECOND
+from tests.support.stream_scenario import Scenario
 
 _ADVISORIES: Final = "$JS.EVENT.ADVISORY.CONSUMER.*.%S.*"
 
@@ -22,9 +23,9 @@ def _ms(time: int) -> int:
     return time * MILLISECOND
 
 
-def in_memory() -> Script:
+def in_memory() -> Scenario:
     """Of two consumers the one whose state was in memory is gone."""
-    script = Script(storage="file")
+    script = Scenario(storage="file")
     script.consumer(mem_storage=True)
     script.consumer("D")
     script.publish(2)
@@ -35,9 +36,9 @@ def in_memory() -> Script:
     return script
 
 
-def pending() -> Script:
+def pending() -> Scenario:
     """What was delivered comes again when its ack wait is over, and not what was acknowledged."""
-    script = Script(storage="file")
+    script = Scenario(storage="file")
     script.consumer(ack_wait=_ms(2000))
     script.publish(4)
     script.pull(body={"batch": 3})
@@ -52,9 +53,9 @@ def pending() -> Script:
     return script
 
 
-def pushed() -> Script:
+def pushed() -> Scenario:
     """Who subscribes again after the restart gets what is new, and what it did not acknowledge."""
-    script = Script(storage="file")
+    script = Scenario(storage="file")
     script.listen("push", "%d.C")
     script.consumer(deliver_subject="%d.C", ack_wait=_ms(1500))
     script.publish(2)
@@ -69,9 +70,9 @@ def pushed() -> Script:
     return script
 
 
-def pinned() -> Script:
+def pinned() -> Scenario:
     """Nobody is pinned any more, and the next who asks is."""
-    script = Script(storage="file")
+    script = Scenario(storage="file")
     groups: list[Json] = ["g"]
     script.consumer(priority_policy="pinned_client", priority_groups=groups)
     script.publish(2)
@@ -85,9 +86,9 @@ def pinned() -> Script:
     return script
 
 
-def paused() -> Script:
+def paused() -> Scenario:
     """A pause goes on, and ends at its time."""
-    script = Script(storage="file")
+    script = Scenario(storage="file")
     script.listen("any advisory", _ADVISORIES)
     script.consumer()
     script.publish(2)
@@ -106,13 +107,10 @@ def paused() -> Script:
 @pytest.mark.slow
 def test_consumers_come_through_a_restart(nats_server_binary: Path) -> None:
     """Both servers are restarted in the middle of each script, and go on alike."""
-    scripts = [write().trace() for write in (in_memory, pending, pushed, pinned, paused)]
+    traces = {write.__name__: write().trace() for write in (in_memory, pending, pushed, pinned, paused)}
     with RealServer("-n", "one", binary=nats_server_binary) as server:
-        rounds = Rounds(server.url, "cr", restart=lambda _: server.restart())
-        doubtful = [trace for trace, finding in zip(scripts, rounds.sift(scripts), strict=True) if finding is not None]
-        rulings = rounds.settle(doubtful)
-    found = [ruling.finding for ruling in rulings if ruling.outcome is not Outcome.SAME]
-    assert not found, "\n".join(describe(finding) for finding in found if finding is not None)
+        found = check(Target(server.url, restart=lambda _: server.restart()), traces)
+    assert not found, "\n".join(map(describe, found.values()))
 
 
 @pytest.mark.peer

@@ -8,9 +8,10 @@ from typing import Final
 
 import pytest
 
+from refjs.conform.hunting.check import check
+from refjs.conform.hunting.comparisons import Target
 from refjs.conform.traces.command import describe
-from refjs.conform.traces.rounds import Outcome, Rounds, Ruling
-from refjs.conform.traces.run import play_here
+from refjs.conform.traces.run import Finding, play_here
 from refjs.testing.peer import RealServer
 from tests.differential.consumers.consumer_cases import CASES, Case
 from tests.differential.consumers.consumer_corner_cases import CORNERS
@@ -22,15 +23,10 @@ SINCE: Final = {"who_waits_for_acks_learns_of_a_pause": "2.15.3", "a_refusal_bel
 
 
 @pytest.fixture(scope="module")
-def rulings(nats_server_binary: Path) -> Mapping[str, Ruling]:
-    """What came of each case: all were played at the same time, and again only what showed a difference."""
+def findings(nats_server_binary: Path) -> Mapping[str, Finding]:
+    """The differences, by case.  All cases are played concurrently."""
     with RealServer(binary=nats_server_binary) as server:
-        rounds = Rounds(server.url, "cc")
-        traces = {case.name: case.write().trace() for case in ALL}
-        found = dict(zip(traces, rounds.sift(list(traces.values())), strict=True))
-        doubtful = [name for name, finding in found.items() if finding is not None]
-        settled = rounds.settle([traces[name] for name in doubtful])
-    return {name: Ruling(Outcome.SAME) for name in traces} | dict(zip(doubtful, settled, strict=True))
+        return check(Target(server.url, at_first=len(ALL)), {case.name: case.write().trace() for case in ALL})
 
 
 def test_each_script_is_played_to_its_end() -> None:
@@ -49,8 +45,7 @@ def test_each_script_is_played_to_its_end() -> None:
         for case in ALL
     ],
 )
-def test_consumers_do_the_same(case: Case, rulings: Mapping[str, Ruling]) -> None:
+def test_consumers_do_the_same(case: Case, findings: Mapping[str, Finding]) -> None:
     """Both servers answer, deliver and count alike, at the same times."""
-    outcome, finding = rulings[case.name]
-    if finding is not None:
-        pytest.fail(f"{outcome.value}: {describe(finding)}", pytrace=False)
+    if case.name in findings:
+        pytest.fail(describe(findings[case.name]), pytrace=False)

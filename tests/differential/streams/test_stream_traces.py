@@ -7,16 +7,19 @@ Environment: ``REFJS_STREAM_TRACES`` is how many are played (default 100).  By h
 from __future__ import annotations
 
 import os
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import pytest
 
+from refjs.conform.hunting.comparisons import Target
 from refjs.conform.traces import trace
 from refjs.conform.traces.campaign import Campaign, CampaignState, load, save
 from refjs.conform.traces.command import describe
 from refjs.conform.traces.stream_traces import stream_trace
 from refjs.conform.traces.trace import TraceError
+from refjs.terminal import Progress
 from refjs.testing.peer import RealServer
 
 COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
@@ -27,8 +30,8 @@ COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
 def test_random_traces_of_streams_show_no_difference(nats_server_binary: Path) -> None:
     """Whatever is asked of streams, and published with whatever headers, both servers answer and keep the same."""
     with RealServer(binary=nats_server_binary) as server:
-        campaign = Campaign(server.url, "ts", CampaignState(seed=1))
-        campaign.run(COUNT, lambda: None)
+        campaign = Campaign(partial(stream_trace, 1), seed=1)
+        campaign.run(Target(server.url), COUNT, Progress("unused"))
     assert not campaign.findings, describe(campaign.findings[0])
     assert campaign.state.same > COUNT // 2
 
@@ -48,8 +51,8 @@ def test_a_run_is_taken_up_where_it_was_left(tmp_path: Path) -> None:
     state = CampaignState(seed=3, played=10, same=9, different=[4])
     save(path, state)
     assert load(path, 3) == state
-    with pytest.raises(TraceError, match="is about seed 3, not 4"):
+    with pytest.raises(TraceError, match="belongs to seed 3, not 4"):
         load(path, 4)
     path.write_text("{")
-    with pytest.raises(TraceError, match="holds no state of a run"):
+    with pytest.raises(TraceError, match="is not a state file"):
         load(path, 3)

@@ -22,7 +22,7 @@ from refjs.conform.families.consumers import (
     rules,
     waits,
 )
-from refjs.conform.families.script import Family
+from refjs.conform.traces.builder import Family
 
 FAMILIES: Final[tuple[Family, ...]] = (
     config.cases,

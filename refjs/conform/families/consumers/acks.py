@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _TEXTS: Final[Mapping[str, str]] = {
     "ack": "+ACK",
@@ -46,71 +46,71 @@ _RULES: Final[Mapping[str, str]] = {
 _OWNER: Final = "%S.C"
 
 
-def _first(script: Script, text: str) -> None:
-    script.ack(_OWNER, 0, text)
+def _first(trace: TraceBuilder, text: str) -> None:
+    trace.ack(_OWNER, 0, text)
 
 
-def _middle(script: Script, text: str) -> None:
-    script.ack(_OWNER, 1, text)
+def _middle(trace: TraceBuilder, text: str) -> None:
+    trace.ack(_OWNER, 1, text)
 
 
-def _last(script: Script, text: str) -> None:
-    script.ack(_OWNER, -1, text)
+def _last(trace: TraceBuilder, text: str) -> None:
+    trace.ack(_OWNER, -1, text)
 
 
-def _twice(script: Script, text: str) -> None:
-    script.ack(_OWNER, 1, text)
-    script.ack(_OWNER, 1, text)
+def _twice(trace: TraceBuilder, text: str) -> None:
+    trace.ack(_OWNER, 1, text)
+    trace.ack(_OWNER, 1, text)
 
 
-def _backwards(script: Script, text: str) -> None:
+def _backwards(trace: TraceBuilder, text: str) -> None:
     for nth in (2, 1, 0):
-        script.ack(_OWNER, nth, text)
+        trace.ack(_OWNER, nth, text)
 
 
-def _after_ack(script: Script, text: str) -> None:
-    script.ack(_OWNER, 1)
-    script.ack(_OWNER, 1, text)
+def _after_ack(trace: TraceBuilder, text: str) -> None:
+    trace.ack(_OWNER, 1)
+    trace.ack(_OWNER, 1, text)
 
 
-def _behind_floor(script: Script, text: str) -> None:
-    script.ack(_OWNER, 0)
-    script.ack(_OWNER, 1)
-    script.ack(_OWNER, 0, text)
+def _behind_floor(trace: TraceBuilder, text: str) -> None:
+    trace.ack(_OWNER, 0)
+    trace.ack(_OWNER, 1)
+    trace.ack(_OWNER, 0, text)
 
 
-def _deleted(script: Script, text: str) -> None:
-    delete(script, 2)
-    script.ack(_OWNER, 1, text)
+def _deleted(trace: TraceBuilder, text: str) -> None:
+    delete(trace, 2)
+    trace.ack(_OWNER, 1, text)
 
 
-def _purged(script: Script, text: str) -> None:
-    script.ask("STREAM.PURGE.%S", {"seq": 3})
-    script.ack(_OWNER, 0, text)
-    script.ack(_OWNER, 2, text)
+def _purged(trace: TraceBuilder, text: str) -> None:
+    trace.ask("STREAM.PURGE.%S", {"seq": 3})
+    trace.ack(_OWNER, 0, text)
+    trace.ack(_OWNER, 2, text)
 
 
-def _redelivered(script: Script, text: str) -> None:
+def _redelivered(trace: TraceBuilder, text: str) -> None:
     """Answer a message by the ack subject of its first delivery when it was delivered a second time."""
-    script.ack(_OWNER, 1, "-NAK")
-    pull(script)
-    script.ack(_OWNER, 1, text)
+    trace.ack(_OWNER, 1, "-NAK")
+    pull(trace)
+    trace.ack(_OWNER, 1, text)
 
 
-def _beside_redelivered(script: Script, text: str) -> None:
+def _beside_redelivered(trace: TraceBuilder, text: str) -> None:
     """Answer the last message when the first one was delivered again, behind it."""
-    script.ack(_OWNER, 0, "-NAK")
-    pull(script)
-    script.ack(_OWNER, 2, text)
+    trace.ack(_OWNER, 0, "-NAK")
+    pull(trace)
+    trace.ack(_OWNER, 2, text)
 
 
-def _second_delivery(script: Script, text: str) -> None:
-    script.ack(_OWNER, 1, "-NAK")
-    pull(script)
-    script.ack(_OWNER, -1, text)
+def _second_delivery(trace: TraceBuilder, text: str) -> None:
+    trace.ack(_OWNER, 1, "-NAK")
+    pull(trace)
+    trace.ack(_OWNER, -1, text)
 
 
-_SCENES: Final[Mapping[str, Callable[[Script, str], None]]] = {
+_SCENES: Final[Mapping[str, Callable[[TraceBuilder, str], None]]] = {
     "first": _first,
     "middle": _middle,
     "last": _last,
@@ -151,23 +151,25 @@ def cases() -> Iterator[Case]:
             yield _case(scene, act, kind, _TEXTS[kind], _ONCE, "memory" if kind in {"ack", "nak"} else "file")
 
 
-def _case(scene: str, act: Callable[[Script, str], None], kind: str, text: str, setting: Object, storage: str) -> Case:
-    script = Script()
-    script.create(retention=setting["retention"], storage=storage)
-    create_consumer(script, {name: value for name, value in setting.items() if name != "retention"})
-    script.listen()
-    publish(script, "abab")
-    pull(script, 3)
-    act(script, text)
-    info(script)
-    pull(script, 5)
-    info(script)
-    script.look()
+def _case(
+    scene: str, act: Callable[[TraceBuilder, str], None], kind: str, text: str, setting: Object, storage: str
+) -> Case:
+    trace = TraceBuilder()
+    trace.create(retention=setting["retention"], storage=storage)
+    create_consumer(trace, {name: value for name, value in setting.items() if name != "retention"})
+    trace.listen()
+    publish(trace, "abab")
+    pull(trace, 3)
+    act(trace, text)
+    info(trace)
+    pull(trace, 5)
+    info(trace)
+    trace.look()
     once = "/once" if "max_deliver" in setting else ""
     name = f"consumers/acks/{scene}/{kind}/{setting['retention']}/{setting['ack_policy']}{once}"
     policy = f"With {'max_deliver 1' if once else 'ack policy ' + str(setting['ack_policy'])}"
     title = f"{policy}, {kind} is answered and counted: {scene.replace('-', ' ')}."
-    return script.case(name, title, _RULES[kind], "CON-POS-011", "CON-POS-010")
+    return trace.case(name, title, _RULES[kind], "CON-POS-011", "CON-POS-010")
 
 
 def _is_left_out(scene: str, setting: Object) -> bool:

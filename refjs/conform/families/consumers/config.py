@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, ms, pairs, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _NEVER: Final = "0001-01-01T00:00:00Z"
 _PUSH: Final[Object] = {"deliver_subject": "%d.C"}
@@ -155,59 +155,59 @@ def _bases(field: str, *, pushes: bool) -> Iterator[tuple[str, Object]]:
 
 
 def _created(name: str, config: Object, rules: tuple[str, ...]) -> Case:
-    script = Script()
-    script.create()
-    publish(script, "abca")
-    create_consumer(script, config)
-    _use(script, config)
-    return script.case(f"{name}/create", "A consumer is created with this value, and used.", *rules)
+    trace = TraceBuilder()
+    trace.create()
+    publish(trace, "abca")
+    create_consumer(trace, config)
+    _use(trace, config)
+    return trace.case(f"{name}/create", "A consumer is created with this value, and used.", *rules)
 
 
 def _updated(name: str, base: Object, change: Object, rules: tuple[str, ...]) -> Case:
-    script = Script()
-    script.create(storage="file")
-    publish(script, "abca")
-    create_consumer(script, base)
+    trace = TraceBuilder()
+    trace.create(storage="file")
+    publish(trace, "abca")
+    create_consumer(trace, base)
     if not base:
-        pull(script)
-    create_consumer(script, {**base, **change})
-    _use(script, base, no_wait=True)  # a request that waits while filters change is served late
-    create_consumer(script, base)
-    info(script)
-    return script.case(f"{name}/update", "An update sets this value, and another one takes it back.", *rules)
+        pull(trace)
+    create_consumer(trace, {**base, **change})
+    _use(trace, base, no_wait=True)  # a request that waits while filters change is served late
+    create_consumer(trace, base)
+    info(trace)
+    return trace.case(f"{name}/update", "An update sets this value, and another one takes it back.", *rules)
 
 
 def _refused_or_not(name: str, config: Object, rules: tuple[str, ...]) -> Case:
     """Ask in each form there is; the first that may create the consumer does."""
-    script = Script()
-    script.create()
-    create_consumer(script, config, action="update")
+    trace = TraceBuilder()
+    trace.create()
+    create_consumer(trace, config, action="update")
     request: Object = {"stream_name": "%S", "config": {"durable_name": "D", "ack_policy": "explicit", **config}}
-    script.ask("CONSUMER.DURABLE.CREATE.%S.D", request)
-    create_consumer(script, config, action="create")
-    create_consumer(script, config, action="create")
-    create_consumer(script, {**config, "description": "another"}, action="create")
-    create_consumer(script, config, action="update")
-    create_consumer(script, config, "E", pedantic=True)
-    script.ask("CONSUMER.LIST.%S")
-    return script.case(f"{name}/forms", "Each form of the request takes this value or refuses it.", *rules)
+    trace.ask("CONSUMER.DURABLE.CREATE.%S.D", request)
+    create_consumer(trace, config, action="create")
+    create_consumer(trace, config, action="create")
+    create_consumer(trace, {**config, "description": "another"}, action="create")
+    create_consumer(trace, config, action="update")
+    create_consumer(trace, config, "E", pedantic=True)
+    trace.ask("CONSUMER.LIST.%S")
+    return trace.case(f"{name}/forms", "Each form of the request takes this value or refuses it.", *rules)
 
 
 def _together(name: str, config: Object, words: str) -> Case:
-    script = Script()
-    script.create()
-    publish(script, "abca")
-    create_consumer(script, config)
-    _use(script, config)
-    return script.case(name, f"A consumer has {words} at the same time, or is refused.", "CON-CFG-032", "CON-API-011")
+    trace = TraceBuilder()
+    trace.create()
+    publish(trace, "abca")
+    create_consumer(trace, config)
+    _use(trace, config)
+    return trace.case(name, f"A consumer has {words} at the same time, or is refused.", "CON-CFG-032", "CON-API-011")
 
 
-def _use(script: Script, config: Object, **request: Json) -> None:
+def _use(trace: TraceBuilder, config: Object, **request: Json) -> None:
     """Take messages, where that is possible, and look at the consumer; an original replay would need time."""
     if "priority_groups" in config:
         request["group"] = "g"
     if "deliver_subject" not in config and config.get("replay_policy") != "original":
-        pull(script, 2, **request)
-        script.ack("%S.C", 0)
-        pull(script, 2, **request)
-    info(script)
+        pull(trace, 2, **request)
+        trace.ack("%S.C", 0)
+        pull(trace, 2, **request)
+    info(trace)

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = ({}, {"filter_subject": "%.b"}, {"filter_subjects": ["%.b", "%.c"]})
 _FORMER: Final[Object] = {"filter_subject": "%.a"}
@@ -29,22 +29,22 @@ def cases() -> Iterator[Case]:
 
 def _deleted(former: Object, filters: Object, seq: int, taken: tuple[int, bool], storage: str) -> Case:
     count, acked = taken
-    script = Script()
-    script.create(storage=storage)
-    create_consumer(script, former)
-    publish(script, "abcab")
+    trace = TraceBuilder()
+    trace.create(storage=storage)
+    create_consumer(trace, former)
+    publish(trace, "abcab")
     if count:
-        pull(script, count, no_wait=True)
+        pull(trace, count, no_wait=True)
     if acked:
-        script.ack("%S.C", 0)
+        trace.ack("%S.C", 0)
     if filters != former:
-        create_consumer(script, filters)
-        info(script)
-    delete(script, seq)
-    info(script)
-    publish(script, "b")
-    pull(script, 9, no_wait=True)
-    info(script)
+        create_consumer(trace, filters)
+        info(trace)
+    delete(trace, seq)
+    info(trace)
+    publish(trace, "b")
+    pull(trace, 9, no_wait=True)
+    info(trace)
     wants = told(filters) or "unfiltered"
     if filters == former:
         kind, title = wants, "A consumer counts a deleted message no more, if it wanted it, and goes on."
@@ -54,4 +54,4 @@ def _deleted(former: Object, filters: Object, seq: int, taken: tuple[int, bool],
             f"Message {seq} is deleted when a consumer has a new filter.",
         )
     name = f"consumers/deletes/{seq}/{kind}/taken={count}{',acked' if acked else ''}"
-    return script.case(name, title, "CON-PRG-004", "CON-POS-009", "CON-POS-011")
+    return trace.case(name, title, "CON-PRG-004", "CON-POS-009", "CON-POS-011")

@@ -11,25 +11,25 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, delete, info, pull, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _SUBJECTS: Final = ("%.x.a", "%.y.a", "%.x.b", "%.y", "%.x.a", "%.x.b.c", "%.y.a")
 _LARGE: Final = "x" * 12_000
 _SMALL_STREAM: Final[Object] = {"storage": "file", "max_bytes": 120_000}
 
 
-def _remove(*seqs: int) -> Callable[[Script], None]:
-    return lambda script: delete(script, *seqs)
+def _remove(*seqs: int) -> Callable[[TraceBuilder], None]:
+    return lambda trace: delete(trace, *seqs)
 
 
-def _purge(**request: str | int) -> Callable[[Script], None]:
-    def purge(script: Script) -> None:
-        script.ask("STREAM.PURGE.%S", dict(request))
+def _purge(**request: str | int) -> Callable[[TraceBuilder], None]:
+    def purge(trace: TraceBuilder) -> None:
+        trace.ask("STREAM.PURGE.%S", dict(request))
 
     return purge
 
 
-_REMOVALS: Final[Mapping[str, Callable[[Script], None]]] = {
+_REMOVALS: Final[Mapping[str, Callable[[TraceBuilder], None]]] = {
     "whole": _remove(),
     "first-file-gone": _remove(1, 2, 3),
     "middle-gone": _remove(3, 4, 5),
@@ -63,15 +63,15 @@ def cases() -> Iterator[Case]:
             for filters in _FILTERS:
                 if removal == "last-gone" and policy.get("deliver_policy") == "last":
                     continue
-                script = Script()
-                script.create(**_SMALL_STREAM)
+                trace = TraceBuilder()
+                trace.create(**_SMALL_STREAM)
                 for subject in _SUBJECTS:
-                    script.publish(subject, _LARGE)
-                remove(script)
-                create_consumer(script, {**policy, **filters, "headers_only": True})
-                pull(script, 2)
-                pull(script, 9)
-                info(script)
+                    trace.publish(subject, _LARGE)
+                remove(trace)
+                create_consumer(trace, {**policy, **filters, "headers_only": True})
+                pull(trace, 2)
+                pull(trace, 9)
+                info(trace)
                 name = f"consumers/depths/{removal}/{told(policy) or 'all'}/{told(filters)}"
                 title = "A consumer finds and counts what it wants in each file of a stream."
-                yield script.case(name, title, "CON-POS-009", "CON-CFG-011", "CON-DLV-003")
+                yield trace.case(name, title, "CON-POS-009", "CON-CFG-011", "CON-DLV-003")

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, publish, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _ORDERED: Final[Object] = {
     "ack_policy": "none",
@@ -64,47 +64,47 @@ def cases() -> Iterator[Case]:
 
 def _ordered(start: Object, *, pushes: bool) -> Case:
     """Read as client libraries do, with a consumer whose name the server gives, and begin again behind a gap."""
-    script = Script()
-    script.create()
-    publish(script, "abca")
-    delete(script, 2)
+    trace = TraceBuilder()
+    trace.create()
+    publish(trace, "abca")
+    delete(trace, 2)
     push: Object = {"deliver_subject": "%d.C", "flow_control": True, "idle_heartbeat": FAR} if pushes else {}
     if pushes:
-        script.subscribe("%d.C")
-    lane = script.ask("CONSUMER.CREATE.%S", {"stream_name": "%S", "config": {**_ORDERED, **push, **start}})
+        trace.subscribe("%d.C")
+    lane = trace.ask("CONSUMER.CREATE.%S", {"stream_name": "%S", "config": {**_ORDERED, **push, **start}})
     name = "C" if "name" in start or "durable_name" in start else f"{{{lane}}}"
-    script.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": 2})
-    publish(script, "a")
-    script.ask(f"CONSUMER.INFO.%S.{name}")
-    script.ask(f"CONSUMER.DELETE.%S.{name}")
+    trace.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": 2})
+    publish(trace, "a")
+    trace.ask(f"CONSUMER.INFO.%S.{name}")
+    trace.ask(f"CONSUMER.DELETE.%S.{name}")
     again: Object = {"deliver_policy": "by_start_sequence", "opt_start_seq": 4}
-    script.ask("CONSUMER.CREATE.%S", {"stream_name": "%S", "config": {**_ORDERED, **push, **again}})
+    trace.ask("CONSUMER.CREATE.%S", {"stream_name": "%S", "config": {**_ORDERED, **push, **again}})
     kind = f"{'push' if pushes else 'pull'}/{told(start) or 'all'}"
     title = "An ordered consumer numbers its messages from 1 on without a gap."
-    return script.case(f"consumers/ordered/{kind}", title, "CON-ORD-001", "CON-API-011")
+    return trace.case(f"consumers/ordered/{kind}", title, "CON-ORD-001", "CON-API-011")
 
 
 def _created(subject: str, named: Object) -> Case:
-    script = Script()
-    script.create()
-    publish(script, "ab")
-    script.ask(subject, {"stream_name": "%S", "config": {"ack_policy": "explicit", "inactive_threshold": FAR, **named}})
-    script.ask("CONSUMER.INFO.%S.C")
-    script.ask("CONSUMER.INFO.%S.D")
+    trace = TraceBuilder()
+    trace.create()
+    publish(trace, "ab")
+    trace.ask(subject, {"stream_name": "%S", "config": {"ack_policy": "explicit", "inactive_threshold": FAR, **named}})
+    trace.ask("CONSUMER.INFO.%S.C")
+    trace.ask("CONSUMER.INFO.%S.D")
     name = f"consumers/names/{subject.removeprefix('CONSUMER.')}/{told(named) or 'unnamed'}"
-    return script.case(name, "The subject and the configuration name the same consumer.", "CON-API-005", "CON-API-006")
+    return trace.case(name, "The subject and the configuration name the same consumer.", "CON-API-005", "CON-API-006")
 
 
 def _acked_by_flow(most: int, consumer: str, stream: str) -> Case:
     """Confirm once; heartbeats come each second, so that steps have their times."""
-    script = Script()
-    script.create()
-    lane = script.subscribe("%d.C")
-    create_consumer(script, {"ack_policy": "flow_control", "deliver_subject": "%d.C", "max_ack_pending": most})
-    publish(script, "abc")
-    info(script)
-    script.confirm(lane, {"Nats-Last-Consumer": consumer, "Nats-Last-Stream": stream} if consumer else None)
-    script.wait(100)
-    info(script)
+    trace = TraceBuilder()
+    trace.create()
+    lane = trace.subscribe("%d.C")
+    create_consumer(trace, {"ack_policy": "flow_control", "deliver_subject": "%d.C", "max_ack_pending": most})
+    publish(trace, "abc")
+    info(trace)
+    trace.confirm(lane, {"Nats-Last-Consumer": consumer, "Nats-Last-Stream": stream} if consumer else None)
+    trace.wait(100)
+    info(trace)
     name = f"consumers/flow/max_ack_pending={most}/{consumer.strip('{}') or 'nothing'}"
-    return script.case(name, "The answer to a flow-control request acknowledges what it names.", "CON-PSH-007")
+    return trace.case(name, "The answer to a flow-control request acknowledges what it names.", "CON-PSH-007")

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, delete, info, ms, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _C: Final = "%S.C"
 _D: Final = "%S.D"
@@ -37,83 +37,83 @@ _WIDE: Final[Sequence[Object]] = ({}, {"filter_subject": "%.*"}, {"filter_subjec
 _KEEPS: Final = {"interest": "STR-RET-005", "workqueue": "STR-RET-001"}
 
 
-def _in_order(script: Script) -> str:
+def _in_order(trace: TraceBuilder) -> str:
     for nth in (0, 1):
-        script.ack(_C, nth)
-        script.ack(_D, nth)
+        trace.ack(_C, nth)
+        trace.ack(_D, nth)
     return "STR-RET-005"
 
 
-def _backwards(script: Script) -> str:
+def _backwards(trace: TraceBuilder) -> str:
     for consumer in (_C, _D):
         for nth in (-1, 0):
-            script.ack(consumer, nth)
+            trace.ack(consumer, nth)
     return "STR-RET-005"
 
 
-def _terminated(script: Script) -> str:
-    script.ack(_C, 0, "+TERM")
-    script.ack(_D, 0, "+TERM no")
-    script.ack(_D, -1, "-NAK")
+def _terminated(trace: TraceBuilder) -> str:
+    trace.ack(_C, 0, "+TERM")
+    trace.ack(_D, 0, "+TERM no")
+    trace.ack(_D, -1, "-NAK")
     return "CON-ACK-008"
 
 
-def _given_up(script: Script) -> str:
-    script.ack(_C, 0, "-NAK")
-    pull(script, 1, no_wait=True)
+def _given_up(trace: TraceBuilder) -> str:
+    trace.ack(_C, 0, "-NAK")
+    pull(trace, 1, no_wait=True)
     for nth in (0, 1, 2):
-        script.ack(_D, nth)
-    info(script)
-    script.look()
-    script.ack(_C, 0)
+        trace.ack(_D, nth)
+    info(trace)
+    trace.look()
+    trace.ack(_C, 0)
     return "CON-ACK-012"
 
 
-def _one_deleted(script: Script) -> str:
-    script.ack(_D, 0)
-    script.ask("CONSUMER.DELETE.%S.C")
-    publish(script, "a")
+def _one_deleted(trace: TraceBuilder) -> str:
+    trace.ack(_D, 0)
+    trace.ask("CONSUMER.DELETE.%S.C")
+    publish(trace, "a")
     return "STR-RET-006"
 
 
-def _all_deleted(script: Script) -> str:
-    script.ack(_C, 0)
-    script.ask("CONSUMER.DELETE.%S.C")
-    script.ask("CONSUMER.DELETE.%S.D")
-    publish(script, "a")
+def _all_deleted(trace: TraceBuilder) -> str:
+    trace.ack(_C, 0)
+    trace.ask("CONSUMER.DELETE.%S.C")
+    trace.ask("CONSUMER.DELETE.%S.D")
+    publish(trace, "a")
     return "STR-RET-006"
 
 
-def _created_again(script: Script) -> str:
-    script.ack(_C, 0)
-    script.ask("CONSUMER.DELETE.%S.C")
-    create_consumer(script, _A)
-    pull(script, 3)
+def _created_again(trace: TraceBuilder) -> str:
+    trace.ack(_C, 0)
+    trace.ask("CONSUMER.DELETE.%S.C")
+    create_consumer(trace, _A)
+    pull(trace, 3)
     return "STR-RET-003"
 
 
-def _removed(script: Script) -> str:
-    delete(script, 1)
-    script.ack(_C, 0)
-    script.ack(_D, 0)
-    delete(script, 4)
+def _removed(trace: TraceBuilder) -> str:
+    delete(trace, 1)
+    trace.ack(_C, 0)
+    trace.ack(_D, 0)
+    delete(trace, 4)
     return "CON-PRG-004"
 
 
-def _purged_subject(script: Script) -> str:
-    script.ask("STREAM.PURGE.%S", {"filter": "%.a"})
-    script.ack(_C, -1)
-    script.ack(_D, -1)
+def _purged_subject(trace: TraceBuilder) -> str:
+    trace.ask("STREAM.PURGE.%S", {"filter": "%.a"})
+    trace.ack(_C, -1)
+    trace.ack(_D, -1)
     return "CON-PRG-003"
 
 
-def _next(script: Script) -> str:
-    script.ack(_C, 0, "+NXT 1")
-    script.ack(_D, -1, "+NXT")
+def _next(trace: TraceBuilder) -> str:
+    trace.ack(_C, 0, "+NXT 1")
+    trace.ack(_D, -1, "+NXT")
     return "CON-ACK-009"
 
 
-_SCENES: Final[Mapping[str, Callable[[Script], str]]] = {
+_SCENES: Final[Mapping[str, Callable[[TraceBuilder], str]]] = {
     "in-order": _in_order,
     "backwards": _backwards,
     "terminated": _terminated,
@@ -138,72 +138,72 @@ def cases() -> Iterator[Case]:
             for scene, act in _SCENES.items():
                 for storage in ("memory", "file"):
                     if not _is_wrong(scene, first, second):
-                        script = Script()
-                        script.create(retention=retention, storage=storage)
-                        rule = _play(script, act, first, second)
+                        trace = TraceBuilder()
+                        trace.create(retention=retention, storage=storage)
+                        rule = _play(trace, act, first, second)
                         kind = f"{retention}/{scene}/{told(first) or 'all'}/{told(second) or 'all'}/{storage}"
                         title = f"What consumers of {retention} retention still need stays: {scene.replace('-', ' ')}."
-                        yield script.case(f"consumers/retention/{kind}", title, rule, _KEEPS[retention], "CON-POS-011")
+                        yield trace.case(f"consumers/retention/{kind}", title, rule, _KEEPS[retention], "CON-POS-011")
 
 
 def _one_goes_behind_a_gap() -> Case:
-    script = Script()
-    script.create(retention="interest")
-    create_consumer(script)
-    create_consumer(script, {}, "D")
-    publish(script, "aaaa")
-    pull(script, 3)
-    script.ack(_C, 1)
-    script.ack(_C, 2)
-    script.ask("CONSUMER.DELETE.%S.D")
-    script.rest()
+    trace = TraceBuilder()
+    trace.create(retention="interest")
+    create_consumer(trace)
+    create_consumer(trace, {}, "D")
+    publish(trace, "aaaa")
+    pull(trace, 3)
+    trace.ack(_C, 1)
+    trace.ack(_C, 2)
+    trace.ask("CONSUMER.DELETE.%S.D")
+    trace.rest()
     title = "With a consumer goes what the other one has acknowledged, also above its ack floor."
-    return script.case("consumers/retention/one-goes-behind-a-gap", title, "STR-RET-006")
+    return trace.case("consumers/retention/one-goes-behind-a-gap", title, "STR-RET-006")
 
 
 def _given_up_under_all(nth: int) -> Case:
-    script = Script()
-    script.create(retention="interest")
-    create_consumer(script, {"ack_policy": "all", "max_deliver": 1, "ack_wait": ms(200)})
-    publish(script, "aaaaa")
-    pull(script, 3)
-    script.wait(500)
-    script.ack(_C, nth)
-    script.wait(60)
-    info(script)
-    script.look()
+    trace = TraceBuilder()
+    trace.create(retention="interest")
+    create_consumer(trace, {"ack_policy": "all", "max_deliver": 1, "ack_wait": ms(200)})
+    publish(trace, "aaaaa")
+    pull(trace, 3)
+    trace.wait(500)
+    trace.ack(_C, nth)
+    trace.wait(60)
+    info(trace)
+    trace.look()
     title = "What a consumer has given up that takes one answer for all stays in an interest stream."
-    return script.case(f"consumers/retention/given-up-under-all/{nth}", title, "CON-ACK-016")
+    return trace.case(f"consumers/retention/given-up-under-all/{nth}", title, "CON-ACK-016")
 
 
 def _one_of_three_goes(acked: tuple[int, ...], storage: str) -> Case:
     """Return the case in which each of three consumers has acknowledged so many messages, and the last is deleted."""
-    script = Script()
-    script.create(retention="interest", storage=storage)
+    trace = TraceBuilder()
+    trace.create(retention="interest", storage=storage)
     for name in "CDE":
-        create_consumer(script, {}, name)
-    publish(script, "ab")
+        create_consumer(trace, {}, name)
+    publish(trace, "ab")
     for name, count in zip("CDE", acked, strict=True):
-        pull(script, 2, name)
+        pull(trace, 2, name)
         for nth in range(count):
-            script.ack(f"%S.{name}", nth)
-    script.ask("CONSUMER.DELETE.%S.E")
-    script.rest()
-    info(script, "C", "D")
+            trace.ack(f"%S.{name}", nth)
+    trace.ask("CONSUMER.DELETE.%S.E")
+    trace.rest()
+    info(trace, "C", "D")
     title = "A deleted consumer takes with it what no other one of an interest stream needs, and no more."
     name = f"consumers/retention/interest/one-of-three-deleted/{''.join(map(str, acked))}/{storage}"
-    return script.case(name, title, "STR-RET-006", "STR-RET-005")
+    return trace.case(name, title, "STR-RET-006", "STR-RET-005")
 
 
-def _play(script: Script, act: Callable[[Script], str], first: Object, second: Object) -> str:
-    create_consumer(script, first)
-    create_consumer(script, second, "D")
-    publish(script, "abcba")
-    pull(script, 2)
-    pull(script, 9, "D")
-    rule = act(script)
-    info(script, "C", "D")
-    script.look()
+def _play(trace: TraceBuilder, act: Callable[[TraceBuilder], str], first: Object, second: Object) -> str:
+    create_consumer(trace, first)
+    create_consumer(trace, second, "D")
+    publish(trace, "abcba")
+    pull(trace, 2)
+    pull(trace, 9, "D")
+    rule = act(trace)
+    info(trace, "C", "D")
+    trace.look()
     return rule
 
 

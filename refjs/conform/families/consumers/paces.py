@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, info, publish, pull
-from refjs.conform.families.script import Case, Script
+from refjs.conform.traces.builder import Case, TraceBuilder
 
 _GAP: Final = 400
 """Ms between two messages."""
@@ -18,18 +18,18 @@ def cases() -> Iterator[Case]:
 
 
 def _replayed(kind: str) -> Case:
-    script = Script()
-    script.create()
+    trace = TraceBuilder()
+    trace.create()
     for subject in "abc":
-        publish(script, subject)
-        script.wait(_GAP)
+        publish(trace, subject)
+        trace.wait(_GAP)
     if kind == "push":
-        script.subscribe("d%.c")
-    create_consumer(script, {"replay_policy": "original", "deliver_subject": "d%.c" if kind == "push" else None})
+        trace.subscribe("d%.c")
+    create_consumer(trace, {"replay_policy": "original", "deliver_subject": "d%.c" if kind == "push" else None})
     if kind == "pull":
-        pull(script, 9)
-    script.wait(3 * _GAP)
-    publish(script, "a")
-    info(script)
+        pull(trace, 9)
+    trace.wait(3 * _GAP)
+    publish(trace, "a")
+    info(trace)
     title = "A consumer replays what is stored as far apart as it came, and what is new at once."
-    return script.case(f"consumers/paces/original/{kind}", title, "CON-CFG-012")
+    return trace.case(f"consumers/paces/original/{kind}", title, "CON-CFG-012")

@@ -17,47 +17,47 @@ from refjs.conform.families.consumers.requests import (
     pull,
     told,
 )
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _LAST: Final = 7
 
 
-def _gapped(script: Script) -> None:
-    publish(script, "abcabca")
-    delete(script, 2, 4, 6)
+def _gapped(trace: TraceBuilder) -> None:
+    publish(trace, "abcabca")
+    delete(trace, 2, 4, 6)
 
 
-def _ends_deleted(script: Script) -> None:
-    publish(script, "abcabca")
-    delete(script, 1, 2, 7)
+def _ends_deleted(trace: TraceBuilder) -> None:
+    publish(trace, "abcabca")
+    delete(trace, 1, 2, 7)
 
 
-def _purged(script: Script) -> None:
-    publish(script, "abcabca")
-    script.ask("STREAM.PURGE.%S")
+def _purged(trace: TraceBuilder) -> None:
+    publish(trace, "abcabca")
+    trace.ask("STREAM.PURGE.%S")
 
 
-def _purged_below(script: Script) -> None:
-    publish(script, "abcabca")
-    script.ask("STREAM.PURGE.%S", {"seq": 4})
+def _purged_below(trace: TraceBuilder) -> None:
+    publish(trace, "abcabca")
+    trace.ask("STREAM.PURGE.%S", {"seq": 4})
 
 
-def _purged_subject(script: Script) -> None:
-    publish(script, "abcabca")
-    script.ask("STREAM.PURGE.%S", {"filter": "%.a"})
+def _purged_subject(trace: TraceBuilder) -> None:
+    publish(trace, "abcabca")
+    trace.ask("STREAM.PURGE.%S", {"filter": "%.a"})
 
 
-_FILLINGS: Final[Mapping[str, tuple[Object, Callable[[Script], None]]]] = {
+_FILLINGS: Final[Mapping[str, tuple[Object, Callable[[TraceBuilder], None]]]] = {
     "empty": ({}, lambda _: None),
-    "full": ({}, lambda script: publish(script, "abcabca")),
+    "full": ({}, lambda trace: publish(trace, "abcabca")),
     "gapped": ({}, _gapped),
     "without-ends": ({}, _ends_deleted),
     "purged": ({}, _purged),
     "purged-below": ({}, _purged_below),
     "purged-subject": ({}, _purged_subject),
-    "latest-of-each": ({"max_msgs_per_subject": 1}, lambda script: publish(script, "abcabca")),
-    "latest": ({"max_msgs": 3}, lambda script: publish(script, "abcabca")),
-    "first-seq": ({"first_seq": 5}, lambda script: publish(script, "abc")),
+    "latest-of-each": ({"max_msgs_per_subject": 1}, lambda trace: publish(trace, "abcabca")),
+    "latest": ({"max_msgs": 3}, lambda trace: publish(trace, "abcabca")),
+    "first-seq": ({"first_seq": 5}, lambda trace: publish(trace, "abc")),
 }
 _POLICIES: Final[tuple[Object, ...]] = (
     {"deliver_policy": "all"},
@@ -97,11 +97,11 @@ def cases() -> Iterator[Case]:
         for place, policy in enumerate(_POLICIES):
             for index, filters in enumerate(_FILTERS):
                 if not _is_wrong(filling, policy, filters):
-                    script = Script()
+                    trace = TraceBuilder()
                     storage = "file" if (number + place + index) % 2 else "memory"
-                    script.create(storage=storage, **config)
-                    fill(script)
-                    yield _read(script, filling, policy, filters)
+                    trace.create(storage=storage, **config)
+                    fill(trace)
+                    yield _read(trace, filling, policy, filters)
     for policy in _POLICIES[:5]:
         for most in (1, 2, 4):
             yield _held_back(policy, most, pushed=False)
@@ -110,21 +110,21 @@ def cases() -> Iterator[Case]:
 
 def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
     """Let the messages that a consumer begins with meet its limit, and acknowledge them one by one."""
-    script, config = Script(), {**policy, "filter_subject": "%.*", "max_ack_pending": most}
-    script.create()
-    publish(script, "abcabca")
+    trace, config = TraceBuilder(), {**policy, "filter_subject": "%.*", "max_ack_pending": most}
+    trace.create()
+    publish(trace, "abcabca")
     if pushed:
-        script.subscribe("%out")
+        trace.subscribe("%out")
         config["deliver_subject"] = "%out"
-    create_consumer(script, config)
-    publish(script, "ab")
+    create_consumer(trace, config)
+    publish(trace, "ab")
     if not pushed:
-        pull(script, 9)
+        pull(trace, 9)
     for nth in (1, 2):
-        info(script)
-        script.ack("%S.C", nth)
-    info(script)
-    return script.case(
+        info(trace)
+        trace.ack("%S.C", nth)
+    info(trace)
+    return trace.case(
         f"consumers/positions/held-back/{told(policy)}/{most}/{'push' if pushed else 'pull'}",
         f"A consumer with deliver policy {policy['deliver_policy']} has no more than {most} messages unanswered.",
         "CON-DLV-007",
@@ -132,16 +132,16 @@ def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
     )
 
 
-def _read(script: Script, filling: str, policy: Object, filters: Object) -> Case:
+def _read(trace: TraceBuilder, filling: str, policy: Object, filters: Object) -> Case:
     """Create the consumer, let something new come, and take all there is."""
-    create_consumer(script, {**policy, **filters})
-    publish(script, "a")
-    info(script)
-    pull(script, 9)
-    info(script)
-    script.look()
+    create_consumer(trace, {**policy, **filters})
+    publish(trace, "a")
+    info(trace)
+    pull(trace, 9)
+    info(trace)
+    trace.look()
     kind = str(policy["deliver_policy"])
-    return script.case(
+    return trace.case(
         f"consumers/positions/{filling}/{told(policy)}/{told(filters) or 'unfiltered'}",
         f"A consumer with deliver policy {kind} begins at the right message and counts those that are left.",
         _RULES[kind],

@@ -7,7 +7,7 @@ from itertools import permutations, product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _GROUP: Final[Object] = {"group": "g"}
 _CONDITIONS: Final[Sequence[Object]] = (
@@ -45,111 +45,111 @@ def cases() -> Iterator[Case]:
             yield _changed(policy, other)
 
 
-def _begin(policy: str, subjects: str = "", **config: str) -> Script:
-    script = Script()
-    script.create()
-    create_consumer(script, {"priority_policy": policy, "priority_groups": ["g", "h"], **config})
-    script.listen()
-    publish(script, subjects)
-    return script
+def _begin(policy: str, subjects: str = "", **config: str) -> TraceBuilder:
+    trace = TraceBuilder()
+    trace.create()
+    create_consumer(trace, {"priority_policy": policy, "priority_groups": ["g", "h"], **config})
+    trace.listen()
+    publish(trace, subjects)
+    return trace
 
 
 def _overflow(first: Object, second: Object) -> Case:
     """Let two clients wait, and messages come one by one."""
-    script = _begin("overflow")
-    pull(script, 2, **_GROUP, **first)
-    pull(script, 2, **_GROUP, **second)
-    publish(script, "aaa")
-    info(script)
-    script.ack("%S.C", 0)
-    publish(script, "a")
-    info(script)
+    trace = _begin("overflow")
+    pull(trace, 2, **_GROUP, **first)
+    pull(trace, 2, **_GROUP, **second)
+    publish(trace, "aaa")
+    info(trace)
+    trace.ack("%S.C", 0)
+    publish(trace, "a")
+    info(trace)
     name = f"consumers/priorities/overflow/{told(first) or 'any'}/{told(second) or 'any'}"
-    return script.case(name, "A client is served once as much is pending as it says.", "CON-PRI-002", "CON-PRI-008")
+    return trace.case(name, "A client is served once as much is pending as it says.", "CON-PRI-002", "CON-PRI-008")
 
 
 def _overflow_alone(condition: Object, kind: Object) -> Case:
-    script = _begin("overflow", "aa")
-    pull(script, 1, **_GROUP)
-    pull(script, 2, **_GROUP, **condition, **kind)
-    info(script)
-    publish(script, "a")
-    script.ack("%S.C", 0, "-NAK")
-    info(script)
+    trace = _begin("overflow", "aa")
+    pull(trace, 1, **_GROUP)
+    pull(trace, 2, **_GROUP, **condition, **kind)
+    info(trace)
+    publish(trace, "a")
+    trace.ack("%S.C", 0, "-NAK")
+    info(trace)
     name = f"consumers/priorities/overflow/{told(condition) or 'any'}/after-one/{told(kind) or 'waits'}"
-    return script.case(name, "A client is served while as much is pending as it says.", "CON-PRI-002", "CON-PUL-007")
+    return trace.case(name, "A client is served while as much is pending as it says.", "CON-PRI-002", "CON-PUL-007")
 
 
 def _overflow_again(condition: Object, kind: Object) -> Case:
     """Ask for what is due again while nothing, or something, is new."""
-    script = _begin("overflow", "aa")
-    pull(script, 2, **_GROUP)
-    script.ack("%S.C", 0, "-NAK")
-    pull(script, 2, **_GROUP, **condition, **kind)
-    info(script)
-    script.ack("%S.C", 1, "-NAK")
-    publish(script, "a")
-    info(script)
+    trace = _begin("overflow", "aa")
+    pull(trace, 2, **_GROUP)
+    trace.ack("%S.C", 0, "-NAK")
+    pull(trace, 2, **_GROUP, **condition, **kind)
+    info(trace)
+    trace.ack("%S.C", 1, "-NAK")
+    publish(trace, "a")
+    info(trace)
     name = f"consumers/priorities/overflow/{told(condition) or 'any'}/again/{told(kind) or 'waits'}"
-    return script.case(name, "What is due again counts as pending where a client asks for it.", "CON-PRI-002")
+    return trace.case(name, "What is due again counts as pending where a client asks for it.", "CON-PRI-002")
 
 
 def _prioritized(order: Sequence[int], batch: int) -> Case:
-    script = _begin("prioritized")
+    trace = _begin("prioritized")
     for priority in order:
-        pull(script, batch, **_GROUP, priority=priority)
-    publish(script, "aabab")
-    script.ack("%S.C", 0, "-NAK")
-    info(script)
+        pull(trace, batch, **_GROUP, priority=priority)
+    publish(trace, "aabab")
+    trace.ack("%S.C", 0, "-NAK")
+    info(trace)
     name = f"consumers/priorities/prioritized/{'-'.join(map(str, order))}/batch={batch}"
-    return script.case(name, "The client with the lowest priority number is served first.", "CON-PRI-007")
+    return trace.case(name, "The client with the lowest priority number is served first.", "CON-PRI-007")
 
 
 def _pinned(kind: Object, ids: tuple[str, str]) -> Case:
     """Ask twice, with such an id or none, and let others wait."""
-    script = _begin("pinned_client", "aa")
+    trace = _begin("pinned_client", "aa")
     for each in ids:
-        pull(script, 1, **_GROUP, **kind, **({"id": each} if each else {}))
-    pull(script, 1, **_GROUP)
-    publish(script, "a")
-    info(script)
-    script.ask("CONSUMER.UNPIN.%S.C", {"group": "g"})
-    publish(script, "a")
-    info(script)
+        pull(trace, 1, **_GROUP, **kind, **({"id": each} if each else {}))
+    pull(trace, 1, **_GROUP)
+    publish(trace, "a")
+    info(trace)
+    trace.ask("CONSUMER.UNPIN.%S.C", {"group": "g"})
+    publish(trace, "a")
+    info(trace)
     name = f"consumers/priorities/pinned/{told(kind) or 'waits'}/{ids[0] or 'none'}-{ids[1] or 'none'}"
-    return script.case(name, "One client is pinned, and served alone.", "CON-PRI-003", "CON-PRI-004")
+    return trace.case(name, "One client is pinned, and served alone.", "CON-PRI-003", "CON-PRI-004")
 
 
 def _grouped(policy: str, request: Object) -> Case:
-    script = _begin(policy, "ab")
-    pull(script, 1, **request)
-    pull(script, 1, no_wait=True, **request)
-    script.ask("CONSUMER.MSG.NEXT.%S.C", text="1")
-    script.ask("CONSUMER.UNPIN.%S.C", request)
-    info(script)
+    trace = _begin(policy, "ab")
+    pull(trace, 1, **request)
+    pull(trace, 1, no_wait=True, **request)
+    trace.ask("CONSUMER.MSG.NEXT.%S.C", text="1")
+    trace.ask("CONSUMER.UNPIN.%S.C", request)
+    info(trace)
     name = f"consumers/priorities/groups/{policy}/{told(request) or 'unnamed'}"
-    return script.case(name, "A request names one of the consumer's groups.", "CON-PRI-001", "CON-PRI-005")
+    return trace.case(name, "A request names one of the consumer's groups.", "CON-PRI-001", "CON-PRI-005")
 
 
 def _unpinned(policy: str) -> Case:
-    script = _begin(policy, "ab")
+    trace = _begin(policy, "ab")
     for body in ({"group": "g"}, {"group": "g"}, {}, {"group": "x"}, {"group": 1}):
-        script.ask("CONSUMER.UNPIN.%S.C", body)
-    script.ask("CONSUMER.UNPIN.%S.C")
-    script.ask("CONSUMER.UNPIN.%S.D", {"group": "g"})
-    info(script)
+        trace.ask("CONSUMER.UNPIN.%S.C", body)
+    trace.ask("CONSUMER.UNPIN.%S.C")
+    trace.ask("CONSUMER.UNPIN.%S.D", {"group": "g"})
+    info(trace)
     name = f"consumers/priorities/unpin/{policy}"
-    return script.case(name, "Unpinning needs a group that there is.", "CON-PRI-005", "CON-PRI-004")
+    return trace.case(name, "Unpinning needs a group that there is.", "CON-PRI-005", "CON-PRI-004")
 
 
 def _changed(policy: str, other: str) -> Case:
     """Change the policy while no client waits."""
-    script = _begin(policy, "abab")
-    pull(script, 1, **_GROUP)
+    trace = _begin(policy, "abab")
+    pull(trace, 1, **_GROUP)
     groups: Object = {} if other == "none" else {"priority_groups": ["g"]}
-    create_consumer(script, {"priority_policy": other, **groups})
-    pull(script, 1, **_GROUP, no_wait=True)
-    pull(script, 1, no_wait=True)
-    info(script)
+    create_consumer(trace, {"priority_policy": other, **groups})
+    pull(trace, 1, **_GROUP, no_wait=True)
+    pull(trace, 1, no_wait=True)
+    info(trace)
     name = f"consumers/priorities/changed/{policy}/{other}"
-    return script.case(name, "An update gives a consumer another priority policy.", "CON-PRI-004", "CON-CFG-028")
+    return trace.case(name, "An update gives a consumer another priority policy.", "CON-PRI-004", "CON-CFG-028")

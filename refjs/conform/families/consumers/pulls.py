@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, pairs, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _SIZE: Final = 44
 """About what a message of these cases counts for in ``max_bytes``."""
@@ -85,19 +85,19 @@ def cases() -> Iterator[Case]:
             yield _waited(name, wait, filters)
 
 
-def _begin(subjects: str = "abc") -> Script:
-    script = Script()
-    script.create()
-    publish(script, subjects)
-    return script
+def _begin(subjects: str = "abc") -> TraceBuilder:
+    trace = TraceBuilder()
+    trace.create()
+    publish(trace, subjects)
+    return trace
 
 
 def _body(text: str) -> Case:
-    script = _begin()
-    create_consumer(script)
-    script.ask("CONSUMER.MSG.NEXT.%S.C", text=text)
-    info(script)
-    return script.case(
+    trace = _begin()
+    create_consumer(trace)
+    trace.ask("CONSUMER.MSG.NEXT.%S.C", text=text)
+    info(trace)
+    return trace.case(
         f"consumers/pulls/body/{text}",
         "A pull request with this body is read or refused.",
         "CON-PUL-002",
@@ -107,45 +107,45 @@ def _body(text: str) -> Case:
 
 def _asked(fields: Object, *, filled: bool) -> Case:
     """Ask with ``fields``; what waits is served by what is published then."""
-    script = _begin("abc" if filled else "")
-    create_consumer(script)
-    _pull(script, fields)
-    info(script)
-    publish(script, "ab")
-    _pull(script, {"no_wait": True, "batch": 5})
-    info(script)
+    trace = _begin("abc" if filled else "")
+    create_consumer(trace)
+    _pull(trace, fields)
+    info(trace)
+    publish(trace, "ab")
+    _pull(trace, {"no_wait": True, "batch": 5})
+    info(trace)
     name = f"consumers/pulls/{told(fields)}/{'filled' if filled else 'empty'}"
-    return script.case(name, f"A pull request with {' and '.join(fields)} gets what it asks for.", *_rules(fields))
+    return trace.case(name, f"A pull request with {' and '.join(fields)} gets what it asks for.", *_rules(fields))
 
 
 def _limited(limit: Object, fields: Object) -> Case:
-    script = _begin()
-    create_consumer(script, limit)
-    _pull(script, fields)
-    _pull(script, {"batch": 3, "expires": FAR})
-    script.ack("%S.C", 0)
-    info(script)
-    publish(script, "a")
-    info(script)
+    trace = _begin()
+    create_consumer(trace, limit)
+    _pull(trace, fields)
+    _pull(trace, {"batch": 3, "expires": FAR})
+    trace.ack("%S.C", 0)
+    info(trace)
+    publish(trace, "a")
+    info(trace)
     name = f"consumers/pulls/limit/{told(limit)}/{told(fields)}"
     title = f"A consumer with {next(iter(limit))} answers a request with {' and '.join(fields)}."
-    return script.case(name, title, "CON-CFG-019", *_rules(fields))
+    return trace.case(name, title, "CON-CFG-019", *_rules(fields))
 
 
 def _sized(batch: int, *, headers_only: bool) -> Case:
     """Ask for a byte more each time, from too few for the next messages to enough."""
-    script = _begin("ababababa")
-    create_consumer(script, {"headers_only": headers_only})
+    trace = _begin("ababababa")
+    create_consumer(trace, {"headers_only": headers_only})
     least = _LEAST + (_HEADER if headers_only else 0)
     for room in range(_ROOM):
-        pull(script, batch, max_bytes=batch * least + room, no_wait=True)
-    info(script)
+        pull(trace, batch, max_bytes=batch * least + room, no_wait=True)
+    info(trace)
     name = f"consumers/pulls/sizes/{batch}{'/headers' if headers_only else ''}"
-    return script.case(name, "A request gets as many bytes as it asks for, to the byte.", "CON-PUL-009", "CON-PUL-004")
+    return trace.case(name, "A request gets as many bytes as it asks for, to the byte.", "CON-PUL-009", "CON-PUL-004")
 
 
-def _pull(script: Script, fields: Object) -> str:
-    return script.ask("CONSUMER.MSG.NEXT.%S.C", dict(fields) if "batch" in fields else {"batch": 1, **fields})
+def _pull(trace: TraceBuilder, fields: Object) -> str:
+    return trace.ask("CONSUMER.MSG.NEXT.%S.C", dict(fields) if "batch" in fields else {"batch": 1, **fields})
 
 
 _RULES: Final[Mapping[str, str]] = {
@@ -165,139 +165,139 @@ def _rules(fields: Object) -> tuple[str, ...]:
 # -- what waits
 
 
-def _waited(name: str, wait: Callable[[Script], tuple[str, ...]], filters: Mapping[str, Json]) -> Case:
-    script = Script()
-    script.create()
-    create_consumer(script, {"max_waiting": 3, **filters})
-    rules = wait(script)
+def _waited(name: str, wait: Callable[[TraceBuilder], tuple[str, ...]], filters: Mapping[str, Json]) -> Case:
+    trace = TraceBuilder()
+    trace.create()
+    create_consumer(trace, {"max_waiting": 3, **filters})
+    rules = wait(trace)
     if name != "stream-deleted":
-        info(script)
+        info(trace)
     kind = told(filters) or "unfiltered"
-    return script.case(f"consumers/waiting/{name}/{kind}", f"Requests wait: {name.replace('-', ' ')}.", *rules)
+    return trace.case(f"consumers/waiting/{name}/{kind}", f"Requests wait: {name.replace('-', ' ')}.", *rules)
 
 
-def _served_in_turn(script: Script) -> tuple[str, ...]:
-    pull(script, 2)
-    pull(script, 2, expires=FAR)
-    info(script)
-    publish(script, "abaab")
+def _served_in_turn(trace: TraceBuilder) -> tuple[str, ...]:
+    pull(trace, 2)
+    pull(trace, 2, expires=FAR)
+    info(trace)
+    publish(trace, "abaab")
     return ("CON-PUL-012", "CON-PUL-018")
 
 
-def _larger_first(script: Script) -> tuple[str, ...]:
-    pull(script, 3)
-    pull(script, 1)
-    pull(script, 2)
-    publish(script, "aaabaa")
+def _larger_first(trace: TraceBuilder) -> tuple[str, ...]:
+    pull(trace, 3)
+    pull(trace, 1)
+    pull(trace, 2)
+    publish(trace, "aaabaa")
     return ("CON-PUL-012", "CON-PUL-018")
 
 
-def _beyond_max_waiting(script: Script) -> tuple[str, ...]:
+def _beyond_max_waiting(trace: TraceBuilder) -> tuple[str, ...]:
     for _ in range(4):
-        pull(script)
-    pull(script, no_wait=True)
-    pull(script, expires=FAR, idle_heartbeat=FAR // 4)
-    info(script)
-    publish(script, "aa")
-    pull(script)
+        pull(trace)
+    pull(trace, no_wait=True)
+    pull(trace, expires=FAR, idle_heartbeat=FAR // 4)
+    info(trace)
+    publish(trace, "aa")
+    pull(trace)
     return ("CON-PUL-011", "CON-PUL-018")
 
 
-def _no_wait_behind_others(script: Script) -> tuple[str, ...]:
-    pull(script, 2)
-    pull(script, 1, no_wait=True)
-    publish(script, "a")
-    pull(script, 1, no_wait=True)
-    pull(script, 1, no_wait=True, expires=FAR)
-    publish(script, "aa")
+def _no_wait_behind_others(trace: TraceBuilder) -> tuple[str, ...]:
+    pull(trace, 2)
+    pull(trace, 1, no_wait=True)
+    publish(trace, "a")
+    pull(trace, 1, no_wait=True)
+    pull(trace, 1, no_wait=True, expires=FAR)
+    publish(trace, "aa")
     return ("CON-PUL-007", "CON-PUL-008")
 
 
-def _consumer_deleted(script: Script) -> tuple[str, ...]:
-    pull(script, 2)
-    pull(script, 1, expires=FAR, max_bytes=1000)
-    publish(script, "a")
-    script.ask("CONSUMER.DELETE.%S.C")
-    pull(script)
+def _consumer_deleted(trace: TraceBuilder) -> tuple[str, ...]:
+    pull(trace, 2)
+    pull(trace, 1, expires=FAR, max_bytes=1000)
+    publish(trace, "a")
+    trace.ask("CONSUMER.DELETE.%S.C")
+    pull(trace)
     return ("CON-PUL-017", "CON-PUL-016")
 
 
-def _stream_deleted(script: Script) -> tuple[str, ...]:
-    pull(script, 2)
-    pull(script, 1, expires=FAR)
-    script.ask("STREAM.DELETE.%S")
-    pull(script)
+def _stream_deleted(trace: TraceBuilder) -> tuple[str, ...]:
+    pull(trace, 2)
+    pull(trace, 1, expires=FAR)
+    trace.ask("STREAM.DELETE.%S")
+    pull(trace)
     return ("CON-PUL-017", "CON-PUL-016")
 
 
-def _stream_purged(script: Script) -> tuple[str, ...]:
-    publish(script, "ab")
-    pull(script, 3)
-    script.ask("STREAM.PURGE.%S")
-    publish(script, "aa")
+def _stream_purged(trace: TraceBuilder) -> tuple[str, ...]:
+    publish(trace, "ab")
+    pull(trace, 3)
+    trace.ask("STREAM.PURGE.%S")
+    publish(trace, "aa")
     return ("CON-PRG-001", "CON-PUL-012")
 
 
-def _client_gone(script: Script) -> tuple[str, ...]:
-    lane = pull(script, 2)
-    pull(script, 1)
-    script.unsubscribe(lane)
-    info(script)
-    publish(script, "aa")
+def _client_gone(trace: TraceBuilder) -> tuple[str, ...]:
+    lane = pull(trace, 2)
+    pull(trace, 1)
+    trace.unsubscribe(lane)
+    info(trace)
+    publish(trace, "aa")
     return ("CON-PUL-013", "CON-PUL-018")
 
 
-def _client_gone_between(script: Script) -> tuple[str, ...]:
-    publish(script, "a")
-    lane = pull(script, 2)
-    script.unsubscribe(lane)
-    publish(script, "aa")
-    info(script)
-    pull(script, 3)
+def _client_gone_between(trace: TraceBuilder) -> tuple[str, ...]:
+    publish(trace, "a")
+    lane = pull(trace, 2)
+    trace.unsubscribe(lane)
+    publish(trace, "aa")
+    info(trace)
+    pull(trace, 3)
     return ("CON-PUL-013", "CON-POS-009")
 
 
-def _consumer_updated(script: Script) -> tuple[str, ...]:
-    pull(script, 3)
-    publish(script, "a")
-    create_consumer(script, {"max_waiting": 3, "filter_subject": "%.>", "max_ack_pending": 2})
-    publish(script, "aab")
-    script.ack("%S.C", 0)
+def _consumer_updated(trace: TraceBuilder) -> tuple[str, ...]:
+    pull(trace, 3)
+    publish(trace, "a")
+    create_consumer(trace, {"max_waiting": 3, "filter_subject": "%.>", "max_ack_pending": 2})
+    publish(trace, "aab")
+    trace.ack("%S.C", 0)
     return ("CON-CFG-034", "CON-DLV-007")
 
 
-def _too_small(script: Script) -> tuple[str, ...]:
-    pull(script, 2, max_bytes=10)
-    pull(script, 2, max_bytes=1000)
-    publish(script, "aaa")
+def _too_small(trace: TraceBuilder) -> tuple[str, ...]:
+    pull(trace, 2, max_bytes=10)
+    pull(trace, 2, max_bytes=1000)
+    publish(trace, "aaa")
     return ("CON-PUL-009", "CON-PUL-005")
 
 
-def _acks_make_room(script: Script) -> tuple[str, ...]:
-    create_consumer(script, {"max_waiting": 3, "max_ack_pending": 1, "filter_subject": "%.a"})
-    publish(script, "aaa")
-    pull(script, 2)
-    pull(script, 2)
-    info(script)
-    script.ack("%S.C", 0)
-    info(script)
-    script.ack("%S.C", -1, "-NAK")
-    script.ack("%S.C", -1, "+TERM")
+def _acks_make_room(trace: TraceBuilder) -> tuple[str, ...]:
+    create_consumer(trace, {"max_waiting": 3, "max_ack_pending": 1, "filter_subject": "%.a"})
+    publish(trace, "aaa")
+    pull(trace, 2)
+    pull(trace, 2)
+    info(trace)
+    trace.ack("%S.C", 0)
+    info(trace)
+    trace.ack("%S.C", -1, "-NAK")
+    trace.ack("%S.C", -1, "+TERM")
     return ("CON-DLV-007", "CON-PUL-012")
 
 
-def _deleted_before(script: Script) -> tuple[str, ...]:
-    publish(script, "aba")
-    delete(script, 1)
-    pull(script, 2)
-    info(script)
-    publish(script, "a")
-    delete(script, 3)
-    pull(script, 2, no_wait=True)
+def _deleted_before(trace: TraceBuilder) -> tuple[str, ...]:
+    publish(trace, "aba")
+    delete(trace, 1)
+    pull(trace, 2)
+    info(trace)
+    publish(trace, "a")
+    delete(trace, 3)
+    pull(trace, 2, no_wait=True)
     return ("CON-PRG-005", "CON-POS-009")
 
 
-_WAITING: Final[Mapping[str, Callable[[Script], tuple[str, ...]]]] = {
+_WAITING: Final[Mapping[str, Callable[[TraceBuilder], tuple[str, ...]]]] = {
     "served-in-turn": _served_in_turn,
     "larger-first": _larger_first,
     "beyond-max-waiting": _beyond_max_waiting,

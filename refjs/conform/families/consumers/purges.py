@@ -11,7 +11,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, info, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = ({}, {"filter_subject": "%.b"}, {"filter_subjects": ["%.b", "%.c"]})
 _PURGES: Final[Sequence[Object]] = (
@@ -37,22 +37,22 @@ def cases() -> Iterator[Case]:
     for number, (filters, purge, taken, acked) in enumerate(product(_FILTERS, _PURGES, _TAKEN, (False, True))):
         if (acked and not taken) or (taken and "filter" in purge and not _is_inside(filters)):
             continue
-        script = Script()
-        script.create(storage=("memory", "file")[number // 2 % 2])
-        create_consumer(script, filters)
-        publish(script, "abcab")
+        trace = TraceBuilder()
+        trace.create(storage=("memory", "file")[number // 2 % 2])
+        create_consumer(trace, filters)
+        publish(trace, "abcab")
         if taken:
-            pull(script, taken)
+            pull(trace, taken)
         if acked:
-            script.ack("%S.C", 0)
-        script.ask("STREAM.PURGE.%S", purge)
-        info(script)
-        publish(script, "b")
-        pull(script, 9)
-        info(script)
+            trace.ack("%S.C", 0)
+        trace.ask("STREAM.PURGE.%S", purge)
+        info(trace)
+        publish(trace, "b")
+        pull(trace, 9)
+        info(trace)
         kind = f"{told(purge) or 'all'}/{told(filters) or 'unfiltered'}/taken={taken}{',acked' if acked else ''}"
         title = "After a purge a consumer counts what is left, and goes on behind what is gone."
-        yield script.case(f"consumers/purges/{kind}", title, _rule(purge), "CON-POS-009", "CON-POS-011")
+        yield trace.case(f"consumers/purges/{kind}", title, _rule(purge), "CON-POS-009", "CON-POS-011")
 
 
 def _is_inside(filters: Object) -> bool:

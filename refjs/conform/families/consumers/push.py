@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _INBOX: Final = "%d.C"
 _OWNER: Final = "%S.C"
@@ -35,91 +35,91 @@ OPTIONS: Final[tuple[Object, ...]] = (
 )
 
 
-def _subscribed_first(script: Script, config: Object) -> str:
-    script.subscribe(_INBOX)
-    create_consumer(script, config)
-    publish(script, "ab")
-    script.ack(_OWNER, 1)
+def _subscribed_first(trace: TraceBuilder, config: Object) -> str:
+    trace.subscribe(_INBOX)
+    create_consumer(trace, config)
+    publish(trace, "ab")
+    trace.ack(_OWNER, 1)
     return "CON-PSH-001"
 
 
-def _subscribed_later(script: Script, config: Object) -> str:
-    create_consumer(script, config)
-    info(script)
-    script.subscribe(_INBOX)
-    info(script)
-    script.ack(_OWNER, 0)
+def _subscribed_later(trace: TraceBuilder, config: Object) -> str:
+    create_consumer(trace, config)
+    info(trace)
+    trace.subscribe(_INBOX)
+    info(trace)
+    trace.ack(_OWNER, 0)
     return "CON-PSH-002"
 
 
-def _refused(script: Script, config: Object) -> str:
-    create_consumer(script, config)
-    script.subscribe(_INBOX)
-    script.ack(_OWNER, 1, "-NAK")
-    info(script)
-    script.ack(_OWNER, -1, "-NAK")
-    script.ack(_OWNER, 0)
+def _refused(trace: TraceBuilder, config: Object) -> str:
+    create_consumer(trace, config)
+    trace.subscribe(_INBOX)
+    trace.ack(_OWNER, 1, "-NAK")
+    info(trace)
+    trace.ack(_OWNER, -1, "-NAK")
+    trace.ack(_OWNER, 0)
     return "CON-ACK-005"
 
 
-def _terminated(script: Script, config: Object) -> str:
-    create_consumer(script, config)
-    script.subscribe(_INBOX)
-    script.ack(_OWNER, 0, "+TERM")
-    script.ack(_OWNER, -1, "+TERM no")
+def _terminated(trace: TraceBuilder, config: Object) -> str:
+    create_consumer(trace, config)
+    trace.subscribe(_INBOX)
+    trace.ack(_OWNER, 0, "+TERM")
+    trace.ack(_OWNER, -1, "+TERM no")
     return "CON-ACK-008"
 
 
-def _left_and_back(script: Script, config: Object) -> str:
-    create_consumer(script, config)
-    lane = script.subscribe(_INBOX)
-    script.unsubscribe(lane)
-    publish(script, "ac")
-    info(script)
-    script.subscribe(_INBOX)
+def _left_and_back(trace: TraceBuilder, config: Object) -> str:
+    create_consumer(trace, config)
+    lane = trace.subscribe(_INBOX)
+    trace.unsubscribe(lane)
+    publish(trace, "ac")
+    info(trace)
+    trace.subscribe(_INBOX)
     return "CON-PSH-002"
 
 
-def _removed_meanwhile(script: Script, config: Object) -> str:
-    create_consumer(script, config)
-    delete(script, 2)
-    script.subscribe(_INBOX)
-    delete(script, 1)
-    publish(script, "a")
+def _removed_meanwhile(trace: TraceBuilder, config: Object) -> str:
+    create_consumer(trace, config)
+    delete(trace, 2)
+    trace.subscribe(_INBOX)
+    delete(trace, 1)
+    publish(trace, "a")
     return "CON-PRG-005"
 
 
-def _two_subscribers(script: Script, config: Object) -> str:
-    script.subscribe(_INBOX)
-    script.subscribe(_INBOX)
-    create_consumer(script, config)
-    script.subscribe("%d.*")
-    publish(script, "a")
+def _two_subscribers(trace: TraceBuilder, config: Object) -> str:
+    trace.subscribe(_INBOX)
+    trace.subscribe(_INBOX)
+    create_consumer(trace, config)
+    trace.subscribe("%d.*")
+    publish(trace, "a")
     return "CON-PSH-001"
 
 
-def _group(script: Script, config: Object) -> str:
-    create_consumer(script, {**config, "deliver_group": "g"})
-    script.subscribe(_INBOX)
-    info(script)
-    script.subscribe(_INBOX, "h")
-    info(script)
-    script.subscribe(_INBOX, "g")
-    publish(script, "a")
+def _group(trace: TraceBuilder, config: Object) -> str:
+    create_consumer(trace, {**config, "deliver_group": "g"})
+    trace.subscribe(_INBOX)
+    info(trace)
+    trace.subscribe(_INBOX, "h")
+    info(trace)
+    trace.subscribe(_INBOX, "g")
+    publish(trace, "a")
     return "CON-PSH-002"
 
 
-def _moved(script: Script, config: Object) -> str:
-    create_consumer(script, config)
-    script.subscribe("%d.D")
-    create_consumer(script, {**config, "deliver_subject": "%d.D"})
-    publish(script, "a")
-    create_consumer(script, config)
-    pull(script)
+def _moved(trace: TraceBuilder, config: Object) -> str:
+    create_consumer(trace, config)
+    trace.subscribe("%d.D")
+    create_consumer(trace, {**config, "deliver_subject": "%d.D"})
+    publish(trace, "a")
+    create_consumer(trace, config)
+    pull(trace)
     return "CON-CFG-037"
 
 
-_SCENES: Final[Mapping[str, Callable[[Script, Object], str]]] = {
+_SCENES: Final[Mapping[str, Callable[[TraceBuilder, Object], str]]] = {
     "subscribed-first": _subscribed_first,
     "subscribed-later": _subscribed_later,
     "refused": _refused,
@@ -137,14 +137,14 @@ def cases() -> Iterator[Case]:
     for scene, act in _SCENES.items():
         for number, options in enumerate(OPTIONS):
             if not _is_wrong(scene, options):
-                script = Script()
-                script.create(storage=("file", "memory")[number % 2])
-                script.listen()
-                publish(script, "abca")
-                rule = act(script, {"deliver_subject": _INBOX, **options})
-                info(script)
+                trace = TraceBuilder()
+                trace.create(storage=("file", "memory")[number % 2])
+                trace.listen()
+                publish(trace, "abca")
+                rule = act(trace, {"deliver_subject": _INBOX, **options})
+                info(trace)
                 title = f"A push consumer delivers as it should: {scene.replace('-', ' ')}."
-                yield script.case(
+                yield trace.case(
                     f"consumers/push/{scene}/{told(options) or 'plain'}", title, rule, "CON-PSH-001", "CON-POS-010"
                 )
 

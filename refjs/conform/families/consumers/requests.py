@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Object, Script
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.types.units import MILLISECOND, SECOND
 
 FAR: Final = 3600 * SECOND
@@ -19,36 +19,36 @@ def ms(time: int) -> int:
     return time * MILLISECOND
 
 
-def publish(script: Script, subjects: str) -> None:
+def publish(trace: TraceBuilder, subjects: str) -> None:
     """Publish a message to ``%.<letter>`` for each letter of ``subjects``."""
     for subject in subjects:
-        script.publish(f"%.{subject}", subject)
+        trace.publish(f"%.{subject}", subject)
 
 
-def delete(script: Script, *seqs: int) -> None:
+def delete(trace: TraceBuilder, *seqs: int) -> None:
     """Delete messages from the stream."""
     for seq in seqs:
-        script.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
+        trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
 
 
 def create_consumer(
-    script: Script, config: Mapping[str, Json] | None = None, name: str = "C", /, **request: Json
+    trace: TraceBuilder, config: Mapping[str, Json] | None = None, name: str = "C", /, **request: Json
 ) -> str:
     """Create or update the durable consumer ``name`` with explicit acks, or as ``config`` says; None leaves out."""
     whole: Object = {"durable_name": name, "ack_policy": "explicit", **(config or {})}
     given: Object = {key: value for key, value in whole.items() if value is not None}
-    return script.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": given, **request})
+    return trace.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": given, **request})
 
 
-def pull(script: Script, batch: int = 1, name: str = "C", /, **request: Json) -> str:
+def pull(trace: TraceBuilder, batch: int = 1, name: str = "C", /, **request: Json) -> str:
     """Ask the consumer for messages."""
-    return script.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": batch, **request})
+    return trace.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": batch, **request})
 
 
-def info(script: Script, *names: str) -> None:
+def info(trace: TraceBuilder, *names: str) -> None:
     """Ask how the consumers are, ``C`` where none is named."""
     for name in names or ("C",):
-        script.ask(f"CONSUMER.INFO.%S.{name}")
+        trace.ask(f"CONSUMER.INFO.%S.{name}")
 
 
 def pairs(values: Iterable[Object]) -> Iterable[tuple[Object, Object]]:

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _NEVER: Final = "0001-01-01T00:00:00Z"
 _LATER: Final = "{@7200000}"
@@ -50,86 +50,86 @@ def cases() -> Iterator[Case]:
 
 
 def _reset(start: Object, target: Json) -> Case:
-    script = Script()
-    script.create()
-    publish(script, "abaa")
-    create_consumer(script, start)
-    pull(script, 3)
-    script.ack("%S.C", 0)
-    script.ack("%S.C", 1, "-NAK")
-    script.ask("CONSUMER.RESET.%S.C", target)
-    info(script)
-    pull(script, 2)
-    script.ack("%S.C", -1)
-    info(script)
+    trace = TraceBuilder()
+    trace.create()
+    publish(trace, "abaa")
+    create_consumer(trace, start)
+    pull(trace, 3)
+    trace.ack("%S.C", 0)
+    trace.ack("%S.C", 1, "-NAK")
+    trace.ask("CONSUMER.RESET.%S.C", target)
+    info(trace)
+    pull(trace, 2)
+    trace.ack("%S.C", -1)
+    info(trace)
     where = told({"to": target})
     name = f"consumers/resets/{told(start) or 'all'}/{where}"
-    return script.case(name, "A consumer that is reset begins again where it is told to.", "CON-RST-001", "CON-RST-002")
+    return trace.case(name, "A consumer that is reset begins again where it is told to.", "CON-RST-001", "CON-RST-002")
 
 
 def _paused(created: str | None, until: Json) -> Case:
-    script = Script()
-    script.create()
-    script.listen()
-    publish(script, "ab")
-    create_consumer(script, {"pause_until": created})
-    pull(script)
-    script.ask("CONSUMER.PAUSE.%S.C", until)
-    info(script)
-    publish(script, "a")
-    pull(script, 2)
-    create_consumer(script, {"description": "d", "pause_until": _LATER})
-    script.ask("CONSUMER.PAUSE.%S.C", {"pause_until": "{@0}"})
-    info(script)
+    trace = TraceBuilder()
+    trace.create()
+    trace.listen()
+    publish(trace, "ab")
+    create_consumer(trace, {"pause_until": created})
+    pull(trace)
+    trace.ask("CONSUMER.PAUSE.%S.C", until)
+    info(trace)
+    publish(trace, "a")
+    pull(trace, 2)
+    create_consumer(trace, {"description": "d", "pause_until": _LATER})
+    trace.ask("CONSUMER.PAUSE.%S.C", {"pause_until": "{@0}"})
+    info(trace)
     name = f"consumers/pauses/{told({'created': created})}/{told({'paused': until})}"
-    return script.case(
+    return trace.case(
         name, "A consumer delivers nothing while it is paused.", "CON-PAU-001", "CON-PAU-002", "CON-CFG-027"
     )
 
 
 def _listed(page: Json) -> Case:
-    script = Script()
-    script.create()
-    script.ask("CONSUMER.NAMES.%S", page)
+    trace = TraceBuilder()
+    trace.create()
+    trace.ask("CONSUMER.NAMES.%S", page)
     for name in ("b", "C", "a"):
-        create_consumer(script, {"filter_subject": f"%.{name}"}, name)
-    script.ask("CONSUMER.NAMES.%S", page)
-    script.ask("CONSUMER.LIST.%S", page)
-    script.ask("CONSUMER.INFO.%S.C", page)
-    script.ask("CONSUMER.DELETE.%S.C", page)
-    script.ask("CONSUMER.DELETE.%S.a")
-    script.ask("CONSUMER.NAMES.%S", page)
-    script.ask("CONSUMER.NAMES.%T", page)
+        create_consumer(trace, {"filter_subject": f"%.{name}"}, name)
+    trace.ask("CONSUMER.NAMES.%S", page)
+    trace.ask("CONSUMER.LIST.%S", page)
+    trace.ask("CONSUMER.INFO.%S.C", page)
+    trace.ask("CONSUMER.DELETE.%S.C", page)
+    trace.ask("CONSUMER.DELETE.%S.a")
+    trace.ask("CONSUMER.NAMES.%S", page)
+    trace.ask("CONSUMER.NAMES.%T", page)
     name = f"consumers/lists/{told({'asked': page})}"
-    return script.case(name, "Lists are sorted, and begin where they are asked to.", "CON-API-014", "CON-API-015")
+    return trace.case(name, "Lists are sorted, and begin where they are asked to.", "CON-API-014", "CON-API-015")
 
 
 def _copied(kind: str, start: Object) -> Case:
     """Read a stream that has copied another one; what is deleted in the origin stays there."""
-    script = Script()
-    script.create("%T")
-    publish(script, "abab")
+    trace = TraceBuilder()
+    trace.create("%T")
+    publish(trace, "abab")
     origin: Json = {"name": "%T"}
-    script.create(subjects=None, **{kind: origin if kind == "mirror" else [origin]})
-    script.rest()
-    delete(script, 2)
-    create_consumer(script, start)
-    pull(script, 3)
-    script.ack("%S.C", 0)
-    info(script)
+    trace.create(subjects=None, **{kind: origin if kind == "mirror" else [origin]})
+    trace.rest()
+    delete(trace, 2)
+    create_consumer(trace, start)
+    pull(trace, 3)
+    trace.ack("%S.C", 0)
+    info(trace)
     name = f"consumers/copies/{kind}/{told(start) or 'all'}"
-    return script.case(name, f"A consumer reads a stream with {kind}.", "CON-POS-001", "CON-POS-009", "STR-MIR-001")
+    return trace.case(name, f"A consumer reads a stream with {kind}.", "CON-POS-001", "CON-POS-009", "STR-MIR-001")
 
 
 def _reset_behind_what_was_given_up() -> Case:
-    script = Script()
-    script.create()
-    publish(script, "abab")
-    create_consumer(script, {"max_deliver": 1})
-    pull(script, 3)
-    script.ack("%S.C", 0, "-NAK")
-    info(script)
-    script.ask("CONSUMER.RESET.%S.C")
-    pull(script, 9, no_wait=True)
+    trace = TraceBuilder()
+    trace.create()
+    publish(trace, "abab")
+    create_consumer(trace, {"max_deliver": 1})
+    pull(trace, 3)
+    trace.ack("%S.C", 0, "-NAK")
+    info(trace)
+    trace.ask("CONSUMER.RESET.%S.C")
+    pull(trace, 9, no_wait=True)
     title = "A consumer that is reset begins behind what it has given up, with what is still pending."
-    return script.case("consumers/resets/behind-given-up", title, "CON-RST-001")
+    return trace.case("consumers/resets/behind-given-up", title, "CON-RST-001")

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _OWNER: Final = "%S.C"
 _QUIET: Final = 240
@@ -33,36 +33,36 @@ _CONFIGS: Final[Sequence[Object]] = (
 )
 
 
-def _nothing(script: Script, request: Object) -> None:
-    del script, request
+def _nothing(trace: TraceBuilder, request: Object) -> None:
+    del trace, request
 
 
-def _taken(script: Script, request: Object) -> None:
-    pull(script, 3, no_wait=True, **request)
+def _taken(trace: TraceBuilder, request: Object) -> None:
+    pull(trace, 3, no_wait=True, **request)
 
 
-def _first_acked(script: Script, request: Object) -> None:
-    _taken(script, request)
-    script.ack(_OWNER, 0)
+def _first_acked(trace: TraceBuilder, request: Object) -> None:
+    _taken(trace, request)
+    trace.ack(_OWNER, 0)
 
 
-def _last_acked(script: Script, request: Object) -> None:
-    _taken(script, request)
-    script.ack(_OWNER, -1)
+def _last_acked(trace: TraceBuilder, request: Object) -> None:
+    _taken(trace, request)
+    trace.ack(_OWNER, -1)
 
 
-def _all_acked(script: Script, request: Object) -> None:
-    _taken(script, request)
+def _all_acked(trace: TraceBuilder, request: Object) -> None:
+    _taken(trace, request)
     for nth in range(3):
-        script.ack(_OWNER, nth)
+        trace.ack(_OWNER, nth)
 
 
-def _removed(script: Script, request: Object) -> None:
-    _taken(script, request)
-    delete(script, 2, 4)
+def _removed(trace: TraceBuilder, request: Object) -> None:
+    _taken(trace, request)
+    delete(trace, 2, 4)
 
 
-_HISTORIES: Final[Mapping[str, Callable[[Script, Object], None]]] = {
+_HISTORIES: Final[Mapping[str, Callable[[TraceBuilder, Object], None]]] = {
     "nothing-taken": _nothing,
     "three-taken": _taken,
     "first-acked": _first_acked,
@@ -86,30 +86,30 @@ def cases() -> Iterator[Case]:
 
 
 def _restarted(retention: str, history: str, config: Object, *, kill: bool) -> Case:
-    script = Script()
-    script.create(storage="file", retention=retention)
+    trace = TraceBuilder()
+    trace.create(storage="file", retention=retention)
     if retention == "interest":
-        create_consumer(script, {"ack_wait": FAR, **config})
-        publish(script, "abca")
+        create_consumer(trace, {"ack_wait": FAR, **config})
+        publish(trace, "abca")
     else:
-        publish(script, "abca")
-        create_consumer(script, {"ack_wait": FAR, **config})
+        publish(trace, "abca")
+        create_consumer(trace, {"ack_wait": FAR, **config})
     request: Object = {"group": "g"} if "priority_groups" in config else {}
-    _HISTORIES[history](script, request)
-    info(script)
-    script.wait(_QUIET)
-    script.restart(kill=kill)
-    script.wait(_QUIET)
-    info(script)
-    publish(script, "a")
-    pull(script, 9, **request)
-    script.ack(_OWNER, -1)
-    info(script)
-    script.look()
+    _HISTORIES[history](trace, request)
+    info(trace)
+    trace.wait(_QUIET)
+    trace.restart(kill=kill)
+    trace.wait(_QUIET)
+    info(trace)
+    publish(trace, "a")
+    pull(trace, 9, **request)
+    trace.ack(_OWNER, -1)
+    info(trace)
+    trace.look()
     how = "killed" if kill else "stopped"
     name = f"consumers/restarts/{how}/{retention}/{history}/{told(config) or 'plain'}"
     title = f"A consumer goes on where it was when the server was {how}: {history.replace('-', ' ')}."
-    return script.case(name, title, "CON-POS-012", "CON-POS-013")
+    return trace.case(name, title, "CON-POS-012", "CON-POS-013")
 
 
 def _is_wrong(history: str, config: Object) -> bool:

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = (
     {},
@@ -65,57 +65,57 @@ def cases() -> Iterator[Case]:
 
 def _side_by_side(first: Object, second: Object) -> Case:
     """Create two consumers; the second one may have the place of the first once that is gone."""
-    script = Script()
-    script.create(retention="workqueue")
-    create_consumer(script, first)
-    create_consumer(script, second, "D")
-    create_consumer(script, {"filter_subject": "%.other"}, "E")
-    create_consumer(script, second, "E")
-    script.ask("CONSUMER.DELETE.%S.C")
-    create_consumer(script, second, "D")
-    script.ask("CONSUMER.NAMES.%S")
+    trace = TraceBuilder()
+    trace.create(retention="workqueue")
+    create_consumer(trace, first)
+    create_consumer(trace, second, "D")
+    create_consumer(trace, {"filter_subject": "%.other"}, "E")
+    create_consumer(trace, second, "E")
+    trace.ask("CONSUMER.DELETE.%S.C")
+    create_consumer(trace, second, "D")
+    trace.ask("CONSUMER.NAMES.%S")
     name = f"consumers/rules/workqueue/{told(first) or 'all'}/{told(second) or 'all'}"
-    return script.case(name, "No two consumers of a work queue want the same message.", "STR-RET-002", "CON-CFG-035")
+    return trace.case(name, "No two consumers of a work queue want the same message.", "STR-RET-002", "CON-CFG-035")
 
 
 def _queued(retention: str, config: Object) -> Case:
-    script = Script()
-    script.create(retention=retention)
-    create_consumer(script, config)
-    publish(script, "ab")
-    pull(script, 1, no_wait=True)
-    create_consumer(script, {})
-    create_consumer(script, config)
-    script.look()
+    trace = TraceBuilder()
+    trace.create(retention=retention)
+    create_consumer(trace, config)
+    publish(trace, "ab")
+    pull(trace, 1, no_wait=True)
+    create_consumer(trace, {})
+    create_consumer(trace, config)
+    trace.look()
     name = f"consumers/rules/{retention}/{told(config)}"
-    return script.case(name, f"A stream with {retention} retention takes this consumer or refuses it.", "STR-RET-002")
+    return trace.case(name, f"A stream with {retention} retention takes this consumer or refuses it.", "STR-RET-002")
 
 
 def _limited(limits: Object, asked: Object) -> Case:
-    script = Script()
-    script.create(consumer_limits=limits)
-    create_consumer(script, asked)
-    create_consumer(script, asked, pedantic=True)
-    create_consumer(script, {}, "D")
-    create_consumer(script, asked, "D")
-    script.ask("CONSUMER.DELETE.%S.C")  # a refusal names consumers in any order
-    script.update(consumer_limits={"max_ack_pending": 5})
-    script.update()
-    script.look()
+    trace = TraceBuilder()
+    trace.create(consumer_limits=limits)
+    create_consumer(trace, asked)
+    create_consumer(trace, asked, pedantic=True)
+    create_consumer(trace, {}, "D")
+    create_consumer(trace, asked, "D")
+    trace.ask("CONSUMER.DELETE.%S.C")  # a refusal names consumers in any order
+    trace.update(consumer_limits={"max_ack_pending": 5})
+    trace.update()
+    trace.look()
     name = f"consumers/rules/limits/{told(limits)}/{told(asked) or 'plain'}"
-    return script.case(
+    return trace.case(
         name, "A consumer keeps to the limits of its stream.", "CON-CFG-016", "CON-CFG-022", "STR-CFG-028"
     )
 
 
 def _counted(most: int) -> Case:
-    script = Script()
-    script.create(max_consumers=most)
+    trace = TraceBuilder()
+    trace.create(max_consumers=most)
     for name in ("C", "D", "C", "E"):
-        create_consumer(script, {"description": str(len(name))}, name)
-    script.ask("CONSUMER.DELETE.%S.C")
-    create_consumer(script, {}, "E")
-    script.update(max_consumers=1)
-    script.look()
+        create_consumer(trace, {"description": str(len(name))}, name)
+    trace.ask("CONSUMER.DELETE.%S.C")
+    create_consumer(trace, {}, "E")
+    trace.update(max_consumers=1)
+    trace.look()
     name = f"consumers/rules/max_consumers={most}"
-    return script.case(name, "A stream has no more consumers than it may.", "CON-CFG-036", "STR-CFG-007")
+    return trace.case(name, "A stream has no more consumers than it may.", "CON-CFG-036", "STR-CFG-007")

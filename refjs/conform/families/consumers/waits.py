@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, ms, publish, pull, told
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _OWNER: Final = "%S.C"
 _INBOX: Final = "%d.C"
@@ -25,32 +25,32 @@ _WAYS: Final = ("asks-late", "waits", "push")
 _LATE: Final = {"ack": "+ACK", "nak": "-NAK", "delay": '-NAK {"delay":2000000000}', "term": "+TERM", "working": "+WPI"}
 
 
-def _silence(script: Script) -> None:
-    del script
+def _silence(trace: TraceBuilder) -> None:
+    del trace
 
 
-def _one_acked(script: Script) -> None:
-    script.ack(_OWNER, 1)
+def _one_acked(trace: TraceBuilder) -> None:
+    trace.ack(_OWNER, 1)
 
 
-def _refused(script: Script) -> None:
-    script.ack(_OWNER, 0, "-NAK")
+def _refused(trace: TraceBuilder) -> None:
+    trace.ack(_OWNER, 0, "-NAK")
 
 
-def _refused_for_a_while(script: Script) -> None:
-    script.ack(_OWNER, 0, "-NAK 900ms")
+def _refused_for_a_while(trace: TraceBuilder) -> None:
+    trace.ack(_OWNER, 0, "-NAK 900ms")
 
 
-def _in_progress(script: Script) -> None:
-    script.wait(150)
-    script.ack(_OWNER, 0, "+WPI")
+def _in_progress(trace: TraceBuilder) -> None:
+    trace.wait(150)
+    trace.ack(_OWNER, 0, "+WPI")
 
 
-def _deleted(script: Script) -> None:
-    delete(script, 1)
+def _deleted(trace: TraceBuilder) -> None:
+    delete(trace, 1)
 
 
-_ACTS: Final[Mapping[str, Callable[[Script], None]]] = {
+_ACTS: Final[Mapping[str, Callable[[TraceBuilder], None]]] = {
     "silence": _silence,
     "one-acked": _one_acked,
     "refused": _refused,
@@ -70,230 +70,230 @@ def cases() -> Iterator[Case]:
                         yield _redelivered(name, act, {**limits, "max_deliver": most}, way)
     yield from (_answered_when_due(name, nth) for name in _LATE for nth in (0, 1))
     for name, scene in _SCENES.items():
-        script = Script()
-        script.create()
-        rules = scene(script)
-        info(script)
-        yield script.case(f"consumers/waits/{name}", f"Time passes: {name.replace('-', ' ')}.", *rules)
+        trace = TraceBuilder()
+        trace.create()
+        rules = scene(trace)
+        info(trace)
+        yield trace.case(f"consumers/waits/{name}", f"Time passes: {name.replace('-', ' ')}.", *rules)
 
 
 def _answered_when_due(name: str, nth: int) -> Case:
-    script = Script()
-    script.create()
-    create_consumer(script, {"ack_wait": ms(600)})
-    publish(script, "ab")
-    pull(script, 2)
-    script.wait(800)
-    script.ack(_OWNER, nth, _LATE[name])
-    script.wait(60)
-    pull(script, 2, no_wait=True)
-    info(script)
+    trace = TraceBuilder()
+    trace.create()
+    create_consumer(trace, {"ack_wait": ms(600)})
+    publish(trace, "ab")
+    pull(trace, 2)
+    trace.wait(800)
+    trace.ack(_OWNER, nth, _LATE[name])
+    trace.wait(60)
+    pull(trace, 2, no_wait=True)
+    info(trace)
     title = "An answer counts that comes when its message is due again, and has not gone out."
-    return script.case(f"consumers/waits/answered-when-due/{name}/{nth}", title, "CON-ACK-005", "CON-ACK-010")
+    return trace.case(f"consumers/waits/answered-when-due/{name}/{nth}", title, "CON-ACK-005", "CON-ACK-010")
 
 
-def _redelivered(name: str, act: Callable[[Script], None], config: Object, way: str) -> Case:
+def _redelivered(name: str, act: Callable[[TraceBuilder], None], config: Object, way: str) -> Case:
     """Play on each retention by turns: what comes again, or was given up, is still there."""
     retention = _RETENTIONS[len(told(config) + way + name) % len(_RETENTIONS)]
-    script = Script()
-    script.create(retention=retention)
-    script.listen()
+    trace = TraceBuilder()
+    trace.create(retention=retention)
+    trace.listen()
     if way == "push":
-        script.subscribe(_INBOX)
+        trace.subscribe(_INBOX)
         config = {**config, "deliver_subject": _INBOX}
-    create_consumer(script, config)
-    publish(script, "ab")
+    create_consumer(trace, config)
+    publish(trace, "ab")
     if way != "push":
-        pull(script, 2 if way == "asks-late" else 9)
-    act(script)
-    script.wait(500)
-    info(script)
+        pull(trace, 2 if way == "asks-late" else 9)
+    act(trace)
+    trace.wait(500)
+    info(trace)
     if way == "asks-late":
-        pull(script, 2)
-    script.ack(_OWNER, 0)
-    info(script)
-    script.look()
+        pull(trace, 2)
+    trace.ack(_OWNER, 0)
+    info(trace)
+    trace.look()
     name = f"consumers/waits/redelivery/{name}/{told(config)}/{way}"
     title = f"A message that is not acknowledged comes again, as often as it may: {way.replace('-', ' ')}."
-    return script.case(name, title, "CON-ACK-010", "CON-ACK-011", "CON-ACK-012", "CON-POS-010")
+    return trace.case(name, title, "CON-ACK-010", "CON-ACK-011", "CON-ACK-012", "CON-POS-010")
 
 
 # -- what else ends
 
 
-def _request_expires(script: Script) -> tuple[str, ...]:
-    create_consumer(script)
-    publish(script, "a")
-    pull(script, 3, expires=ms(300))
-    pull(script, 1, expires=ms(300), max_bytes=1000)
-    script.wait(500)
-    publish(script, "a")
+def _request_expires(trace: TraceBuilder) -> tuple[str, ...]:
+    create_consumer(trace)
+    publish(trace, "a")
+    pull(trace, 3, expires=ms(300))
+    pull(trace, 1, expires=ms(300), max_bytes=1000)
+    trace.wait(500)
+    publish(trace, "a")
     return ("CON-PUL-006", "CON-PUL-004")
 
 
-def _request_has_heartbeats(script: Script) -> tuple[str, ...]:
-    create_consumer(script)
-    pull(script, 2, expires=ms(1000), idle_heartbeat=ms(400))
-    script.wait(600)
-    publish(script, "a")
-    script.wait(600)
+def _request_has_heartbeats(trace: TraceBuilder) -> tuple[str, ...]:
+    create_consumer(trace)
+    pull(trace, 2, expires=ms(1000), idle_heartbeat=ms(400))
+    trace.wait(600)
+    publish(trace, "a")
+    trace.wait(600)
     return ("CON-PUL-010", "CON-PUL-006")
 
 
-def _request_waits_for_the_first(script: Script) -> tuple[str, ...]:
-    create_consumer(script)
-    pull(script, 2, expires=ms(400), no_wait=True)
-    pull(script, 2, expires=ms(700), no_wait=True)
-    script.wait(200)
-    publish(script, "a")
-    script.wait(800)
+def _request_waits_for_the_first(trace: TraceBuilder) -> tuple[str, ...]:
+    create_consumer(trace)
+    pull(trace, 2, expires=ms(400), no_wait=True)
+    pull(trace, 2, expires=ms(700), no_wait=True)
+    trace.wait(200)
+    publish(trace, "a")
+    trace.wait(800)
     return ("CON-PUL-008", "CON-PUL-007")
 
 
-def _room_comes_late(script: Script) -> tuple[str, ...]:
-    create_consumer(script, {"max_ack_pending": 1, "ack_wait": ms(400), "max_deliver": 2})
-    publish(script, "ab")
-    pull(script, 5, expires=FAR)
-    script.wait(1100)
+def _room_comes_late(trace: TraceBuilder) -> tuple[str, ...]:
+    create_consumer(trace, {"max_ack_pending": 1, "ack_wait": ms(400), "max_deliver": 2})
+    publish(trace, "ab")
+    pull(trace, 5, expires=FAR)
+    trace.wait(1100)
     return ("CON-DLV-007", "CON-ACK-012")
 
 
-def _late_ack(script: Script) -> tuple[str, ...]:
-    create_consumer(script, {"ack_wait": ms(300), "max_deliver": 1})
-    publish(script, "ab")
-    pull(script, 2)
-    script.wait(500)
-    info(script)
+def _late_ack(trace: TraceBuilder) -> tuple[str, ...]:
+    create_consumer(trace, {"ack_wait": ms(300), "max_deliver": 1})
+    publish(trace, "ab")
+    pull(trace, 2)
+    trace.wait(500)
+    info(trace)
     for text in ("-NAK", "+WPI", "+ACK", "+TERM"):
-        script.ack(_OWNER, 0, text)
+        trace.ack(_OWNER, 0, text)
     return ("CON-ACK-016", "CON-ACK-012")
 
 
-def _late_ack_of_all(script: Script) -> tuple[str, ...]:
-    create_consumer(script, {"ack_policy": "all", "ack_wait": ms(300)})
-    publish(script, "abc")
-    pull(script, 3)
-    script.wait(500)
-    pull(script, 1)
-    script.ack(_OWNER, -1)
-    script.ack(_OWNER, 1)
+def _late_ack_of_all(trace: TraceBuilder) -> tuple[str, ...]:
+    create_consumer(trace, {"ack_policy": "all", "ack_wait": ms(300)})
+    publish(trace, "abc")
+    pull(trace, 3)
+    trace.wait(500)
+    pull(trace, 1)
+    trace.ack(_OWNER, -1)
+    trace.ack(_OWNER, 1)
     return ("CON-ACK-004", "CON-ACK-014")
 
 
-def _new_ack_wait(script: Script) -> tuple[str, ...]:
-    create_consumer(script, {"ack_wait": ms(900)})
-    publish(script, "a")
-    pull(script, 5)
-    script.wait(150)
-    create_consumer(script, {"ack_wait": ms(400)})
-    script.wait(500)
+def _new_ack_wait(trace: TraceBuilder) -> tuple[str, ...]:
+    create_consumer(trace, {"ack_wait": ms(900)})
+    publish(trace, "a")
+    pull(trace, 5)
+    trace.wait(150)
+    create_consumer(trace, {"ack_wait": ms(400)})
+    trace.wait(500)
     return ("CON-CFG-034", "CON-ACK-010")
 
 
-def _pause_ends(script: Script) -> tuple[str, ...]:
-    script.listen()
-    publish(script, "a")
-    create_consumer(script, {"pause_until": "{@600}"})
-    pull(script, 2)
-    pull(script, 1, expires=ms(250))
-    script.wait(300)
-    info(script)
-    script.wait(500)
+def _pause_ends(trace: TraceBuilder) -> tuple[str, ...]:
+    trace.listen()
+    publish(trace, "a")
+    create_consumer(trace, {"pause_until": "{@600}"})
+    pull(trace, 2)
+    pull(trace, 1, expires=ms(250))
+    trace.wait(300)
+    info(trace)
+    trace.wait(500)
     return ("CON-PAU-002", "CON-PAU-003")
 
 
-def _pause_of_push_ends(script: Script) -> tuple[str, ...]:
-    script.listen()
-    script.subscribe(_INBOX)
-    create_consumer(script, {"deliver_subject": _INBOX, "pause_until": "{@600}"})
-    publish(script, "ab")
-    info(script)
-    script.wait(700)
+def _pause_of_push_ends(trace: TraceBuilder) -> tuple[str, ...]:
+    trace.listen()
+    trace.subscribe(_INBOX)
+    create_consumer(trace, {"deliver_subject": _INBOX, "pause_until": "{@600}"})
+    publish(trace, "ab")
+    info(trace)
+    trace.wait(700)
     return ("CON-PAU-002", "CON-PAU-003")
 
 
-def _pin_ends(script: Script) -> tuple[str, ...]:
-    script.listen()
+def _pin_ends(trace: TraceBuilder) -> tuple[str, ...]:
+    trace.listen()
     grouped: Object = {"priority_policy": "pinned_client", "priority_groups": ["g"], "priority_timeout": ms(400)}
-    create_consumer(script, grouped)
-    publish(script, "ab")
-    pull(script, 1, group="g")
-    pull(script, 2, group="g")
-    info(script)
-    script.wait(650)
-    publish(script, "a")
+    create_consumer(trace, grouped)
+    publish(trace, "ab")
+    pull(trace, 1, group="g")
+    pull(trace, 2, group="g")
+    info(trace)
+    trace.wait(650)
+    publish(trace, "a")
     return ("CON-PRI-004", "CON-PRI-003")
 
 
-def _pin_is_kept(script: Script) -> tuple[str, ...]:
-    script.listen()
+def _pin_is_kept(trace: TraceBuilder) -> tuple[str, ...]:
+    trace.listen()
     grouped: Object = {"priority_policy": "pinned_client", "priority_groups": ["g"], "priority_timeout": ms(500)}
-    create_consumer(script, grouped)
-    publish(script, "ab")
-    pull(script, 1, group="g")
-    pull(script, 2, group="g")
-    script.wait(250)
-    pull(script, 1, group="g", id="{pin}")
-    script.wait(300)
-    info(script)
-    script.wait(400)
+    create_consumer(trace, grouped)
+    publish(trace, "ab")
+    pull(trace, 1, group="g")
+    pull(trace, 2, group="g")
+    trace.wait(250)
+    pull(trace, 1, group="g", id="{pin}")
+    trace.wait(300)
+    info(trace)
+    trace.wait(400)
     return ("CON-PRI-004", "CON-PRI-003")
 
 
-def _push_heartbeats(script: Script) -> tuple[str, ...]:
-    lane = script.subscribe(_INBOX)
-    create_consumer(script, {"deliver_subject": _INBOX, "idle_heartbeat": ms(400), "flow_control": True})
-    publish(script, "a")
-    script.wait(600)
-    publish(script, "b")
-    script.unsubscribe(lane)
+def _push_heartbeats(trace: TraceBuilder) -> tuple[str, ...]:
+    lane = trace.subscribe(_INBOX)
+    create_consumer(trace, {"deliver_subject": _INBOX, "idle_heartbeat": ms(400), "flow_control": True})
+    publish(trace, "a")
+    trace.wait(600)
+    publish(trace, "b")
+    trace.unsubscribe(lane)
     return ("CON-PSH-003",)
 
 
-def _start_time(script: Script) -> tuple[str, ...]:
-    publish(script, "ab")
-    script.wait(400)
-    publish(script, "ca")
+def _start_time(trace: TraceBuilder) -> tuple[str, ...]:
+    publish(trace, "ab")
+    trace.wait(400)
+    publish(trace, "ca")
     start: Object = {"deliver_policy": "by_start_time", "opt_start_time": "{@250}"}
-    create_consumer(script, start)
-    create_consumer(script, {**start, "filter_subject": "%.b"}, "D")
-    create_consumer(script, {**start, "filter_subject": "%.a"}, "E")
-    pull(script, 5, no_wait=True)
-    pull(script, 5, "E", no_wait=True)
-    info(script, "D", "E")
+    create_consumer(trace, start)
+    create_consumer(trace, {**start, "filter_subject": "%.b"}, "D")
+    create_consumer(trace, {**start, "filter_subject": "%.a"}, "E")
+    pull(trace, 5, no_wait=True)
+    pull(trace, 5, "E", no_wait=True)
+    info(trace, "D", "E")
     return ("CON-POS-005", "CON-POS-009")
 
 
-def _unused(script: Script) -> tuple[str, ...]:
+def _unused(trace: TraceBuilder) -> tuple[str, ...]:
     for name, config in {"C": {}, "D": {"inactive_threshold": ms(200)}, "E": {"inactive_threshold": FAR}}.items():
-        create_consumer(script, {**config, "durable_name": None if name == "E" else name}, name)
-    script.wait(1400)
-    script.ask("CONSUMER.NAMES.%S")
+        create_consumer(trace, {**config, "durable_name": None if name == "E" else name}, name)
+    trace.wait(1400)
+    trace.ask("CONSUMER.NAMES.%S")
     return ("CON-INA-001", "CON-INA-002")
 
 
-def _unused_but_asked(script: Script) -> tuple[str, ...]:
-    create_consumer(script, {"inactive_threshold": ms(400)})
-    pull(script, 1, expires=FAR)
-    script.wait(1500)
-    script.ask("CONSUMER.NAMES.%S")
+def _unused_but_asked(trace: TraceBuilder) -> tuple[str, ...]:
+    create_consumer(trace, {"inactive_threshold": ms(400)})
+    pull(trace, 1, expires=FAR)
+    trace.wait(1500)
+    trace.ask("CONSUMER.NAMES.%S")
     return ("CON-INA-001",)
 
 
-def _message_ages(script: Script) -> tuple[str, ...]:
-    script.ask("STREAM.CREATE.%T", {"name": "%T", "subjects": ["t%.>"], "storage": "memory", "max_age": ms(500)})
+def _message_ages(trace: TraceBuilder) -> tuple[str, ...]:
+    trace.ask("STREAM.CREATE.%T", {"name": "%T", "subjects": ["t%.>"], "storage": "memory", "max_age": ms(500)})
     for subject in ("t%.a", "t%.b"):
-        script.publish(subject, "x")
+        trace.publish(subject, "x")
     config: Object = {"durable_name": "C", "ack_policy": "explicit"}
-    script.ask("CONSUMER.CREATE.%T.C", {"stream_name": "%T", "config": config})
-    script.ask("CONSUMER.MSG.NEXT.%T.C", {"batch": 1})
-    script.wait(1000)
-    script.ask("CONSUMER.INFO.%T.C")
-    create_consumer(script)
+    trace.ask("CONSUMER.CREATE.%T.C", {"stream_name": "%T", "config": config})
+    trace.ask("CONSUMER.MSG.NEXT.%T.C", {"batch": 1})
+    trace.wait(1000)
+    trace.ask("CONSUMER.INFO.%T.C")
+    create_consumer(trace)
     return ("CON-PRG-004", "CON-PRG-005")
 
 
-_SCENES: Final[Mapping[str, Callable[[Script], tuple[str, ...]]]] = {
+_SCENES: Final[Mapping[str, Callable[[TraceBuilder], tuple[str, ...]]]] = {
     "request-expires": _request_expires,
     "request-has-heartbeats": _request_has_heartbeats,
     "request-waits-for-the-first": _request_waits_for_the_first,

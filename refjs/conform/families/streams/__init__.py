@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conform.families.script import Family
 from refjs.conform.families.streams import (
     batches,
     blocks,
@@ -25,6 +24,7 @@ from refjs.conform.families.streams import (
     rows,
     subjects,
 )
+from refjs.conform.traces.builder import Family
 
 FAMILIES: Final[tuple[Family, ...]] = (
     config.cases,

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product, starmap
 from typing import Final
 
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import STORAGES
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 ATOMIC: Final[Sequence[str]] = (
     *("1!", "1 2!", "1 2 3!", "1 2 3#", "1#", "1 2#", "1x", "1 2x 3!", "1 2", "0!", "0 1!", "2!", "1 3!", "1 1!"),
@@ -68,21 +68,21 @@ def cases() -> Iterator[Case]:
     yield _disabled()
 
 
-def _begin(config: str, storage: str, **more: bool) -> Script:
-    script = Script()
-    script.create(storage=storage, allow_direct=True, **_CONFIGS[config], **more)
-    script.publish("%.a", "old")
-    return script
+def _begin(config: str, storage: str, **more: bool) -> TraceBuilder:
+    trace = TraceBuilder()
+    trace.create(storage=storage, allow_direct=True, **_CONFIGS[config], **more)
+    trace.publish("%.a", "old")
+    return trace
 
 
-def _end(script: Script) -> None:
-    script.publish("%.a", "new")
-    script.look()
-    script.ask("STREAM.MSG.GET.%S", {"seq": 2})
-    script.ask("DIRECT.GET.%S", {"last_by_subj": "%.b"})
+def _end(trace: TraceBuilder) -> None:
+    trace.publish("%.a", "new")
+    trace.look()
+    trace.ask("STREAM.MSG.GET.%S", {"seq": 2})
+    trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.b"})
 
 
-def publish_atomic(script: Script, batch: str, step: str) -> None:
+def publish_atomic(trace: TraceBuilder, batch: str, step: str) -> None:
     """Publish the message of a batch that ``step`` describes, as in ``ATOMIC``."""
     sequence = step.rstrip("!#x") if step != "x!" else "x"
     headers = {"Nats-Batch-Id": batch}
@@ -91,75 +91,75 @@ def publish_atomic(script: Script, batch: str, step: str) -> None:
     commits = {"!": "1", "#": "eob", "x": "x"}
     if step[-1] in commits:
         headers["Nats-Batch-Commit"] = commits[step[-1]]
-    script.publish("%.b" if sequence == "2" else "%.a", f"m{sequence}", headers=headers)
+    trace.publish("%.b" if sequence == "2" else "%.a", f"m{sequence}", headers=headers)
 
 
 def _atomic(steps: str, config: str, storage: str) -> Case:
-    script = _begin(config, storage, allow_atomic=True)
+    trace = _begin(config, storage, allow_atomic=True)
     for step in steps.split():
-        publish_atomic(script, "b", step)
-    _end(script)
+        publish_atomic(trace, "b", step)
+    _end(trace)
     title = f"An atomic batch, {steps}, is published to a stream that is {config}, {storage}."
     rules = ("STR-BAT-003", "STR-BAT-004", "STR-BAT-002", "STR-BAT-016")
-    return script.case(f"publish/batches/atomic/{steps}/{config}/{storage}", title, *rules)
+    return trace.case(f"publish/batches/atomic/{steps}/{config}/{storage}", title, *rules)
 
 
 def _fast(steps: str, gaps: str, flow: int, config: str, storage: str) -> Case:
-    script = _begin(config, storage, allow_batched=True)
+    trace = _begin(config, storage, allow_batched=True)
     for step in steps.split():
         subject = "%.b" if step.startswith("2") else "%.a"
-        script.publish_fast(subject, f"m{step[0]}", f"b.{flow}.{gaps}.{step}")
-    _end(script)
+        trace.publish_fast(subject, f"m{step[0]}", f"b.{flow}.{gaps}.{step}")
+    _end(trace)
     title = f"A fast batch, {steps}, flow {flow}, gaps {gaps}, is published to a stream that is {config}, {storage}."
     rules = ("STR-FST-004", "STR-FST-005", "STR-FST-006", "STR-FST-002", "STR-FST-003")
-    return script.case(f"publish/batches/fast/{steps}/{gaps}/{flow}/{config}/{storage}", title, *rules)
+    return trace.case(f"publish/batches/fast/{steps}/{gaps}/{flow}/{config}/{storage}", title, *rules)
 
 
 def _to_the_brim(config: str, size: int) -> Case:
-    script = Script()
-    script.create(allow_direct=True, allow_atomic=True, discard="new", **_BRIMS[config])
-    script.publish("%.a", "old")
+    trace = TraceBuilder()
+    trace.create(allow_direct=True, allow_atomic=True, discard="new", **_BRIMS[config])
+    trace.publish("%.a", "old")
     for sequence in range(1, size + 1):
-        publish_atomic(script, "b", f"{sequence}!" if sequence == size else str(sequence))
-    _end(script)
+        publish_atomic(trace, "b", f"{sequence}!" if sequence == size else str(sequence))
+    _end(trace)
     title = f"An atomic batch of {size} is published to a stream that discards new and has room for three."
-    return script.case(f"publish/batches/atomic/brim/{config}/{size}", title, "STR-BAT-002", "STR-LIM-004")
+    return trace.case(f"publish/batches/atomic/brim/{config}/{size}", title, "STR-BAT-002", "STR-LIM-004")
 
 
 def _refused(refusal: str, way: str) -> Case:
     """Let the second of three messages be refused; ``way`` is ``atomic``, or what a fast batch does about gaps."""
-    script = _begin("plain", "memory", allow_atomic=True, allow_batched=True)
+    trace = _begin("plain", "memory", allow_atomic=True, allow_batched=True)
     for sequence, headers in enumerate(({}, _REFUSALS[refusal], {}), 1):
         if way == "atomic":
             batch = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(sequence)}
             commit = {"Nats-Batch-Commit": "1"} if sequence == _THIRD else {}
-            script.publish("%.b", f"m{sequence}", headers={**batch, **headers, **commit})
+            trace.publish("%.b", f"m{sequence}", headers={**batch, **headers, **commit})
         else:
-            script.publish_fast("%.b", f"m{sequence}", f"b.10.{way}.{sequence}.{sequence - 1}", headers=headers)
-    _end(script)
+            trace.publish_fast("%.b", f"m{sequence}", f"b.10.{way}.{sequence}.{sequence - 1}", headers=headers)
+    _end(trace)
     title = f"The second message of a batch ({way}) is refused: {refusal}."
     rule = "STR-BAT-015" if way == "atomic" else "STR-FST-006"
-    return script.case(f"publish/batches/refused/{refusal}/{way}", title, rule)
+    return trace.case(f"publish/batches/refused/{refusal}/{way}", title, rule)
 
 
 def _two_at_a_time() -> Case:
-    script = _begin("plain", "memory", allow_atomic=True)
+    trace = _begin("plain", "memory", allow_atomic=True)
     for batch, step in (("b", "1"), ("c", "1"), ("c", "2"), ("b", "2!"), ("c", "3!"), ("b", "1!")):
-        publish_atomic(script, batch, step)
-    _end(script)
-    return script.case("publish/batches/atomic/two", "Two atomic batches go on side by side.", "STR-BAT-002")
+        publish_atomic(trace, batch, step)
+    _end(trace)
+    return trace.case("publish/batches/atomic/two", "Two atomic batches go on side by side.", "STR-BAT-002")
 
 
 def _disabled() -> Case:
-    script = _begin("plain", "memory")
-    publish_atomic(script, "b", "1!")
-    script.publish_fast("%.a", "f", "b.10.fail.1.2")
-    script.update(allow_atomic=True, allow_batched=True)
-    publish_atomic(script, "b", "1")
-    script.publish_fast("%.a", "f", "b.10.fail.1.0")
-    script.update()
-    publish_atomic(script, "b", "2!")
-    script.publish_fast("%.a", "f", "b.10.fail.2.2")
-    _end(script)
+    trace = _begin("plain", "memory")
+    publish_atomic(trace, "b", "1!")
+    trace.publish_fast("%.a", "f", "b.10.fail.1.2")
+    trace.update(allow_atomic=True, allow_batched=True)
+    publish_atomic(trace, "b", "1")
+    trace.publish_fast("%.a", "f", "b.10.fail.1.0")
+    trace.update()
+    publish_atomic(trace, "b", "2!")
+    trace.publish_fast("%.a", "f", "b.10.fail.2.2")
+    _end(trace)
     title = "Batches are switched on, and off again while they are open."
-    return script.case("publish/batches/disabled", title, "STR-BAT-004", "STR-FST-003", "STR-CFG-032", "STR-CFG-033")
+    return trace.case("publish/batches/disabled", title, "STR-BAT-004", "STR-FST-003", "STR-CFG-032", "STR-CFG-033")

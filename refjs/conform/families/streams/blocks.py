@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _LARGE: Final = "x" * 12_000
 """A block has room for two such messages."""
@@ -62,89 +62,89 @@ def cases() -> Iterator[Case]:
     yield _overflowing()
 
 
-def _fill(script: Script, removal: str) -> None:
-    script.create(**_CONFIG)
+def _fill(trace: TraceBuilder, removal: str) -> None:
+    trace.create(**_CONFIG)
     for subject in _SUBJECTS:
-        script.publish(subject, _LARGE)
-    _remove(script, removal)
+        trace.publish(subject, _LARGE)
+    _remove(trace, removal)
 
 
-def _remove(script: Script, removal: str) -> None:
+def _remove(trace: TraceBuilder, removal: str) -> None:
     for endpoint, body in REMOVALS[removal]:
-        script.ask(f"STREAM.{endpoint}.%S", body)
+        trace.ask(f"STREAM.{endpoint}.%S", body)
 
 
 def _read(name: str) -> Case:
-    script = Script()
-    _fill(script, name)
-    script.look()
+    trace = TraceBuilder()
+    _fill(trace, name)
+    trace.look()
     for pattern in ("%.a", "%.b", "%.*", "%.x.*"):
-        script.ask("STREAM.MSG.GET.%S", {"last_by_subj": pattern})
-        script.ask("STREAM.MSG.GET.%S", {"next_by_subj": pattern, "seq": 3})
+        trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": pattern})
+        trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": pattern, "seq": 3})
     title = f"Messages in several blocks are read after these were removed: {name}."
-    return script.case(f"streams/blocks/read/{name}", title, "STR-MGET-004", "STR-MGET-005", "STR-INF-002")
+    return trace.case(f"streams/blocks/read/{name}", title, "STR-MGET-004", "STR-MGET-005", "STR-INF-002")
 
 
 def _batches(name: str) -> Case:
-    script = Script()
-    _fill(script, name)
+    trace = TraceBuilder()
+    _fill(trace, name)
     for body in (
         {"batch": 9, "seq": 2, "next_by_subj": "%.b"},
         {"multi_last": ["%.>"]},
         {"multi_last": ["%.b", "%.c"]},
     ):
-        script.ask("DIRECT.GET.%S", dict(body))
-    script.look()
+        trace.ask("DIRECT.GET.%S", dict(body))
+    trace.look()
     title = f"Many messages of several blocks are read at once after these were removed: {name}."
-    return script.case(f"streams/blocks/batch/{name}", title, "STR-DIR-006", "STR-DIR-010")
+    return trace.case(f"streams/blocks/batch/{name}", title, "STR-DIR-006", "STR-DIR-010")
 
 
 def _removed_again(name: str, again: str) -> Case:
-    script = Script()
-    _fill(script, name)
-    _remove(script, again)
-    script.look()
-    script.publish("%.b", "new", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
-    script.publish("%.b", _LARGE)
-    script.look()
+    trace = TraceBuilder()
+    _fill(trace, name)
+    _remove(trace, again)
+    trace.look()
+    trace.publish("%.b", "new", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
+    trace.publish("%.b", _LARGE)
+    trace.look()
     title = f"Of several blocks these messages are removed: {name}, and then: {again}."
     rules = ("STR-PRG-006", "STR-PRG-004", "STR-MDEL-004", "STR-PRG-003")
-    return script.case(f"streams/blocks/remove/{name}+{again}", title, *rules)
+    return trace.case(f"streams/blocks/remove/{name}+{again}", title, *rules)
 
 
 def _restarted(name: str, *, kill: bool) -> Case:
-    script = Script()
-    _fill(script, name)
-    script.wait(_QUIET)
-    script.restart(kill=kill)
-    script.wait(_QUIET)
-    script.look()
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
-    script.publish("%.b", "new")
-    script.ask("STREAM.PURGE.%S", {"filter": "%.b", "keep": 1})
-    script.look()
+    trace = TraceBuilder()
+    _fill(trace, name)
+    trace.wait(_QUIET)
+    trace.restart(kill=kill)
+    trace.wait(_QUIET)
+    trace.look()
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
+    trace.publish("%.b", "new")
+    trace.ask("STREAM.PURGE.%S", {"filter": "%.b", "keep": 1})
+    trace.look()
     end = "kill" if kill else "restart"
     title = f"Several blocks are the same after a {end}, and these were removed before: {name}."
-    return script.case(f"recovery/blocks/{name}/{end}", title, "STR-SEQ-004", "STR-MDEL-006", "STR-INF-002")
+    return trace.case(f"recovery/blocks/{name}/{end}", title, "STR-SEQ-004", "STR-MDEL-006", "STR-INF-002")
 
 
 def _updated(update: Object) -> Case:
-    script = Script()
-    _fill(script, "nothing")
-    script.update(**{**_CONFIG, **update})
-    script.look()
-    script.publish("%.b", _LARGE)
-    script.look()
+    trace = TraceBuilder()
+    _fill(trace, "nothing")
+    trace.update(**{**_CONFIG, **update})
+    trace.look()
+    trace.publish("%.b", _LARGE)
+    trace.look()
     title = f"An update of a stream with several blocks sets {label(update)}."
-    return script.case(f"streams/blocks/update/{label(update)}", title, "STR-UPD-007")
+    return trace.case(f"streams/blocks/update/{label(update)}", title, "STR-UPD-007")
 
 
 def _overflowing() -> Case:
-    script = Script()
-    _fill(script, "one-of-each-block")
+    trace = TraceBuilder()
+    _fill(trace, "one-of-each-block")
     for subject in ("%.a", "%.b", "%.c", "%.a", "%.b", "%.c", "%.a", "%.b"):
-        script.publish(subject, _LARGE)
-    script.look()
-    script.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.b"})
+        trace.publish(subject, _LARGE)
+    trace.look()
+    trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.b"})
     title = "A stream of several blocks reaches max_bytes, and its oldest messages go."
-    return script.case("streams/blocks/full", title, "STR-LIM-002", "STR-INF-002")
+    return trace.case("streams/blocks/full", title, "STR-LIM-002", "STR-INF-002")

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 ENDPOINTS: Final[Mapping[str, str]] = {
     "STREAM.CREATE.%T": "STR-CRT-001",
@@ -57,61 +57,61 @@ def cases() -> Iterator[Case]:
         yield _snapshot(shape, STORAGES[number % 2])
 
 
-def _begin(*, direct: bool = True) -> Script:
-    script = Script()
-    script.create(allow_direct=direct)
+def _begin(*, direct: bool = True) -> TraceBuilder:
+    trace = TraceBuilder()
+    trace.create(allow_direct=direct)
     config: Object = {"durable_name": "C", "ack_policy": "explicit"}
-    script.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
-    script.publish("%.a", "x")
-    return script
+    trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    trace.publish("%.a", "x")
+    return trace
 
 
 def _body(endpoint: str, text: str, rule: str) -> Case:
-    script = _begin()
-    script.ask(endpoint, text=text)
-    script.look()
+    trace = _begin()
+    trace.ask(endpoint, text=text)
+    trace.look()
     path = f"requests/body/{endpoint}/{text or 'empty'}"
-    return script.case(path, f"{endpoint} gets the body {text!r}.", rule, "STR-API-007", "STR-API-008", "STR-API-009")
+    return trace.case(path, f"{endpoint} gets the body {text!r}.", rule, "STR-API-007", "STR-API-008", "STR-API-009")
 
 
 def _without_stream(endpoint: str, rule: str) -> Case:
-    script = Script()
-    script.ask(endpoint)
-    script.ask(endpoint, {"seq": 1})
-    script.ask(endpoint, {"name": "%S"})
-    script.ask("STREAM.DELETE.%S")
+    trace = TraceBuilder()
+    trace.ask(endpoint)
+    trace.ask(endpoint, {"seq": 1})
+    trace.ask(endpoint, {"name": "%S"})
+    trace.ask("STREAM.DELETE.%S")
     path = f"requests/missing/{endpoint}"
-    return script.case(path, f"{endpoint} is asked where there is no stream.", "STR-INF-006", rule)
+    return trace.case(path, f"{endpoint} is asked where there is no stream.", "STR-INF-006", rule)
 
 
 def _name(name: str) -> Case:
-    script = Script()
+    trace = TraceBuilder()
     shown = name if len(name) < 20 else f"%({len(name) + 9})"  # noqa: PLR2004 - what % stands for has ten
     token = name if not set(name) & set(" .*>\t") else "%S"
     config: Object = {"name": name, "subjects": ["%.>"], "storage": "memory"}
-    script.ask(f"STREAM.CREATE.{token}", config)
-    script.ask("STREAM.CREATE.%S", config)
-    script.publish("%.a", "x")
-    script.ask(f"STREAM.INFO.{token}")
-    script.ask(f"STREAM.UPDATE.{token}", {**config, "max_msgs": 1})
-    script.ask(f"STREAM.DELETE.{token}")
-    return script.case(f"requests/names/{label(shown)}", f"A stream is called {shown!r}.", "STR-CFG-001", "STR-CRT-001")
+    trace.ask(f"STREAM.CREATE.{token}", config)
+    trace.ask("STREAM.CREATE.%S", config)
+    trace.publish("%.a", "x")
+    trace.ask(f"STREAM.INFO.{token}")
+    trace.ask(f"STREAM.UPDATE.{token}", {**config, "max_msgs": 1})
+    trace.ask(f"STREAM.DELETE.{token}")
+    return trace.case(f"requests/names/{label(shown)}", f"A stream is called {shown!r}.", "STR-CFG-001", "STR-CRT-001")
 
 
 def _not_clustered(endpoint: str) -> Case:
-    script = _begin()
-    script.ask(endpoint)
-    script.ask(endpoint, {"peer": "x"})
-    script.look()
+    trace = _begin()
+    trace.ask(endpoint)
+    trace.ask(endpoint, {"peer": "x"})
+    trace.look()
     title = f"{endpoint} is asked of a lone server."
-    return script.case(f"requests/lone/{endpoint}", title, "STR-CLU-001", "ERR-GEN-006")
+    return trace.case(f"requests/lone/{endpoint}", title, "STR-CLU-001", "ERR-GEN-006")
 
 
 def _snapshot(shape: str, storage: str) -> Case:
-    script = Script()
-    SHAPES[shape](script, storage)
+    trace = TraceBuilder()
+    SHAPES[shape](trace, storage)
     for body in SNAPSHOTS:
-        script.ask("STREAM.SNAPSHOT.%S", body)
-    script.look()
+        trace.ask("STREAM.SNAPSHOT.%S", body)
+    trace.look()
     title = f"Snapshots are asked of a stream that is {shape}, {storage}."
-    return script.case(f"requests/snapshot/{shape}/{storage}", title, "STR-SNAP-001", "STR-SNAP-003")
+    return trace.case(f"requests/snapshot/{shape}/{storage}", title, "STR-SNAP-001", "STR-SNAP-003")

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import product
 from typing import Final, TypeAlias
 
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import STORAGES
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import SECOND
 
 _BUCKET: Final = "KV_%"
@@ -19,10 +19,10 @@ _DELETE: Final = {"KV-Operation": "DEL"}
 _PURGE: Final = {"KV-Operation": "PURGE", "Nats-Rollup": "sub"}
 _HISTORIES: Final = (1, 3, 64)
 
-Scene: TypeAlias = Callable[[Script], None]
+Scene: TypeAlias = Callable[[TraceBuilder], None]
 
 
-def _bucket(script: Script, storage: str, history: int, **more: object) -> None:
+def _bucket(trace: TraceBuilder, storage: str, history: int, **more: object) -> None:
     config: Object = {
         "name": _BUCKET,
         "subjects": [f"{_KEYS}>"],
@@ -37,65 +37,65 @@ def _bucket(script: Script, storage: str, history: int, **more: object) -> None:
         "num_replicas": 1,
         **more,
     }
-    script.ask(f"STREAM.CREATE.{_BUCKET}", config)
+    trace.ask(f"STREAM.CREATE.{_BUCKET}", config)
 
 
-def _put(script: Script, key: str, value: str = "", headers: Mapping[str, str] | None = None) -> None:
-    script.publish(f"{_KEYS}{key}", value, headers=headers)
+def _put(trace: TraceBuilder, key: str, value: str = "", headers: Mapping[str, str] | None = None) -> None:
+    trace.publish(f"{_KEYS}{key}", value, headers=headers)
 
 
-def _get(script: Script, key: str) -> None:
-    script.ask(f"DIRECT.GET.{_BUCKET}.{_KEYS}{key}")
+def _get(trace: TraceBuilder, key: str) -> None:
+    trace.ask(f"DIRECT.GET.{_BUCKET}.{_KEYS}{key}")
 
 
-def _put_and_get(script: Script) -> None:
+def _put_and_get(trace: TraceBuilder) -> None:
     for number in range(4):
-        _put(script, "k", str(number))
-    _put(script, "a/b=c_d.E-f", "")
-    _get(script, "k")
-    _get(script, "a/b=c_d.E-f")
-    _get(script, "none")
-    script.ask(f"STREAM.MSG.GET.{_BUCKET}", {"last_by_subj": f"{_KEYS}k"})
-    script.ask(f"DIRECT.GET.{_BUCKET}", {"seq": 1})
+        _put(trace, "k", str(number))
+    _put(trace, "a/b=c_d.E-f", "")
+    _get(trace, "k")
+    _get(trace, "a/b=c_d.E-f")
+    _get(trace, "none")
+    trace.ask(f"STREAM.MSG.GET.{_BUCKET}", {"last_by_subj": f"{_KEYS}k"})
+    trace.ask(f"DIRECT.GET.{_BUCKET}", {"seq": 1})
 
 
-def _create_keys(script: Script) -> None:
-    _put(script, "k", "1", {_LAST: "0"})
-    _put(script, "k", "2", {_LAST: "0"})
-    _put(script, "k", "", _DELETE)
-    _put(script, "k", "3", {_LAST: "0"})
-    _get(script, "k")
-    _put(script, "k", "4", {_LAST: "2"})
-    _put(script, "k", "5", {_LAST: "2"})
-    _put(script, "k", "6", {_LAST: "3"})
-    _get(script, "k")
+def _create_keys(trace: TraceBuilder) -> None:
+    _put(trace, "k", "1", {_LAST: "0"})
+    _put(trace, "k", "2", {_LAST: "0"})
+    _put(trace, "k", "", _DELETE)
+    _put(trace, "k", "3", {_LAST: "0"})
+    _get(trace, "k")
+    _put(trace, "k", "4", {_LAST: "2"})
+    _put(trace, "k", "5", {_LAST: "2"})
+    _put(trace, "k", "6", {_LAST: "3"})
+    _get(trace, "k")
 
 
-def _delete_keys(script: Script) -> None:
+def _delete_keys(trace: TraceBuilder) -> None:
     for key in ("k", "l", "k"):
-        _put(script, key, "x")
-    _put(script, "k", "", _DELETE)
-    _get(script, "k")
-    _put(script, "l", "", _PURGE)
-    _put(script, "l", "", {**_PURGE, _LAST: "9"})
-    _put(script, "none", "", _DELETE)
-    _get(script, "l")
-    script.ask(f"STREAM.PURGE.{_BUCKET}", {"filter": f"{_KEYS}k", "keep": 1})
-    script.ask(f"STREAM.PURGE.{_BUCKET}", {"filter": f"{_KEYS}l"})
+        _put(trace, key, "x")
+    _put(trace, "k", "", _DELETE)
+    _get(trace, "k")
+    _put(trace, "l", "", _PURGE)
+    _put(trace, "l", "", {**_PURGE, _LAST: "9"})
+    _put(trace, "none", "", _DELETE)
+    _get(trace, "l")
+    trace.ask(f"STREAM.PURGE.{_BUCKET}", {"filter": f"{_KEYS}k", "keep": 1})
+    trace.ask(f"STREAM.PURGE.{_BUCKET}", {"filter": f"{_KEYS}l"})
 
 
-def _refuse_deletion(script: Script) -> None:
-    _put(script, "k", "1")
-    script.ask(f"STREAM.MSG.DELETE.{_BUCKET}", {"seq": 1})
-    _put(script, "k", "", {"Nats-Rollup": "all"})
-    _get(script, "k")
+def _refuse_deletion(trace: TraceBuilder) -> None:
+    _put(trace, "k", "1")
+    trace.ask(f"STREAM.MSG.DELETE.{_BUCKET}", {"seq": 1})
+    _put(trace, "k", "", {"Nats-Rollup": "all"})
+    _get(trace, "k")
 
 
-def _watch(script: Script) -> None:
+def _watch(trace: TraceBuilder) -> None:
     for key in ("a", "b.x", "a", "b.y"):
-        _put(script, key, key)
-    _put(script, "b.x", "", _DELETE)
-    lane = script.subscribe("w%")
+        _put(trace, key, key)
+    _put(trace, "b.x", "", _DELETE)
+    lane = trace.subscribe("w%")
     config: Object = {
         "deliver_subject": "w%",
         "deliver_policy": "last_per_subject",
@@ -107,11 +107,11 @@ def _watch(script: Script) -> None:
         "num_replicas": 1,
         "mem_storage": True,
     }
-    script.ask(f"CONSUMER.CREATE.{_BUCKET}.W.{_KEYS}>", {"stream_name": _BUCKET, "config": {**config, "name": "W"}})
-    _put(script, "a", "new")
-    _put(script, "c", "", _PURGE)
-    script.unsubscribe(lane)
-    script.ask(f"CONSUMER.DELETE.{_BUCKET}.W")
+    trace.ask(f"CONSUMER.CREATE.{_BUCKET}.W.{_KEYS}>", {"stream_name": _BUCKET, "config": {**config, "name": "W"}})
+    _put(trace, "a", "new")
+    _put(trace, "c", "", _PURGE)
+    trace.unsubscribe(lane)
+    trace.ask(f"CONSUMER.DELETE.{_BUCKET}.W")
 
 
 SCENES: Final[Mapping[str, tuple[Scene, tuple[str, ...]]]] = {
@@ -126,12 +126,12 @@ SCENES: Final[Mapping[str, tuple[Scene, tuple[str, ...]]]] = {
 def cases() -> Iterator[Case]:
     """Yield the scenes of both kinds of stores."""
     for (name, (scene, rules)), history, storage in product(SCENES.items(), _HISTORIES, STORAGES):
-        script = Script()
-        _bucket(script, storage, history)
-        scene(script)
-        script.look(_BUCKET)
+        trace = TraceBuilder()
+        _bucket(trace, storage, history)
+        scene(trace)
+        trace.look(_BUCKET)
         title = f"Clients use a bucket that keeps {history} values of a key, {storage}: {name}."
-        yield script.case(f"buckets/kv/{name}/{history}/{storage}", title, *rules, "KV-STA-001")
+        yield trace.case(f"buckets/kv/{name}/{history}/{storage}", title, *rules, "KV-STA-001")
     for storage in STORAGES:
         yield _full(storage)
         yield _object(storage)
@@ -140,25 +140,25 @@ def cases() -> Iterator[Case]:
 
 
 def _full(storage: str) -> Case:
-    script = Script()
-    _bucket(script, storage, 1, max_bytes=150)
+    trace = TraceBuilder()
+    _bucket(trace, storage, 1, max_bytes=150)
     for key, value in (("a", "1"), ("b", "1"), ("c", "1"), ("d", "1"), ("a", "2"), ("a", "22"), ("b", "x" * 99)):
-        _put(script, key, value)
-    _put(script, "a", "", _PURGE)
-    _put(script, "b", "", _DELETE)
-    script.look(_BUCKET)
+        _put(trace, key, value)
+    _put(trace, "a", "", _PURGE)
+    _put(trace, "b", "", _DELETE)
+    trace.look(_BUCKET)
     title = f"Keys of a full bucket, {storage}, get new values."
-    return script.case(f"buckets/kv/full/{storage}", title, "KV-CFG-004", "KV-DEL-003", "STR-LIM-006")
+    return trace.case(f"buckets/kv/full/{storage}", title, "KV-CFG-004", "KV-DEL-003", "STR-LIM-006")
 
 
 def _listed() -> Case:
-    script = Script()
-    _bucket(script, "memory", 1)
-    script.ask("STREAM.CREATE.KV_%2", {"name": "KV_%2", "subjects": ["$KV.%2.>"], "storage": "memory"})
-    script.ask("STREAM.NAMES", {"subject": f"{_KEYS}>"})
-    script.ask("STREAM.NAMES", {"subject": "$KV.%2.k"})
-    script.ask("STREAM.LIST", {"subject": f"{_KEYS}k"})
-    return script.case("buckets/kv/listed", "Buckets are found by their subjects.", "KV-CFG-005", "STR-INF-012")
+    trace = TraceBuilder()
+    _bucket(trace, "memory", 1)
+    trace.ask("STREAM.CREATE.KV_%2", {"name": "KV_%2", "subjects": ["$KV.%2.>"], "storage": "memory"})
+    trace.ask("STREAM.NAMES", {"subject": f"{_KEYS}>"})
+    trace.ask("STREAM.NAMES", {"subject": "$KV.%2.k"})
+    trace.ask("STREAM.LIST", {"subject": f"{_KEYS}k"})
+    return trace.case("buckets/kv/listed", "Buckets are found by their subjects.", "KV-CFG-005", "STR-INF-012")
 
 
 def _meta(chunks: int, *, deleted: bool = False) -> str:
@@ -166,7 +166,7 @@ def _meta(chunks: int, *, deleted: bool = False) -> str:
     return json.dumps({**known, "deleted": True} if deleted else known)
 
 
-def _store(script: Script, storage: str) -> None:
+def _store(trace: TraceBuilder, storage: str) -> None:
     config: Object = {
         "name": _OBJECTS,
         "subjects": ["$O.%.C.>", "$O.%.M.>"],
@@ -175,35 +175,35 @@ def _store(script: Script, storage: str) -> None:
         "allow_direct": True,
         "storage": storage,
     }
-    script.ask(f"STREAM.CREATE.{_OBJECTS}", config)
-    script.ask(f"STREAM.MSG.GET.{_OBJECTS}", {"last_by_subj": "$O.%.M.bw=="})
+    trace.ask(f"STREAM.CREATE.{_OBJECTS}", config)
+    trace.ask(f"STREAM.MSG.GET.{_OBJECTS}", {"last_by_subj": "$O.%.M.bw=="})
     for chunk in ("12345", "67890"):
-        script.publish("$O.%.C.N1", chunk)
-    script.publish("$O.%.M.bw==", _meta(2), headers={"Nats-Rollup": "sub"})
+        trace.publish("$O.%.C.N1", chunk)
+    trace.publish("$O.%.M.bw==", _meta(2), headers={"Nats-Rollup": "sub"})
 
 
 def _object(storage: str) -> Case:
-    script = Script()
-    _store(script, storage)
-    script.ask("STREAM.NAMES", {"subject": "$O.%.C.N1"})
-    script.ask(f"DIRECT.GET.{_OBJECTS}.$O.%.M.bw==")
-    script.ask(f"DIRECT.GET.{_OBJECTS}", {"seq": 1, "batch": 9, "next_by_subj": "$O.%.C.N1"})
-    script.publish("$O.%.M.bw==", _meta(0, deleted=True), headers={"Nats-Rollup": "sub"})
-    script.ask(f"STREAM.PURGE.{_OBJECTS}", {"filter": "$O.%.C.N1"})
-    script.look(_OBJECTS)
+    trace = TraceBuilder()
+    _store(trace, storage)
+    trace.ask("STREAM.NAMES", {"subject": "$O.%.C.N1"})
+    trace.ask(f"DIRECT.GET.{_OBJECTS}.$O.%.M.bw==")
+    trace.ask(f"DIRECT.GET.{_OBJECTS}", {"seq": 1, "batch": 9, "next_by_subj": "$O.%.C.N1"})
+    trace.publish("$O.%.M.bw==", _meta(0, deleted=True), headers={"Nats-Rollup": "sub"})
+    trace.ask(f"STREAM.PURGE.{_OBJECTS}", {"filter": "$O.%.C.N1"})
+    trace.look(_OBJECTS)
     title = f"An object is stored, read and deleted, {storage}."
-    return script.case(f"buckets/objects/whole/{storage}", title, "OBJ-PUT-001", "OBJ-GET-001", "OBJ-DEL-001")
+    return trace.case(f"buckets/objects/whole/{storage}", title, "OBJ-PUT-001", "OBJ-GET-001", "OBJ-DEL-001")
 
 
 def _sealed(storage: str) -> Case:
-    script = Script()
-    _store(script, storage)
+    trace = TraceBuilder()
+    _store(trace, storage)
     sealed: Object = {"name": _OBJECTS, "subjects": ["$O.%.C.>", "$O.%.M.>"], "discard": "new", "storage": storage}
-    script.ask(f"STREAM.UPDATE.{_OBJECTS}", {**sealed, "sealed": True, "allow_direct": True})
-    script.publish("$O.%.C.N2", "x")
-    script.ask(f"STREAM.PURGE.{_OBJECTS}")
-    script.ask(f"STREAM.MSG.DELETE.{_OBJECTS}", {"seq": 1})
-    script.ask(f"STREAM.UPDATE.{_OBJECTS}", sealed)
-    script.look(_OBJECTS)
+    trace.ask(f"STREAM.UPDATE.{_OBJECTS}", {**sealed, "sealed": True, "allow_direct": True})
+    trace.publish("$O.%.C.N2", "x")
+    trace.ask(f"STREAM.PURGE.{_OBJECTS}")
+    trace.ask(f"STREAM.MSG.DELETE.{_OBJECTS}", {"seq": 1})
+    trace.ask(f"STREAM.UPDATE.{_OBJECTS}", sealed)
+    trace.look(_OBJECTS)
     title = f"A store of objects is sealed, {storage}."
-    return script.case(f"buckets/objects/sealed/{storage}", title, "OBJ-SEAL-001", "STR-UPD-004", "STR-CFG-026")
+    return trace.case(f"buckets/objects/sealed/{storage}", title, "OBJ-SEAL-001", "STR-UPD-004", "STR-CFG-026")

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Script
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.types.units import MILLISECOND, SECOND
 
 Values: TypeAlias = Mapping[str, Sequence[Json]]
@@ -89,55 +89,55 @@ def cases() -> Iterator[Case]:
             yield _refused(name, value, field.rules)
 
 
-def use(script: Script) -> None:
+def use(trace: TraceBuilder) -> None:
     """Store, read and remove messages, and look at what is left."""
-    script.publish("%.a", "x")
-    script.publish("%.a", "hello", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.b", "hello", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.b", headers={"Nats-Rollup": "sub"})
-    script.publish("%.x.a", "y")
-    script.look()
-    script.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
-    script.ask("STREAM.PURGE.%S", {"filter": "%.b"})
-    script.ask("DIRECT.GET.%S", {"last_by_subj": "%.a"})
-    script.look()
+    trace.publish("%.a", "x")
+    trace.publish("%.a", "hello", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.b", "hello", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.b", headers={"Nats-Rollup": "sub"})
+    trace.publish("%.x.a", "y")
+    trace.look()
+    trace.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
+    trace.ask("STREAM.PURGE.%S", {"filter": "%.b"})
+    trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.a"})
+    trace.look()
 
 
 def _created(field: str, value: Json, storage: str, rules: tuple[str, ...]) -> Case:
-    script = Script()
-    script.create(**{"storage": storage, "allow_direct": True, field: value})
-    use(script)
+    trace = TraceBuilder()
+    trace.create(**{"storage": storage, "allow_direct": True, field: value})
+    use(trace)
     name = f"streams/config/{field}={label(value)}/create/{storage}"
-    return script.case(name, f"A stream is created with {field} {label(value)}, and used.", *rules)
+    return trace.case(name, f"A stream is created with {field} {label(value)}, and used.", *rules)
 
 
 def _updated(field: str, value: Json, rules: tuple[str, ...]) -> Case:
-    script = Script()
+    trace = TraceBuilder()
     storage = _STORAGES[len(label(value)) % 2]
-    script.create(storage=storage)
-    script.publish("%.a", "x", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.a", "hello")
-    script.publish("%.b", "x")
-    script.update(**{"storage": storage, field: value})
-    script.look()
-    script.publish("%.a", "x", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.a", "hello")
-    script.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
-    script.update(storage=storage)
-    script.publish("%.b", "x")
-    script.look()
+    trace.create(storage=storage)
+    trace.publish("%.a", "x", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.a", "hello")
+    trace.publish("%.b", "x")
+    trace.update(**{"storage": storage, field: value})
+    trace.look()
+    trace.publish("%.a", "x", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.a", "hello")
+    trace.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
+    trace.update(storage=storage)
+    trace.publish("%.b", "x")
+    trace.look()
     name = f"streams/config/{field}={label(value)}/update"
-    return script.case(name, f"An update sets {field} to {label(value)}, and another one takes it back.", *rules)
+    return trace.case(name, f"An update sets {field} to {label(value)}, and another one takes it back.", *rules)
 
 
 def _refused(field: str, value: Json, rules: tuple[str, ...]) -> Case:
-    script = Script()
-    script.create(**{field: value})
-    script.ask("STREAM.INFO.%S")
-    script.create()
-    script.publish("%.a", "x")
-    script.update(**{field: value})
-    script.look()
-    return script.case(
+    trace = TraceBuilder()
+    trace.create(**{field: value})
+    trace.ask("STREAM.INFO.%S")
+    trace.create()
+    trace.publish("%.a", "x")
+    trace.update(**{field: value})
+    trace.look()
+    return trace.case(
         f"streams/config/{field}={label(value)}/refused", f"No stream can have {field} {label(value)}.", *rules
     )

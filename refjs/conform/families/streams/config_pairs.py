@@ -7,10 +7,10 @@ from itertools import combinations
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.config import FIELDS, use
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import SECOND
 
 OPTIONS: Final[Sequence[tuple[str, Json]]] = (
@@ -70,29 +70,29 @@ def _rule(field: str) -> str:
 
 
 def _created(config: Object, name: str, rules: tuple[str, ...]) -> Case:
-    script = Script()
+    trace = TraceBuilder()
     if "mirror" in config:
         config = {"subjects": None, **config}
-    script.create(**{"allow_direct": True, **config})
+    trace.create(**{"allow_direct": True, **config})
     if "mirror" in config or "sources" in config:
-        script.ask("STREAM.DELETE.%S")
-        script.ask("STREAM.NAMES", {"subject": "%.>"})
+        trace.ask("STREAM.DELETE.%S")
+        trace.ask("STREAM.NAMES", {"subject": "%.>"})
     else:
-        use(script)
-    return script.case(f"streams/pairs/{name}", f"A stream is created with {name}, and used.", *rules)
+        use(trace)
+    return trace.case(f"streams/pairs/{name}", f"A stream is created with {name}, and used.", *rules)
 
 
 def _updated(config: Object, more: Object, name: str, rules: tuple[str, ...]) -> Case:
-    script = Script()
-    script.create(**config)
-    script.publish("%.a", "x")
-    script.publish("%.b", "hello", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.a", "y")
-    script.update(**config, **more)
-    script.publish("%.a", "hello", headers={"Nats-Msg-Id": "1"})
-    script.look()
-    script.update(**more, storage=config["storage"])
-    script.publish("%.a", "z")
-    script.look()
+    trace = TraceBuilder()
+    trace.create(**config)
+    trace.publish("%.a", "x")
+    trace.publish("%.b", "hello", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.a", "y")
+    trace.update(**config, **more)
+    trace.publish("%.a", "hello", headers={"Nats-Msg-Id": "1"})
+    trace.look()
+    trace.update(**more, storage=config["storage"])
+    trace.publish("%.a", "z")
+    trace.look()
     title = f"A stream with {label(config)} is updated with {label(more)}, which then stands alone."
-    return script.case(f"streams/pairs/{name}", title, *rules, "STR-UPD-003", "STR-UPD-002")
+    return trace.case(f"streams/pairs/{name}", title, *rules, "STR-UPD-003", "STR-UPD-002")

@@ -10,11 +10,11 @@ from itertools import product
 from typing import Final, TypeAlias
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import SECOND
 
-Action: TypeAlias = Callable[[Script], object]
+Action: TypeAlias = Callable[[TraceBuilder], object]
 
 _ORIGIN: Final = "%S"
 _COPY: Final = "%C"
@@ -49,15 +49,15 @@ CONFIGS: Final[Mapping[str, Object]] = {
     "ttl": {"allow_msg_ttl": True, "allow_rollup_hdrs": True},
 }
 ACTIONS: Final[Mapping[str, Action]] = {
-    "publish": lambda script: script.publish("%.a", "new", headers={"Nats-Msg-Id": "1", "X": "y"}),
-    "rollup": lambda script: script.publish("%.a", "new", headers={"Nats-Rollup": "sub"}),
-    "delete-at-origin": lambda script: script.ask("STREAM.MSG.DELETE.%S", {"seq": 2}),
-    "purge-origin": lambda script: script.ask("STREAM.PURGE.%S"),
-    "delete-copy": lambda script: script.ask("STREAM.MSG.DELETE.%C", {"seq": 2}),
-    "purge-copy": lambda script: script.ask("STREAM.PURGE.%C"),
-    "purge-part-of-copy": lambda script: script.ask("STREAM.PURGE.%C", {"filter": "%.a"}),
-    "purge-copy-up-to": lambda script: script.ask("STREAM.PURGE.%C", {"seq": 4}),
-    "delete-origin": lambda script: script.ask("STREAM.DELETE.%S"),
+    "publish": lambda trace: trace.publish("%.a", "new", headers={"Nats-Msg-Id": "1", "X": "y"}),
+    "rollup": lambda trace: trace.publish("%.a", "new", headers={"Nats-Rollup": "sub"}),
+    "delete-at-origin": lambda trace: trace.ask("STREAM.MSG.DELETE.%S", {"seq": 2}),
+    "purge-origin": lambda trace: trace.ask("STREAM.PURGE.%S"),
+    "delete-copy": lambda trace: trace.ask("STREAM.MSG.DELETE.%C", {"seq": 2}),
+    "purge-copy": lambda trace: trace.ask("STREAM.PURGE.%C"),
+    "purge-part-of-copy": lambda trace: trace.ask("STREAM.PURGE.%C", {"filter": "%.a"}),
+    "purge-copy-up-to": lambda trace: trace.ask("STREAM.PURGE.%C", {"seq": 4}),
+    "delete-origin": lambda trace: trace.ask("STREAM.DELETE.%S"),
 }
 
 
@@ -81,52 +81,52 @@ def _origin(kind: str, form: Object) -> Object:
     return {"mirror": origin} if kind == "mirror" else {"sources": [origin], "duplicate_window": 120 * SECOND}
 
 
-def _create(script: Script, kind: str, form: Object, storage: str, **config: object) -> None:
-    script.ask(f"STREAM.CREATE.{_COPY}", {"name": _COPY, "storage": storage, **_origin(kind, form), **config})
+def _create(trace: TraceBuilder, kind: str, form: Object, storage: str, **config: object) -> None:
+    trace.ask(f"STREAM.CREATE.{_COPY}", {"name": _COPY, "storage": storage, **_origin(kind, form), **config})
 
 
-def _end(script: Script) -> None:
-    script.rest(_COPY)
-    script.ask(f"STREAM.MSG.GET.{_COPY}", {"next_by_subj": ">"})
-    script.ask(f"STREAM.MSG.GET.{_COPY}", {"last_by_subj": ">"})
+def _end(trace: TraceBuilder) -> None:
+    trace.rest(_COPY)
+    trace.ask(f"STREAM.MSG.GET.{_COPY}", {"next_by_subj": ">"})
+    trace.ask(f"STREAM.MSG.GET.{_COPY}", {"last_by_subj": ">"})
 
 
 def _copy(kind: str, form: str, shape: str, storage: str) -> Case:
-    script = Script()
-    SHAPES[shape](script, storage)
-    _create(script, kind, FORMS[form], storage)
-    script.rest(_COPY)
+    trace = TraceBuilder()
+    SHAPES[shape](trace, storage)
+    _create(trace, kind, FORMS[form], storage)
+    trace.rest(_COPY)
     if "opt_start_time" in FORMS[form]:
-        script.wait(_BEGUN)
-    script.publish("%.a", "next")
-    _end(script)
+        trace.wait(_BEGUN)
+    trace.publish("%.a", "next")
+    _end(trace)
     title = f"A {kind.removesuffix('s')}, {form}, copies a stream that is {shape}, {storage}."
     rules = ("STR-MIR-004", "STR-MIR-014", "STR-MIR-001") if kind == "mirror" else ("STR-SRC-003", "STR-SRC-012")
-    return script.case(f"copies/{kind}/{form}/{shape}/{storage}", title, *rules)
+    return trace.case(f"copies/{kind}/{form}/{shape}/{storage}", title, *rules)
 
 
 def _configured(kind: str, name: str, storage: str) -> Case:
-    script = Script()
-    SHAPES["full"](script, storage)
-    _create(script, kind, {}, storage, **CONFIGS[name])
-    script.rest(_COPY)
-    script.publish("%.a", "next", headers={"Nats-Msg-Id": "1"})
-    _end(script)
+    trace = TraceBuilder()
+    SHAPES["full"](trace, storage)
+    _create(trace, kind, {}, storage, **CONFIGS[name])
+    trace.rest(_COPY)
+    trace.publish("%.a", "next", headers={"Nats-Msg-Id": "1"})
+    _end(trace)
     title = f"A {kind.removesuffix('s')}, {storage}, has {label(CONFIGS[name])}."
     rules = ("STR-MIR-008",) if kind == "mirror" else ("STR-SRC-013",)
-    return script.case(f"copies/{kind}/with-{name}/{storage}", title, *rules)
+    return trace.case(f"copies/{kind}/with-{name}/{storage}", title, *rules)
 
 
 def _followed(kind: str, name: str, storage: str) -> Case:
-    script = Script()
-    SHAPES["full"](script, storage)
-    script.update(storage=storage, allow_rollup_hdrs=True)
-    _create(script, kind, {}, storage)
-    script.rest(_COPY)
-    ACTIONS[name](script)
-    script.rest(_COPY)
-    script.publish("%.b", "last")
-    _end(script)
+    trace = TraceBuilder()
+    SHAPES["full"](trace, storage)
+    trace.update(storage=storage, allow_rollup_hdrs=True)
+    _create(trace, kind, {}, storage)
+    trace.rest(_COPY)
+    ACTIONS[name](trace)
+    trace.rest(_COPY)
+    trace.publish("%.b", "last")
+    _end(trace)
     title = f"A {kind.removesuffix('s')}, {storage}, goes on after this: {name}."
     rules = ("STR-MIR-005", "STR-MIR-008") if kind == "mirror" else ("STR-SRC-004", "STR-SRC-005")
-    return script.case(f"copies/{kind}/after-{name}/{storage}", title, *rules)
+    return trace.case(f"copies/{kind}/after-{name}/{storage}", title, *rules)

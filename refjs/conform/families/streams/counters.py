@@ -7,8 +7,8 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import STORAGES
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import MINUTE
 
 INCREMENTS: Final[Sequence[Sequence[str]]] = (
@@ -54,91 +54,91 @@ def cases() -> Iterator[Case]:
 
 
 def _count(increments: Sequence[str], storage: str) -> Case:
-    script = Script()
-    script.create(storage=storage, allow_msg_counter=True, max_msgs_per_subject=2)
+    trace = TraceBuilder()
+    trace.create(storage=storage, allow_msg_counter=True, max_msgs_per_subject=2)
     for place, increment in enumerate(increments):
-        script.publish("%.a", headers={"Nats-Incr": increment, "Nats-Msg-Id": str(place)})
-    script.publish("%.a", headers={"Nats-Incr": "1", "Nats-Msg-Id": "0"})
-    script.publish("%.a", "text", headers={"Nats-Incr": "1"})
-    script.publish("%.a", "text")
-    script.publish("%.b", headers={"Nats-Incr": "3"})
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    script.look()
+        trace.publish("%.a", headers={"Nats-Incr": increment, "Nats-Msg-Id": str(place)})
+    trace.publish("%.a", headers={"Nats-Incr": "1", "Nats-Msg-Id": "0"})
+    trace.publish("%.a", "text", headers={"Nats-Incr": "1"})
+    trace.publish("%.a", "text")
+    trace.publish("%.b", headers={"Nats-Incr": "3"})
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.look()
     name = f"streams/counters/{label(list(increments))}/{storage}"
-    return script.case(name, f"A counter, {storage}, gets {', '.join(increments)}.", "STR-CTR-001", "STR-CTR-002")
+    return trace.case(name, f"A counter, {storage}, gets {', '.join(increments)}.", "STR-CTR-001", "STR-CTR-002")
 
 
 def _removed(storage: str) -> Case:
-    script = Script()
-    script.create(storage=storage, allow_msg_counter=True, allow_rollup_hdrs=True)
+    trace = TraceBuilder()
+    trace.create(storage=storage, allow_msg_counter=True, allow_rollup_hdrs=True)
     add = {"Nats-Incr": "2"}
-    script.publish("%.a", headers=add)
-    script.publish("%.a", headers=add)
-    script.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
-    script.publish("%.a", headers=add)
-    script.publish("%.a", headers={**add, "Nats-Rollup": "sub"})
-    script.ask("STREAM.PURGE.%S", {"filter": "%.a"})
-    script.publish("%.a", headers=add)
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    script.look()
+    trace.publish("%.a", headers=add)
+    trace.publish("%.a", headers=add)
+    trace.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
+    trace.publish("%.a", headers=add)
+    trace.publish("%.a", headers={**add, "Nats-Rollup": "sub"})
+    trace.ask("STREAM.PURGE.%S", {"filter": "%.a"})
+    trace.publish("%.a", headers=add)
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.look()
     title = f"A counter, {storage}, goes on from the newest message that is left."
-    return script.case(f"streams/counters/removed/{storage}", title, "STR-CTR-001", "STR-CTR-002")
+    return trace.case(f"streams/counters/removed/{storage}", title, "STR-CTR-001", "STR-CTR-002")
 
 
 def _counted_in_a_batch(storage: str) -> Case:
-    script = Script()
-    script.create(storage=storage, allow_msg_counter=True, allow_atomic=True)
-    script.publish("%.a", headers={"Nats-Incr": "1"})
+    trace = TraceBuilder()
+    trace.create(storage=storage, allow_msg_counter=True, allow_atomic=True)
+    trace.publish("%.a", headers={"Nats-Incr": "1"})
     for sequence, subject in enumerate(("%.a", "%.b", "%.a"), 1):
         headers = {"Nats-Incr": "2", "Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(sequence)}
-        script.publish(subject, headers=headers)
+        trace.publish(subject, headers=headers)
     last = {"Nats-Incr": "3", "Nats-Batch-Id": "b", "Nats-Batch-Sequence": "4", "Nats-Batch-Commit": "1"}
-    script.publish("%.a", headers=last)
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    script.ask("STREAM.MSG.GET.%S", {"seq": 2})
-    script.look()
+    trace.publish("%.a", headers=last)
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.ask("STREAM.MSG.GET.%S", {"seq": 2})
+    trace.look()
     title = f"An atomic batch adds to the same counter several times, {storage}."
-    return script.case(f"streams/counters/batch/{storage}", title, "STR-CTR-001", "STR-BAT-015")
+    return trace.case(f"streams/counters/batch/{storage}", title, "STR-CTR-001", "STR-BAT-015")
 
 
 def _summed_up(storage: str) -> Case:
-    script = Script()
-    script.create(storage=storage, allow_msg_counter=True)
-    script.publish("%.a", headers={"Nats-Incr": "5"})
+    trace = TraceBuilder()
+    trace.create(storage=storage, allow_msg_counter=True)
+    trace.publish("%.a", headers={"Nats-Incr": "5"})
     into_one: Object = {"name": "%S", "subject_transforms": [{"src": "%.*", "dest": "c%.sum"}]}
-    script.create(
+    trace.create(
         "%C", storage=storage, subjects=["c%.>"], sources=[into_one], allow_msg_counter=True, duplicate_window=MINUTE
     )
     for subject, increment in (("%.b", "7"), ("c%.sum", "100"), ("%.a", "-2"), ("%.b", "1")):
-        script.rest("%C")
-        script.publish(subject, headers={"Nats-Incr": increment})
-    script.rest("%C")
+        trace.rest("%C")
+        trace.publish(subject, headers={"Nats-Incr": increment})
+    trace.rest("%C")
     for seq in range(1, 6):
-        script.ask("STREAM.MSG.GET.%C", {"seq": seq})
+        trace.ask("STREAM.MSG.GET.%C", {"seq": seq})
     title = f"A counter, {storage}, adds up those of an origin, and what clients add."
-    return script.case(f"streams/counters/summed-up/{storage}", title, "STR-CTR-004")
+    return trace.case(f"streams/counters/summed-up/{storage}", title, "STR-CTR-004")
 
 
 def _fire(name: str, storage: str) -> Case:
-    script = Script()
-    script.create(storage=storage, allow_msg_schedules=True, allow_msg_ttl=True)
-    script.publish("%.a", "of a")
+    trace = TraceBuilder()
+    trace.create(storage=storage, allow_msg_schedules=True, allow_msg_ttl=True)
+    trace.publish("%.a", "of a")
     headers = {"Nats-Schedule": _PAST, "Nats-Schedule-Target": "%.b", **SCHEDULES[name]}
-    script.publish("%.s", "of the schedule", headers=headers)
-    script.rest(ms=_FIRING)
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.s"})
+    trace.publish("%.s", "of the schedule", headers=headers)
+    trace.rest(ms=_FIRING)
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.s"})
     title = f"A schedule that is due, {name}, {storage}, publishes to its target and is gone."
-    return script.case(f"streams/schedules/fire/{name}/{storage}", title, "STR-SCH-005", "STR-SCH-006")
+    return trace.case(f"streams/schedules/fire/{name}/{storage}", title, "STR-SCH-005", "STR-SCH-006")
 
 
 def _schedule(pattern: str) -> Case:
-    script = Script()
-    script.create(allow_msg_schedules=True)
+    trace = TraceBuilder()
+    trace.create(allow_msg_schedules=True)
     headers = {"Nats-Schedule": pattern, "Nats-Schedule-Target": "%.b"}
-    script.publish("%.s", "x", headers=headers)
-    script.publish("%.s", "x", headers={**headers, "Nats-Schedule-Time-Zone": "UTC"})
-    script.publish("%.c", headers={"Nats-Schedule-Next": "purge", "Nats-Scheduler": "%.s"})
-    script.look()
+    trace.publish("%.s", "x", headers=headers)
+    trace.publish("%.s", "x", headers={**headers, "Nats-Schedule-Time-Zone": "UTC"})
+    trace.publish("%.c", headers={"Nats-Schedule-Next": "purge", "Nats-Scheduler": "%.s"})
+    trace.look()
     title = f"A message has the schedule {pattern}, and is cancelled."
-    return script.case(f"streams/schedules/{pattern}", title, "STR-SCH-001", "STR-SCH-002", "STR-SCH-008")
+    return trace.case(f"streams/schedules/{pattern}", title, "STR-SCH-001", "STR-SCH-002", "STR-SCH-008")

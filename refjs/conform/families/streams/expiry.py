@@ -10,9 +10,9 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.retention import consumer, fetch
 from refjs.conform.families.streams.shapes import STORAGES
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import MILLISECOND, SECOND
 
 _AGE: Final = 400 * MILLISECOND
@@ -69,134 +69,134 @@ def cases() -> Iterator[Case]:
     yield _marked_by_age()
 
 
-def _publish(script: Script, headers: Mapping[str, str] | None = None) -> None:
+def _publish(trace: TraceBuilder, headers: Mapping[str, str] | None = None) -> None:
     for subject in ("%.a", "%.b", "%.a"):
-        script.publish(subject, "x", headers=headers)
+        trace.publish(subject, "x", headers=headers)
 
 
 def _aged(retention: str, name: str) -> Case:
-    script = Script()
-    script.create(retention=retention, max_age=_AGE)
-    consumer(script, "C")
-    _publish(script)
-    script.ask(*_REMOVALS[name])
-    script.wait(_SOON)
-    script.look()
-    script.wait(_OVER)
-    script.look()
-    script.publish("%.a", "new")
-    fetch(script, "C", 2)
-    script.look()
+    trace = TraceBuilder()
+    trace.create(retention=retention, max_age=_AGE)
+    consumer(trace, "C")
+    _publish(trace)
+    trace.ask(*_REMOVALS[name])
+    trace.wait(_SOON)
+    trace.look()
+    trace.wait(_OVER)
+    trace.look()
+    trace.publish("%.a", "new")
+    fetch(trace, "C", 2)
+    trace.look()
     title = f"Messages of a stream with retention {retention} reach max_age after this: {name}."
-    return script.case(f"expiry/age/{retention}/{name}", title, "STR-LIM-010", "STR-LIM-011", "STR-RET-008")
+    return trace.case(f"expiry/age/{retention}/{name}", title, "STR-LIM-010", "STR-LIM-011", "STR-RET-008")
 
 
 def _aged_with(config: Object) -> Case:
-    script = Script()
-    script.create(max_age=_AGE, **config)
-    _publish(script)
-    script.publish("%.b", "four")
-    script.wait(_OVER)
-    script.look()
-    script.publish("%.a", "new")
-    script.look()
+    trace = TraceBuilder()
+    trace.create(max_age=_AGE, **config)
+    _publish(trace)
+    trace.publish("%.b", "four")
+    trace.wait(_OVER)
+    trace.look()
+    trace.publish("%.a", "new")
+    trace.look()
     title = f"Messages of a stream with {label(config)} reach max_age."
-    return script.case(f"expiry/age/{label(config)}", title, "STR-LIM-010", "STR-LIM-009", "STR-LIM-011")
+    return trace.case(f"expiry/age/{label(config)}", title, "STR-LIM-010", "STR-LIM-009", "STR-LIM-011")
 
 
 def _age_changed(change: Object) -> Case:
-    script = Script()
-    script.create(max_age=_AGE)
-    _publish(script)
-    script.wait(_SOON)
-    script.update(**change)
-    script.look()
-    script.wait(_OVER)
-    script.look()
-    script.update(max_age=_AGE)
-    script.wait(_OVER)
-    script.look()
+    trace = TraceBuilder()
+    trace.create(max_age=_AGE)
+    _publish(trace)
+    trace.wait(_SOON)
+    trace.update(**change)
+    trace.look()
+    trace.wait(_OVER)
+    trace.look()
+    trace.update(max_age=_AGE)
+    trace.wait(_OVER)
+    trace.look()
     title = f"An update sets {label(change)} while messages grow old."
-    return script.case(f"expiry/age/update/{label(change)}", title, "STR-UPD-007", "STR-LIM-010")
+    return trace.case(f"expiry/age/update/{label(change)}", title, "STR-UPD-007", "STR-LIM-010")
 
 
 def _with_ttl(ttl: str, storage: str, config: Object) -> Case:
-    script = Script()
-    script.create(storage=storage, allow_msg_ttl=True, allow_rollup_hdrs=True, **config)
-    script.publish("%.a", "old")
-    script.publish("%.a", "x", headers={"Nats-TTL": ttl})
-    script.publish("%.b", "x", headers={"Nats-TTL": ttl})
-    script.publish("%.c", "stays")
-    script.wait(_TTL_OVER)
-    script.look()
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
-    script.publish("%.b", "new", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
-    script.look()
+    trace = TraceBuilder()
+    trace.create(storage=storage, allow_msg_ttl=True, allow_rollup_hdrs=True, **config)
+    trace.publish("%.a", "old")
+    trace.publish("%.a", "x", headers={"Nats-TTL": ttl})
+    trace.publish("%.b", "x", headers={"Nats-TTL": ttl})
+    trace.publish("%.c", "stays")
+    trace.wait(_TTL_OVER)
+    trace.look()
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
+    trace.publish("%.b", "new", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
+    trace.look()
     title = f"Messages have the TTL {ttl} in a stream with {label(config)}, {storage}."
     rules = ("STR-TTL-004", "STR-SDM-001", "STR-SDM-004") if "subject_delete_marker_ttl" in config else ("STR-TTL-004",)
-    return script.case(f"expiry/ttl/{ttl}/{label(config)}/{storage}", title, *rules, "STR-TTL-001")
+    return trace.case(f"expiry/ttl/{ttl}/{label(config)}/{storage}", title, *rules, "STR-TTL-001")
 
 
 def _ttl_beside_age(ttl: str, place: int, storage: str) -> Case:
     """Return the case of one message with a TTL among others, where the TTL is over long before or behind the age."""
-    script = Script()
-    script.create(storage=storage, allow_msg_ttl=True, max_age=3600 * SECOND if ttl == "1s" else _AGE)
+    trace = TraceBuilder()
+    trace.create(storage=storage, allow_msg_ttl=True, max_age=3600 * SECOND if ttl == "1s" else _AGE)
     for number, subject in enumerate(("%.a", "%.b", "%.a")):
-        script.publish(subject, "x", headers={"Nats-TTL": ttl} if number == place else None)
-    script.wait(_TTL_OVER)
-    script.look()
+        trace.publish(subject, "x", headers={"Nats-TTL": ttl} if number == place else None)
+    trace.wait(_TTL_OVER)
+    trace.look()
     title = f"One message of a stream with max_age has the TTL {ttl}, {storage}."
-    return script.case(f"expiry/ttl-and-age/{ttl}/{place}/{storage}", title, "STR-LIM-010", "STR-TTL-004")
+    return trace.case(f"expiry/ttl-and-age/{ttl}/{place}/{storage}", title, "STR-LIM-010", "STR-TTL-004")
 
 
 def _marked_by_age() -> Case:
-    script = Script()
-    script.create(max_age=_AGE, subject_delete_marker_ttl=SECOND)
-    _publish(script)
-    script.publish("%.k", "", headers={"KV-Operation": "PURGE", "Nats-Rollup": "sub"})
-    script.wait(_OVER)
-    script.look()
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace = TraceBuilder()
+    trace.create(max_age=_AGE, subject_delete_marker_ttl=SECOND)
+    _publish(trace)
+    trace.publish("%.k", "", headers={"KV-Operation": "PURGE", "Nats-Rollup": "sub"})
+    trace.wait(_OVER)
+    trace.look()
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     title = "The last message of each subject reaches max_age and leaves a marker."
-    return script.case("expiry/markers", title, "STR-SDM-001", "STR-SDM-003")
+    return trace.case("expiry/markers", title, "STR-SDM-001", "STR-SDM-003")
 
 
 def _window(name: str, storage: str) -> Case:
-    script = Script()
-    script.create(storage=storage, duplicate_window=_WINDOW)
-    _publish(script, {"Nats-Msg-Id": "1"})
-    script.publish("%.b", "two", headers={"Nats-Msg-Id": "2"})
-    script.publish("%.b", "three", headers={"Nats-Msg-Id": "3"})
-    script.ask(*_REMOVALS[name])
-    script.wait(_IN_WINDOW)
-    script.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
-    script.wait(_OVER)
-    script.publish("%.a", "later", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.a", "later", headers={"Nats-Msg-Id": "2"})
-    script.look()
+    trace = TraceBuilder()
+    trace.create(storage=storage, duplicate_window=_WINDOW)
+    _publish(trace, {"Nats-Msg-Id": "1"})
+    trace.publish("%.b", "two", headers={"Nats-Msg-Id": "2"})
+    trace.publish("%.b", "three", headers={"Nats-Msg-Id": "3"})
+    trace.ask(*_REMOVALS[name])
+    trace.wait(_IN_WINDOW)
+    trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
+    trace.wait(_OVER)
+    trace.publish("%.a", "later", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.a", "later", headers={"Nats-Msg-Id": "2"})
+    trace.look()
     title = f"IDs are repeated within duplicate_window and after it, {storage}, after this: {name}."
-    return script.case(f"expiry/duplicates/{name}/{storage}", title, "STR-DUP-002", "STR-DUP-001", "STR-PRG-009")
+    return trace.case(f"expiry/duplicates/{name}/{storage}", title, "STR-DUP-002", "STR-DUP-001", "STR-PRG-009")
 
 
 def _window_changed(config: Object) -> Case:
-    script = Script()
-    script.create(duplicate_window=_SHORT_WINDOW)
-    _publish(script, {"Nats-Msg-Id": "1"})
-    script.update(**config)
-    script.wait(_OVER)
-    script.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
-    script.look()
+    trace = TraceBuilder()
+    trace.create(duplicate_window=_SHORT_WINDOW)
+    _publish(trace, {"Nats-Msg-Id": "1"})
+    trace.update(**config)
+    trace.wait(_OVER)
+    trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
+    trace.look()
     title = f"An update sets {label(config)} while an ID is known."
-    return script.case(f"expiry/duplicates/update/{label(config)}", title, "STR-DUP-006", "STR-DUP-002")
+    return trace.case(f"expiry/duplicates/update/{label(config)}", title, "STR-DUP-006", "STR-DUP-002")
 
 
 def _window_grows_too_late(storage: str) -> Case:
-    script = Script()
-    script.create(duplicate_window=_SHORT_WINDOW, storage=storage)
-    _publish(script, {"Nats-Msg-Id": "1"})
-    script.wait(_OVER)
-    script.update(duplicate_window=100 * _SHORT_WINDOW, storage=storage)
-    script.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
-    script.look()
+    trace = TraceBuilder()
+    trace.create(duplicate_window=_SHORT_WINDOW, storage=storage)
+    _publish(trace, {"Nats-Msg-Id": "1"})
+    trace.wait(_OVER)
+    trace.update(duplicate_window=100 * _SHORT_WINDOW, storage=storage)
+    trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
+    trace.look()
     title = "An ID whose window has passed does not come back when the window grows."
-    return script.case(f"expiry/duplicates/update-too-late/{storage}", title, "STR-DUP-006")
+    return trace.case(f"expiry/duplicates/update-too-late/{storage}", title, "STR-DUP-006")

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, TypeAlias
 
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
-Change: TypeAlias = Callable[[Script], object]
+Change: TypeAlias = Callable[[TraceBuilder], object]
 
 _STEPS: Final = 7
 """How many changes a case has."""
@@ -20,16 +20,16 @@ _CONFIG: Final[Object] = {"allow_rollup_hdrs": True, "allow_direct": True}
 
 
 def _delete(seq: int) -> Change:
-    return lambda script: script.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
+    return lambda trace: trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
 
 
 def _purge(body: Json) -> Change:
-    return lambda script: script.ask("STREAM.PURGE.%S", body)
+    return lambda trace: trace.ask("STREAM.PURGE.%S", body)
 
 
 def _publish(subject: str, rollup: str = "") -> Change:
     headers = {"Nats-Rollup": rollup} if rollup else {}
-    return lambda script: script.publish(subject, "x", headers=headers)
+    return lambda trace: trace.publish(subject, "x", headers=headers)
 
 
 CHANGES: Final[Mapping[str, Change]] = {
@@ -72,19 +72,19 @@ def every_row(symbols: int, length: int) -> Iterator[int]:
 
 
 def _history(names: list[str], storage: str) -> Case:
-    script = Script()
+    trace = TraceBuilder()
     config = {**_CONFIG, "storage": storage}
-    script.create(**config)
+    trace.create(**config)
     for subject in ("%.a", "%.b", "%.a", "%.b"):
-        script.publish(subject, "x")
+        trace.publish(subject, "x")
     for place, name in enumerate(names, 1):
-        CHANGES[name](script)
+        CHANGES[name](trace)
         if place == _ORDER:
-            script.look()
-    script.look()
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    script.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.*"})
+            trace.look()
+    trace.look()
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.*"})
     history = ",".join(names)
     title = f"These changes follow one another, {storage}: {', '.join(names)}."
     rules = ("STR-INF-002", "STR-MDEL-004", "STR-PRG-003", "STR-PRG-007", "STR-ROL-001")
-    return script.case(f"streams/histories/{history}/{storage}", title, *rules)
+    return trace.case(f"streams/histories/{history}/{storage}", title, *rules)

@@ -7,9 +7,9 @@ from itertools import combinations, product
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import MESSAGES, STORAGES
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _DISCARDS: Final = ("old", "new")
 _SUBJECT: Final = 12
@@ -58,28 +58,28 @@ def cases() -> Iterator[Case]:
     yield from _updates()
 
 
-def _bounds(script: Script) -> None:
+def _bounds(trace: TraceBuilder) -> None:
     """Look at what is there, and at its oldest and newest messages."""
-    script.look()
-    script.ask("STREAM.MSG.GET.%S", {"next_by_subj": ">"})
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.look()
+    trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": ">"})
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
 
 
 def _count(field: str, limit: int, storage: str, discard: str) -> Case:
     """Publish one below, at and one above; room that a deletion makes is used again."""
-    script = Script()
-    script.create(**{field: limit}, storage=storage, discard=discard)
+    trace = TraceBuilder()
+    trace.create(**{field: limit}, storage=storage, discard=discard)
     for number in range(limit + 1):
-        script.publish("%.a", str(number), headers={"Nats-Msg-Id": str(number)})
-    script.publish("%.b", "b")
-    _bounds(script)
-    script.ask("STREAM.MSG.DELETE.%S", {"seq": limit})
-    script.publish("%.a", "room", headers={"Nats-Msg-Id": str(limit)})
-    script.publish("%.a", "none")
-    _bounds(script)
+        trace.publish("%.a", str(number), headers={"Nats-Msg-Id": str(number)})
+    trace.publish("%.b", "b")
+    _bounds(trace)
+    trace.ask("STREAM.MSG.DELETE.%S", {"seq": limit})
+    trace.publish("%.a", "room", headers={"Nats-Msg-Id": str(limit)})
+    trace.publish("%.a", "none")
+    _bounds(trace)
     name = f"streams/limits/{field}={limit}/{discard}/{storage}"
     title = f"A stream, {storage}, with {field} {limit} and discard {discard} gets one message too many."
-    return script.case(name, title, *_rules(field, discard), "STR-LIM-009")
+    return trace.case(name, title, *_rules(field, discard), "STR-LIM-009")
 
 
 def _rules(field: str, discard: str) -> tuple[str, ...]:
@@ -90,69 +90,69 @@ def _rules(field: str, discard: str) -> tuple[str, ...]:
 
 def _bytes(room: int, storage: str, discard: str, *, block: bool) -> Case:
     """Leave room for two messages, a byte more or less."""
-    script = Script()
+    trace = TraceBuilder()
     headers = {"X": "y"} if block else {}
     extra = _BLOCK + (4 if storage == "file" else 0) if block else 0
     size = _OVERHEAD[storage] + _SUBJECT + 5 + extra
-    script.create(max_bytes=2 * size + room, storage=storage, discard=discard)
+    trace.create(max_bytes=2 * size + room, storage=storage, discard=discard)
     for _ in range(3):
-        script.publish("%.a", "hello", headers=headers)
-        script.look()
-    script.publish("%.a", "", headers=headers)
-    _bounds(script)
-    script.publish("%.b", "x" * (2 * size + room))
-    _bounds(script)
+        trace.publish("%.a", "hello", headers=headers)
+        trace.look()
+    trace.publish("%.a", "", headers=headers)
+    _bounds(trace)
+    trace.publish("%.b", "x" * (2 * size + room))
+    _bounds(trace)
     name = f"streams/limits/max_bytes{room:+d}/{discard}/{storage}{'/headers' if block else ''}"
     title = f"A limit of bytes leaves room for two messages and {room} bytes, {storage}, discard {discard}."
     rules = ("STR-LIM-002", "STR-SEQ-003") if discard == "old" else ("STR-LIM-005",)
-    return script.case(name, title, *rules, "STR-INF-007")
+    return trace.case(name, title, *rules, "STR-INF-007")
 
 
 def _makes_room(room: int, storage: str, discard: str) -> Case:
     """Replace the only message of a subject in a full stream by one of another size."""
-    script = Script()
+    trace = TraceBuilder()
     size = _OVERHEAD[storage] + _SUBJECT + 5
-    script.create(max_bytes=2 * size, max_msgs_per_subject=1, storage=storage, discard=discard)
-    script.publish("%.a", "hello")
-    script.publish("%.b", "hello")
-    script.publish("%.a", "x" * (5 + room))
-    script.publish("%.b", "x" * (5 - room))
-    script.publish("%.c", "")
-    _bounds(script)
+    trace.create(max_bytes=2 * size, max_msgs_per_subject=1, storage=storage, discard=discard)
+    trace.publish("%.a", "hello")
+    trace.publish("%.b", "hello")
+    trace.publish("%.a", "x" * (5 + room))
+    trace.publish("%.b", "x" * (5 - room))
+    trace.publish("%.c", "")
+    _bounds(trace)
     name = f"streams/limits/replace{room:+d}/{discard}/{storage}"
     title = f"In a full stream, {storage}, a message replaces one that is {room} bytes smaller."
-    return script.case(name, title, "STR-LIM-006", "STR-LIM-003", "KV-CFG-004")
+    return trace.case(name, title, "STR-LIM-006", "STR-LIM-003", "KV-CFG-004")
 
 
 def _size(room: int, storage: str) -> Case:
-    script = Script()
-    script.create(max_msg_size=_BLOCK + 5 + room, storage=storage)
-    script.publish("%.a", "hello", headers={"X": "y"})
-    script.publish("%.a", "x" * (_BLOCK + 5))
-    script.publish("%.a", "x" * (_BLOCK + 5 + room))
-    _bounds(script)
+    trace = TraceBuilder()
+    trace.create(max_msg_size=_BLOCK + 5 + room, storage=storage)
+    trace.publish("%.a", "hello", headers={"X": "y"})
+    trace.publish("%.a", "x" * (_BLOCK + 5))
+    trace.publish("%.a", "x" * (_BLOCK + 5 + room))
+    _bounds(trace)
     title = f"A message has {-room} bytes more than max_msg_size, headers included, {storage}."
-    return script.case(f"streams/limits/max_msg_size{room:+d}/{storage}", title, "STR-CFG-011", "STR-PUB-007")
+    return trace.case(f"streams/limits/max_msg_size{room:+d}/{storage}", title, "STR-CFG-011", "STR-PUB-007")
 
 
 def _pair(config: Object) -> Case:
     """Publish to several subjects, delete, roll up, and see what is kept after each."""
-    script = Script()
+    trace = TraceBuilder()
     name = "+".join(f"{field}={label(value)}" for field, value in config.items())
     if config.get("discard_new_per_subject"):
         config = {"discard": "new", "max_msgs_per_subject": 1, **config}
-    script.create(**config)
+    trace.create(**config)
     if config.get("retention") == "interest":
         consumer: Json = {"stream_name": "%S", "config": {"durable_name": "C", "ack_policy": "explicit"}}
-        script.ask("CONSUMER.CREATE.%S.C", consumer)
+        trace.ask("CONSUMER.CREATE.%S.C", consumer)
     for subject, text in MESSAGES:
-        script.publish(subject, text)
-    _bounds(script)
-    script.ask("STREAM.MSG.DELETE.%S", {"seq": 5})
-    script.publish("%.b", "yyy")
-    script.publish("%.a", "z", headers={"Nats-Rollup": "sub"})
-    _bounds(script)
-    return script.case(f"streams/limits/pairs/{name}", f"A stream has {name}.", "STR-LIM-008", *_pair_rules(config))
+        trace.publish(subject, text)
+    _bounds(trace)
+    trace.ask("STREAM.MSG.DELETE.%S", {"seq": 5})
+    trace.publish("%.b", "yyy")
+    trace.publish("%.a", "z", headers={"Nats-Rollup": "sub"})
+    _bounds(trace)
+    return trace.case(f"streams/limits/pairs/{name}", f"A stream has {name}.", "STR-LIM-008", *_pair_rules(config))
 
 
 def _pair_rules(config: Object) -> tuple[str, ...]:
@@ -170,16 +170,16 @@ def _pair_rules(config: Object) -> tuple[str, ...]:
 def _updates() -> Iterator[Case]:
     """Yield cases in which a full stream gets a limit, or a lower one, and loses it again."""
     for limit, storage, discard in product(_LOWERED, STORAGES, _DISCARDS):
-        script = Script()
-        script.create(storage=storage, discard=discard)
+        trace = TraceBuilder()
+        trace.create(storage=storage, discard=discard)
         for subject, text in MESSAGES:
-            script.publish(subject, text)
-        script.update(storage=storage, discard=discard, **limit)
-        _bounds(script)
-        script.publish("%.a", "new")
-        script.update(storage=storage, discard=discard)
-        script.publish("%.a", "newer")
-        _bounds(script)
+            trace.publish(subject, text)
+        trace.update(storage=storage, discard=discard, **limit)
+        _bounds(trace)
+        trace.publish("%.a", "new")
+        trace.update(storage=storage, discard=discard)
+        trace.publish("%.a", "newer")
+        _bounds(trace)
         name = "+".join(f"{field}={value}" for field, value in limit.items())
         title = f"An update gives {name} to a stream, {storage}, that has more and discards {discard}."
-        yield script.case(f"streams/limits/update/{name}/{discard}/{storage}", title, "STR-UPD-007", "STR-LIM-008")
+        yield trace.case(f"streams/limits/update/{name}/{discard}/{storage}", title, "STR-UPD-007", "STR-LIM-008")

@@ -8,8 +8,8 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer, ms, publish
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import MINUTE
 
 _COPY: Final = "%C"
@@ -54,49 +54,49 @@ def _copying(kind: str, origin: Object) -> Object:
     return {"mirror": said} if kind == "mirror" else {"sources": [said], "duplicate_window": MINUTE}
 
 
-def _create(script: Script, config: Mapping[str, Json]) -> None:
-    script.ask(f"STREAM.CREATE.{_COPY}", {"name": _COPY, "storage": "memory", **config})
+def _create(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
+    trace.ask(f"STREAM.CREATE.{_COPY}", {"name": _COPY, "storage": "memory", **config})
 
 
 def _asked(name: str, config: Object) -> Case:
-    script = Script()
-    script.create()
-    _create(script, config)
+    trace = TraceBuilder()
+    trace.create()
+    _create(trace, config)
     title = "A stream is refused whose origins are told wrongly."
-    return script.case(f"copies/refused/{name}", title, "STR-MIR-013", "STR-SRC-014")
+    return trace.case(f"copies/refused/{name}", title, "STR-MIR-013", "STR-SRC-014")
 
 
 def _circle(back: Object) -> Case:
-    script = Script()
-    script.create()
-    _create(script, {"subjects": ["c%.>"], **_copying("sources", {"filter_subject": "%.a"})})
-    script.update(sources=[{"name": _COPY, **back}], duplicate_window=MINUTE)
+    trace = TraceBuilder()
+    trace.create()
+    _create(trace, {"subjects": ["c%.>"], **_copying("sources", {"filter_subject": "%.a"})})
+    trace.update(sources=[{"name": _COPY, **back}], duplicate_window=MINUTE)
     title = "Two streams are sources of each other only where no subject goes round."
-    return script.case(f"copies/circle/{label(back)}", title, "STR-SRC-009")
+    return trace.case(f"copies/circle/{label(back)}", title, "STR-SRC-009")
 
 
 def _by_own_consumer(kind: str) -> Case:
-    script = Script()
-    script.create()
-    publish(script, "abab")
+    trace = TraceBuilder()
+    trace.create()
+    publish(trace, "abab")
     flowing: Object = {"ack_policy": "flow_control", "flow_control": True, "idle_heartbeat": ms(1_000)}
-    create_consumer(script, {"deliver_subject": "d%.c", "filter_subject": "%.b", **flowing})
-    _create(script, _copying(kind, {"consumer": _OWN}))
-    script.rest(_COPY, _RETRIED)
-    publish(script, "ab")
-    script.rest(_COPY)
+    create_consumer(trace, {"deliver_subject": "d%.c", "filter_subject": "%.b", **flowing})
+    _create(trace, _copying(kind, {"consumer": _OWN}))
+    trace.rest(_COPY, _RETRIED)
+    publish(trace, "ab")
+    trace.rest(_COPY)
     title = "A copy gets what the consumer delivers that somebody has made for it."
-    return script.case(f"copies/{kind}/by-own-consumer", title, "STR-SRC-014")
+    return trace.case(f"copies/{kind}/by-own-consumer", title, "STR-SRC-014")
 
 
 def _without_room() -> Case:
-    script = Script()
-    script.create()
-    publish(script, "abab")
-    _create(script, {"max_msgs": 2, "discard": "new", **_copying("sources", {})})
-    script.wait(_RETRIED)
-    script.ask(f"STREAM.PURGE.{_COPY}")
-    script.rest(_COPY, 4 * _RETRIED)
-    script.ask(f"STREAM.MSG.GET.{_COPY}", {"seq": 3})
+    trace = TraceBuilder()
+    trace.create()
+    publish(trace, "abab")
+    _create(trace, {"max_msgs": 2, "discard": "new", **_copying("sources", {})})
+    trace.wait(_RETRIED)
+    trace.ask(f"STREAM.PURGE.{_COPY}")
+    trace.rest(_COPY, 4 * _RETRIED)
+    trace.ask(f"STREAM.MSG.GET.{_COPY}", {"seq": 3})
     title = "A stream with sources that has no room waits, and goes on with the same message."
-    return script.case("copies/sources/without-room", title, "STR-SRC-010")
+    return trace.case("copies/sources/without-room", title, "STR-SRC-010")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from refjs.conform.families.script import Case, Object, Script
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _REQUESTS: Final[Mapping[str, Object]] = {
     "STREAM.INFO.%S": {"subjects_filter": ">"},
@@ -25,14 +25,14 @@ def cases() -> Iterator[Case]:
 
 
 def _page(endpoint: str, body: Object) -> Case:
-    script = Script()
-    script.create()
+    trace = TraceBuilder()
+    trace.create()
     config: Object = {"durable_name": "C", "ack_policy": "explicit"}
-    script.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
-    script.publish("%.a")
-    script.publish("%.b")
-    script.ask(endpoint, body)
-    script.look()
+    trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    trace.publish("%.a")
+    trace.publish("%.b")
+    trace.ask(endpoint, body)
+    trace.look()
     kind = endpoint.removesuffix(".%S")
     title = f"{kind} is asked for its page from offset {body['offset']}."
-    return script.case(f"paging/{kind}/{body['offset']}", title, "STR-API-014", "STR-INF-005")
+    return trace.case(f"paging/{kind}/{body['offset']}", title, "STR-API-014", "STR-INF-005")

@@ -7,8 +7,8 @@ from itertools import combinations
 from typing import Final, NamedTuple
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Script
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.types.units import SECOND
 
 
@@ -94,43 +94,43 @@ def cases() -> Iterator[Case]:
         yield _in_pair(first, second)
 
 
-def store_some(script: Script, config: Mapping[str, Json]) -> None:
+def store_some(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
     """Create a stream that has four messages, the last ones with IDs."""
-    script.create(allow_direct=True, **config)
+    trace.create(allow_direct=True, **config)
     if "allow_msg_counter" in config:
-        script.publish("%.a", headers={"Nats-Incr": "5", "Nats-Msg-Id": "1"})
+        trace.publish("%.a", headers={"Nats-Incr": "5", "Nats-Msg-Id": "1"})
         return
-    script.publish("%.a", "one")
-    script.publish("%.b", "two")
-    script.publish("%.a", "three", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.x.a", "four", headers={"Nats-Msg-Id": "2"})
+    trace.publish("%.a", "one")
+    trace.publish("%.b", "two")
+    trace.publish("%.a", "three", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.x.a", "four", headers={"Nats-Msg-Id": "2"})
 
 
-def _check(script: Script) -> None:
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    script.look()
+def _check(trace: TraceBuilder) -> None:
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.look()
 
 
 def _alone(name: str, value: str, stream: str, rules: tuple[str, ...]) -> Case:
-    script = Script()
-    store_some(script, STREAMS[stream])
-    script.publish("%.a", "five", headers={name: value})
-    script.publish("%.a", headers={name: value})
-    script.publish("%.a", "plain")
-    script.publish("%.a", headers={name: value})
-    _check(script)
+    trace = TraceBuilder()
+    store_some(trace, STREAMS[stream])
+    trace.publish("%.a", "five", headers={name: value})
+    trace.publish("%.a", headers={name: value})
+    trace.publish("%.a", "plain")
+    trace.publish("%.a", headers={name: value})
+    _check(trace)
     path = f"publish/headers/{name}={label(value)}/{stream}"
-    return script.case(path, f"A {stream} stream gets messages with the header {name}: {value!r}.", *rules)
+    return trace.case(path, f"A {stream} stream gets messages with the header {name}: {value!r}.", *rules)
 
 
 def _to_pattern(subject: str, name: str, value: str) -> Case:
-    script = Script()
-    store_some(script, ALLOWING)
-    script.publish(subject, "five", headers={name: value})
-    script.publish(subject, "six")
-    _check(script)
+    trace = TraceBuilder()
+    store_some(trace, ALLOWING)
+    trace.publish(subject, "five", headers={name: value})
+    trace.publish(subject, "six")
+    _check(trace)
     title = f"A message with the header {name}: {value!r} is published to the pattern {subject}."
-    return script.case(f"publish/patterns/{subject}/{name}={label(value)}", title, "STR-PUB-007", *HEADERS[name].rules)
+    return trace.case(f"publish/patterns/{subject}/{name}={label(value)}", title, "STR-PUB-007", *HEADERS[name].rules)
 
 
 def _in_pair(first: str, second: str) -> Case:
@@ -138,40 +138,40 @@ def _in_pair(first: str, second: str) -> Case:
     names = {first, second}
     stream = "scheduling" if any("Sched" in name for name in names) else "allowing"
     stream = "counting" if "Nats-Incr" in names else stream
-    script = Script()
-    store_some(script, STREAMS[stream])
+    trace = TraceBuilder()
+    store_some(trace, STREAMS[stream])
     text = "" if stream == "counting" else "five"
-    script.publish("%.a", text, headers={first: one.values[0], second: other.values[0]})
-    script.publish("%.a", headers={first: one.values[-1], second: other.values[0]})
-    script.publish("%.b", "seven", headers={first: one.values[0], second: other.values[-1]})
-    _check(script)
+    trace.publish("%.a", text, headers={first: one.values[0], second: other.values[0]})
+    trace.publish("%.a", headers={first: one.values[-1], second: other.values[0]})
+    trace.publish("%.b", "seven", headers={first: one.values[0], second: other.values[-1]})
+    _check(trace)
     title = f"Messages have the headers {first} and {second}."
-    return script.case(f"publish/pairs/{first}+{second}", title, "STR-PUB-007", one.rules[0], other.rules[0])
+    return trace.case(f"publish/pairs/{first}+{second}", title, "STR-PUB-007", one.rules[0], other.rules[0])
 
 
 def _in_atomic_batch(name: str, value: str, place: int, rules: tuple[str, ...]) -> Case:
-    script = Script()
-    store_some(script, _BATCHING)
+    trace = TraceBuilder()
+    store_some(trace, _BATCHING)
     for sequence in (1, 2, 3):
         headers = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(sequence)}
         if sequence == place:
             headers[name] = value
         if sequence == 3:  # noqa: PLR2004 - the last one
             headers["Nats-Batch-Commit"] = "1"
-        script.publish("%.b" if sequence == 3 else "%.a", f"b{sequence}", headers=headers)  # noqa: PLR2004
-    _check(script)
+        trace.publish("%.b" if sequence == 3 else "%.a", f"b{sequence}", headers=headers)  # noqa: PLR2004
+    _check(trace)
     path = f"publish/atomic/{name}={label(value)}/{place}"
     title = f"Message {place} of an atomic batch has the header {name}: {value!r}."
-    return script.case(path, title, "STR-BAT-015", *rules, "STR-BAT-006")
+    return trace.case(path, title, "STR-BAT-015", *rules, "STR-BAT-006")
 
 
 def _in_fast_batch(name: str, value: str, rules: tuple[str, ...]) -> Case:
-    script = Script()
-    store_some(script, _FAST)
-    script.publish_fast("%.a", "f1", "b.10.fail.1.0")
-    script.publish_fast("%.a", "f2", "b.10.fail.2.1", headers={name: value})
-    script.publish_fast("%.a", "f3", "b.10.fail.3.2")
-    _check(script)
+    trace = TraceBuilder()
+    store_some(trace, _FAST)
+    trace.publish_fast("%.a", "f1", "b.10.fail.1.0")
+    trace.publish_fast("%.a", "f2", "b.10.fail.2.1", headers={name: value})
+    trace.publish_fast("%.a", "f3", "b.10.fail.3.2")
+    _check(trace)
     path = f"publish/fast/{name}={label(value)}"
     title = f"A message of a fast batch has the header {name}: {value!r}."
-    return script.case(path, title, "STR-FST-005", "STR-FST-007", *rules)
+    return trace.case(path, title, "STR-FST-005", "STR-FST-007", *rules)

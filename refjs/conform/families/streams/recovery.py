@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.retention import consumer, fetch
 from refjs.conform.families.streams.shapes import SHAPES
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _QUIET: Final = 240
 """Ms without a request, before a restart and behind it."""
@@ -32,59 +32,57 @@ def cases() -> Iterator[Case]:
     yield _in_memory()
 
 
-def _end(script: Script, end: str) -> None:
-    script.wait(_QUIET)
-    script.restart(kill=_ENDS[end])
-    script.wait(_QUIET)
+def _end(trace: TraceBuilder, end: str) -> None:
+    trace.wait(_QUIET)
+    trace.restart(kill=_ENDS[end])
+    trace.wait(_QUIET)
 
 
 def _shaped(shape: str, end: str) -> Case:
-    script = Script()
-    SHAPES[shape](script, "file")
-    script.publish("%.b", "last", headers={"Nats-Msg-Id": "1"})
-    script.ask("STREAM.MSG.DELETE.%S", {"seq": 3})
-    _end(script, end)
-    script.look()
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    script.publish("%.b", "again", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.b", "new", headers={"Nats-Expected-Last-Msg-Id": "1"})
-    script.ask("STREAM.PURGE.%S", {"filter": "%.b", "keep": 1})
-    script.look()
+    trace = TraceBuilder()
+    SHAPES[shape](trace, "file")
+    trace.publish("%.b", "last", headers={"Nats-Msg-Id": "1"})
+    trace.ask("STREAM.MSG.DELETE.%S", {"seq": 3})
+    _end(trace, end)
+    trace.look()
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.publish("%.b", "again", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.b", "new", headers={"Nats-Expected-Last-Msg-Id": "1"})
+    trace.ask("STREAM.PURGE.%S", {"filter": "%.b", "keep": 1})
+    trace.look()
     title = f"A stream that is {shape} is the same after a {end}."
-    return script.case(f"recovery/{shape}/{end}", title, "STR-SEQ-004", "STR-DUP-004", "STR-MDEL-006", "STR-EXP-006")
+    return trace.case(f"recovery/{shape}/{end}", title, "STR-SEQ-004", "STR-DUP-004", "STR-MDEL-006", "STR-EXP-006")
 
 
 def _used(name: str, end: str) -> Case:
-    script = Script()
+    trace = TraceBuilder()
     config = _STREAMS[name]
     headers = {"counting": {"Nats-Incr": "5"}, "ttl": {"Nats-TTL": "1h"}}.get(name, {})
-    script.create(storage="file", **config)
+    trace.create(storage="file", **config)
     if "retention" in config:
-        consumer(script, "C")
+        consumer(trace, "C")
     for subject in ("%.a", "%.b", "%.a"):
-        script.publish(subject, "" if name == "counting" else "x", headers=headers)
+        trace.publish(subject, "" if name == "counting" else "x", headers=headers)
     if "retention" in config:
-        fetch(script, "C", 2)
-        script.ack("%S.C", 0)
+        fetch(trace, "C", 2)
+        trace.ack("%S.C", 0)
     if name == "sealed":
-        script.update(storage="file", sealed=True)
-    _end(script, end)
-    script.look()
-    script.publish("%.a", "" if name == "counting" else "y", headers=headers)
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    script.look()
-    return script.case(
-        f"recovery/{name}/{end}", f"A {name} stream goes on after a {end}.", "STR-SEQ-004", "STR-TTL-006"
-    )
+        trace.update(storage="file", sealed=True)
+    _end(trace, end)
+    trace.look()
+    trace.publish("%.a", "" if name == "counting" else "y", headers=headers)
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.look()
+    return trace.case(f"recovery/{name}/{end}", f"A {name} stream goes on after a {end}.", "STR-SEQ-004", "STR-TTL-006")
 
 
 def _in_memory() -> Case:
-    script = Script()
-    script.create()
-    script.publish("%.a", "x")
-    _end(script, "restart")
-    script.look()
-    script.create()
-    script.publish("%.a", "y")
-    script.look()
-    return script.case("recovery/memory", "A stream in memory is gone after a restart.", "STR-SEQ-004")
+    trace = TraceBuilder()
+    trace.create()
+    trace.publish("%.a", "x")
+    _end(trace, "restart")
+    trace.look()
+    trace.create()
+    trace.publish("%.a", "y")
+    trace.look()
+    return trace.case("recovery/memory", "A stream in memory is gone after a restart.", "STR-SEQ-004")

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Script
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, TraceBuilder
 
 _PATTERNS: Final = ("%.a", "%.b", "%.*", "%.x.*", "%.*.a", "%.>", ">", "%.none", "%.x")
 _LONG_AGO, _FAR_AHEAD = "2020-01-01T00:00:00Z", "2090-01-01T00:00:00Z"
@@ -206,65 +206,65 @@ def cases() -> Iterator[Case]:
 
 def _expect(shape: str, storage: str, header: str) -> Case:
     """Guess the last sequence until it is right; then the next guess is wrong again."""
-    script = Script()
-    SHAPES[shape](script, storage)
+    trace = TraceBuilder()
+    SHAPES[shape](trace, storage)
     for guess in ("1", "4", "5", "6", "0", "13", "99", "7", "8"):
-        script.publish("%.b", guess, headers={header: guess})
-    script.look()
+        trace.publish("%.b", guess, headers={header: guess})
+    trace.look()
     path = f"streams/requests/{header}/{shape}/{storage}"
     title = f"Publishers of a stream that is {shape}, {storage}, guess {header}."
-    return script.case(path, title, "STR-EXP-003" if header == _SUBJECT_SEQUENCE else "STR-EXP-002")
+    return trace.case(path, title, "STR-EXP-003" if header == _SUBJECT_SEQUENCE else "STR-EXP-002")
 
 
 def _unchanged(shape: str, storage: str) -> Case:
     """Ask for the stream as it is."""
-    script = Script()
-    SHAPES[shape](script, storage)
-    script.look()
-    script.create(storage=storage, allow_direct=True)
-    script.update(storage=storage, allow_direct=True)
-    script.look()
-    script.publish("%.b", "next")
-    script.update(storage=storage, allow_direct=True)
-    script.look()
+    trace = TraceBuilder()
+    SHAPES[shape](trace, storage)
+    trace.look()
+    trace.create(storage=storage, allow_direct=True)
+    trace.update(storage=storage, allow_direct=True)
+    trace.look()
+    trace.publish("%.b", "next")
+    trace.update(storage=storage, allow_direct=True)
+    trace.look()
     title = f"A stream that is {shape}, {storage}, is created again, and updated to what it is."
-    return script.case(f"streams/requests/again/{shape}/{storage}", title, "STR-CRT-003", "STR-UPD-010", "STR-INF-002")
+    return trace.case(f"streams/requests/again/{shape}/{storage}", title, "STR-CRT-003", "STR-UPD-010", "STR-INF-002")
 
 
 def _read(shape: str, storage: str, name: str, reading: Reading) -> Case:
-    script = Script()
-    SHAPES[shape](script, storage)
+    trace = TraceBuilder()
+    SHAPES[shape](trace, storage)
     for body in reading.bodies:
-        script.ask(reading.endpoint, body)
+        trace.ask(reading.endpoint, body)
     path = f"streams/requests/{name}/{shape}/{storage}"
-    return script.case(path, f"{name.capitalize()} requests read a stream that is {shape}, {storage}.", *reading.rules)
+    return trace.case(path, f"{name.capitalize()} requests read a stream that is {shape}, {storage}.", *reading.rules)
 
 
 def _delete(shape: str, storage: str, seq: int) -> Case:
-    script = Script()
-    SHAPES[shape](script, storage)
-    script.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
-    script.ask("STREAM.MSG.DELETE.%S", {"seq": seq, "no_erase": True})
-    script.look()
-    script.publish("%.a", "next")
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
-    script.look()
+    trace = TraceBuilder()
+    SHAPES[shape](trace, storage)
+    trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
+    trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq, "no_erase": True})
+    trace.look()
+    trace.publish("%.a", "next")
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
+    trace.look()
     path = f"streams/requests/delete-{seq}/{shape}/{storage}"
     title = f"Sequence {seq} is deleted twice from a stream that is {shape}, {storage}."
-    return script.case(path, title, "STR-MDEL-004", "STR-MDEL-002", "STR-INF-002")
+    return trace.case(path, title, "STR-MDEL-004", "STR-MDEL-002", "STR-INF-002")
 
 
 def _purge(shape: str, storage: str, body: Json) -> Case:
-    script = Script()
-    SHAPES[shape](script, storage)
-    script.ask("STREAM.PURGE.%S", body)
-    script.look()
-    script.publish("%.a", "next")
-    script.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.b"})
-    script.look()
+    trace = TraceBuilder()
+    SHAPES[shape](trace, storage)
+    trace.ask("STREAM.PURGE.%S", body)
+    trace.look()
+    trace.publish("%.a", "next")
+    trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.b"})
+    trace.look()
     path = f"streams/requests/purge={label(body)}/{shape}/{storage}"
     title = f"A stream that is {shape}, {storage}, is purged with {label(body)}."
-    return script.case(path, title, *_purge_rules(body), "STR-INF-002")
+    return trace.case(path, title, *_purge_rules(body), "STR-INF-002")
 
 
 def _purge_rules(body: Json) -> tuple[str, ...]:

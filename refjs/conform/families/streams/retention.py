@@ -6,52 +6,52 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import product
 from typing import Final, TypeAlias
 
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
-Leaving: TypeAlias = Callable[[Script, Object], object]
+Leaving: TypeAlias = Callable[[TraceBuilder, Object], object]
 """Writes how messages leave a stream that has this configuration."""
 
 _RETENTIONS: Final = ("limits", "interest", "workqueue")
 _MESSAGES: Final = ("%.a", "%.b", "%.a", "%.x.c")
 
 
-def consumer(script: Script, name: str, **config: Json) -> None:
+def consumer(trace: TraceBuilder, name: str, **config: Json) -> None:
     """Create the durable consumer ``name``, or change it."""
     whole: Object = {"durable_name": name, "ack_policy": "explicit", **config}
-    script.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": whole})
+    trace.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": whole})
 
 
-def fetch(script: Script, name: str, count: int) -> None:
+def fetch(trace: TraceBuilder, name: str, count: int) -> None:
     """Fetch so many messages one by one: how a larger request ends differs from release to release (CON-PUL-007)."""
     for _ in range(count):
-        script.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": 1, "no_wait": True})
+        trace.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": 1, "no_wait": True})
 
 
 def _fetched(*steps: tuple[int, str]) -> Leaving:
     """Fetch most, and answer some deliveries."""
 
-    def write(script: Script, _: Object) -> None:
-        fetch(script, "C", 3)
+    def write(trace: TraceBuilder, _: Object) -> None:
+        fetch(trace, "C", 3)
         for nth, text in steps:
-            script.ack("%S.C", nth, text)
+            trace.ack("%S.C", nth, text)
 
     return write
 
 
 def _asked(endpoint: str, body: Json = None) -> Leaving:
-    return lambda script, _: script.ask(endpoint, body)
+    return lambda trace, _: trace.ask(endpoint, body)
 
 
 def _updated(**changes: Json) -> Leaving:
-    return lambda script, config: script.update(**{**config, **changes})
+    return lambda trace, config: trace.update(**{**config, **changes})
 
 
 def _both(first: Leaving, second: Leaving) -> Leaving:
-    def write(script: Script, config: Object) -> None:
-        first(script, config)
-        second(script, config)
+    def write(trace: TraceBuilder, config: Object) -> None:
+        first(trace, config)
+        second(trace, config)
 
     return write
 
@@ -74,11 +74,11 @@ LEAVING: Final[Mapping[str, Leaving]] = {
     "purge-up-to": _asked("STREAM.PURGE.%S", {"seq": 3}),
     "purge-keep": _asked("STREAM.PURGE.%S", {"keep": 1}),
     "purge-pending": _both(_fetched(), _asked("STREAM.PURGE.%S", {"keep": 1})),
-    "rollup-subject": lambda script, _: script.publish("%.a", "r", headers={"Nats-Rollup": "sub"}),
-    "rollup-all": lambda script, _: script.publish("%.a", "r", headers={"Nats-Rollup": "all"}),
+    "rollup-subject": lambda trace, _: trace.publish("%.a", "r", headers={"Nats-Rollup": "sub"}),
+    "rollup-all": lambda trace, _: trace.publish("%.a", "r", headers={"Nats-Rollup": "all"}),
     "delete-consumer": _asked("CONSUMER.DELETE.%S.C"),
     "delete-consumer-pending": _both(_fetched((0, "+ACK")), _asked("CONSUMER.DELETE.%S.C")),
-    "narrow-filter": lambda script, _: consumer(script, "C", filter_subject="%.b"),
+    "narrow-filter": lambda trace, _: consumer(trace, "C", filter_subject="%.b"),
     "max_msgs": _updated(max_msgs=2),
     "max_msgs_per_subject": _updated(max_msgs_per_subject=1),
     "other-subjects": _updated(subjects=["%.b"]),
@@ -102,36 +102,36 @@ def cases() -> Iterator[Case]:
         yield _sampled(retention, storage, "none")
 
 
-def _filters(script: Script, consumers: str) -> None:
+def _filters(trace: TraceBuilder, consumers: str) -> None:
     filters = CONSUMERS[consumers]
     if filters is None:
         return
     if not filters:
-        consumer(script, "C")
+        consumer(trace, "C")
     for name, subject in zip("CD", filters, strict=False):
-        consumer(script, name, filter_subject=subject)
+        consumer(trace, name, filter_subject=subject)
 
 
-def _publish(script: Script) -> None:
+def _publish(trace: TraceBuilder) -> None:
     for number, subject in enumerate(_MESSAGES):
-        script.publish(subject, str(number))
+        trace.publish(subject, str(number))
 
 
 def _leave(name: str, leaving: Leaving, retention: str, consumers: str, storage: str) -> Case:
-    script = Script()
+    trace = TraceBuilder()
     config: Object = {"retention": retention, "allow_rollup_hdrs": True, "storage": storage}
-    script.create(**config)
-    _filters(script, consumers)
-    _publish(script)
-    leaving(script, config)
-    script.look()
-    script.publish("%.a", "next")
-    script.look()
+    trace.create(**config)
+    _filters(trace, consumers)
+    _publish(trace)
+    leaving(trace, config)
+    trace.look()
+    trace.publish("%.a", "next")
+    trace.look()
     if consumers != "none" and name != "purge-pending":  # how far it then looked in vain is chance
-        script.ask("CONSUMER.INFO.%S.C")
+        trace.ask("CONSUMER.INFO.%S.C")
     path = f"streams/retention/{retention}/{name}/{consumers}/{storage}"
     title = f"{name.capitalize()} takes messages from a stream with retention {retention} and consumers: {consumers}."
-    return script.case(path, title, *_RULES[retention], "STR-INF-002")
+    return trace.case(path, title, *_RULES[retention], "STR-INF-002")
 
 
 _RULES: Final = {
@@ -143,51 +143,51 @@ _RULES: Final = {
 
 def _acked_by_both(retention: str, storage: str) -> Case:
     """Two consumers want the same messages, where the policy lets them; the second ack lets a message go."""
-    script = Script()
-    script.create(storage=storage, retention=retention)
-    consumer(script, "C")
-    consumer(script, "D")
-    _publish(script)
+    trace = TraceBuilder()
+    trace.create(storage=storage, retention=retention)
+    consumer(trace, "C")
+    consumer(trace, "D")
+    _publish(trace)
     for name in "CD":
-        fetch(script, name, 3)
-        script.ack(f"%S.{name}", 0)
-        script.ack(f"%S.{name}", 2)
-        script.look()
-    script.ask("CONSUMER.DELETE.%S.D")
-    script.look()
+        fetch(trace, name, 3)
+        trace.ack(f"%S.{name}", 0)
+        trace.ack(f"%S.{name}", 2)
+        trace.look()
+    trace.ask("CONSUMER.DELETE.%S.D")
+    trace.look()
     path = f"streams/retention/{retention}/two-acks/{storage}"
-    return script.case(path, f"Two consumers acknowledge the same messages, retention {retention}.", *_RULES[retention])
+    return trace.case(path, f"Two consumers acknowledge the same messages, retention {retention}.", *_RULES[retention])
 
 
 def _late_consumer(retention: str, storage: str) -> Case:
     """Messages are there, or not, before a consumer wants them."""
-    script = Script()
-    script.create(storage=storage, retention=retention)
-    _publish(script)
-    script.look()
-    consumer(script, "C", filter_subject="%.b")
-    _publish(script)
-    fetch(script, "C", 3)
-    script.ack("%S.C", -1)
-    script.look()
-    consumer(script, "D", filter_subject="%.a")
-    fetch(script, "D", 3)
-    script.look()
+    trace = TraceBuilder()
+    trace.create(storage=storage, retention=retention)
+    _publish(trace)
+    trace.look()
+    consumer(trace, "C", filter_subject="%.b")
+    _publish(trace)
+    fetch(trace, "C", 3)
+    trace.ack("%S.C", -1)
+    trace.look()
+    consumer(trace, "D", filter_subject="%.a")
+    fetch(trace, "D", 3)
+    trace.look()
     path = f"streams/retention/{retention}/late-consumer/{storage}"
-    return script.case(path, f"A consumer comes after messages, retention {retention}.", *_RULES[retention])
+    return trace.case(path, f"A consumer comes after messages, retention {retention}.", *_RULES[retention])
 
 
 def _sampled(retention: str, storage: str, policy: str) -> Case:
     """One ack stands for all before it, or the delivery is one."""
-    script = Script()
-    script.create(storage=storage, retention=retention)
-    consumer(script, "C", ack_policy=policy)
-    _publish(script)
-    fetch(script, "C", 3)
-    script.look()
-    script.ack("%S.C", 1)
-    script.look()
-    script.ask("CONSUMER.INFO.%S.C")
+    trace = TraceBuilder()
+    trace.create(storage=storage, retention=retention)
+    consumer(trace, "C", ack_policy=policy)
+    _publish(trace)
+    fetch(trace, "C", 3)
+    trace.look()
+    trace.ack("%S.C", 1)
+    trace.look()
+    trace.ask("CONSUMER.INFO.%S.C")
     path = f"streams/retention/{retention}/ack-policy-{policy}/{storage}"
     title = f"A consumer with ack policy {policy} reads a stream with retention {retention}."
-    return script.case(path, title, *_RULES[retention], "STR-RET-007")
+    return trace.case(path, title, *_RULES[retention], "STR-RET-007")

@@ -10,11 +10,11 @@ from itertools import product
 from typing import Final, TypeAlias
 
 from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
-Change: TypeAlias = Callable[[Script, str], object]
+Change: TypeAlias = Callable[[TraceBuilder, str], object]
 """Writes what befalls the stream; the text is its storage."""
 
 _SUBJECTS: Final = "aabacabaaaabcaaabdaaacab"
@@ -22,15 +22,15 @@ _GAPS: Final[Mapping[str, tuple[int, ...]]] = {"whole": (), "gapped": (1, 4, 9, 
 
 
 def _purge(**request: Json) -> Change:
-    return lambda script, _storage: script.ask("STREAM.PURGE.%S", request)
+    return lambda trace, _storage: trace.ask("STREAM.PURGE.%S", request)
 
 
 def _update(**config: Json) -> Change:
-    return lambda script, storage: script.update(storage=storage, allow_direct=True, **config)
+    return lambda trace, storage: trace.update(storage=storage, allow_direct=True, **config)
 
 
 _CHANGES: Final[Mapping[str, Change]] = {
-    "nothing": lambda _script, _storage: None,
+    "nothing": lambda _trace, _storage: None,
     "purge-subject": _purge(filter="%.a"),
     "purge-subject-below": _purge(filter="%.a", seq=20),
     "purge-subject-but-three": _purge(filter="%.a", keep=3),
@@ -60,43 +60,43 @@ def cases() -> Iterator[Case]:
 
 
 def _changed(change: str, gaps: str, storage: str, start: str) -> Case:
-    script = Script()
-    script.create(storage=storage, allow_direct=True)
-    publish(script, _SUBJECTS)
-    delete(script, *_GAPS[gaps])
-    _CHANGES[change](script, storage)
-    script.look()
-    create_consumer(script, {"deliver_policy": "by_start_sequence", **_STARTS[start]})
-    publish(script, "ba")
-    pull(script, 6, no_wait=True)
-    info(script)
-    script.ask("DIRECT.GET.%S", {"seq": 3, "batch": 8, "next_by_subj": "%.a"})
+    trace = TraceBuilder()
+    trace.create(storage=storage, allow_direct=True)
+    publish(trace, _SUBJECTS)
+    delete(trace, *_GAPS[gaps])
+    _CHANGES[change](trace, storage)
+    trace.look()
+    create_consumer(trace, {"deliver_policy": "by_start_sequence", **_STARTS[start]})
+    publish(trace, "ba")
+    pull(trace, 6, no_wait=True)
+    info(trace)
+    trace.ask("DIRECT.GET.%S", {"seq": 3, "batch": 8, "next_by_subj": "%.a"})
     title = "A stream with many messages loses some at once, and a consumer begins inside of it."
-    return script.case(f"streams/rows/{change}/{gaps}/{storage}/{start}", title, "STR-PRG-002", "CON-POS-009")
+    return trace.case(f"streams/rows/{change}/{gaps}/{storage}/{start}", title, "STR-PRG-002", "CON-POS-009")
 
 
 def _left_by_a_consumer(storage: str) -> Case:
-    script = Script()
-    script.create(storage=storage, retention="interest")
-    create_consumer(script, {"filter_subject": "%.b"}, "D")
-    create_consumer(script)
-    publish(script, _SUBJECTS)
-    script.ask("CONSUMER.DELETE.%S.C")
-    script.rest()
-    info(script, "D")
+    trace = TraceBuilder()
+    trace.create(storage=storage, retention="interest")
+    create_consumer(trace, {"filter_subject": "%.b"}, "D")
+    create_consumer(trace)
+    publish(trace, _SUBJECTS)
+    trace.ask("CONSUMER.DELETE.%S.C")
+    trace.rest()
+    info(trace, "D")
     title = "An interest stream lets the many messages go that only a deleted consumer wanted."
-    return script.case(f"streams/rows/consumer-deleted/{storage}", title, "STR-RET-006")
+    return trace.case(f"streams/rows/consumer-deleted/{storage}", title, "STR-RET-006")
 
 
 def _turned_to_interest(storage: str) -> Case:
-    script = Script()
-    script.create(storage=storage)
-    publish(script, _SUBJECTS)
-    create_consumer(script, {"ack_policy": "all"})
-    pull(script, 15)
-    script.ack("%S.C", 12)
-    script.update(storage=storage, retention="interest")
-    script.rest()
-    info(script)
+    trace = TraceBuilder()
+    trace.create(storage=storage)
+    publish(trace, _SUBJECTS)
+    create_consumer(trace, {"ack_policy": "all"})
+    pull(trace, 15)
+    trace.ack("%S.C", 12)
+    trace.update(storage=storage, retention="interest")
+    trace.rest()
+    info(trace)
     title = "A stream that turns to interest retention lets the many messages go that were acknowledged."
-    return script.case(f"streams/rows/turned-to-interest/{storage}", title, "STR-UPD-008")
+    return trace.case(f"streams/rows/turned-to-interest/{storage}", title, "STR-UPD-008")

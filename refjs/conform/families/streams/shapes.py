@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias
 
-from refjs.conform.families.script import Script
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import TraceBuilder
 
-Shape: TypeAlias = Callable[[Script, str], None]
+Shape: TypeAlias = Callable[[TraceBuilder, str], None]
 """Writes how the stream ``%S`` came to be as it is; the text is its storage."""
 
 STORAGES: Final = ("memory", "file")
@@ -16,50 +16,50 @@ MESSAGES: Final = (("%.a", "x"), ("%.b", "hello"), ("%.x.a", ""), ("%.a", "yy"),
 """What is published, as sequences 1 to 6: some subjects once and some twice."""
 
 
-def fill(script: Script, storage: str, /, **config: Json) -> None:
+def fill(trace: TraceBuilder, storage: str, /, **config: Json) -> None:
     """Create the stream with all ``MESSAGES``."""
-    script.create(storage=storage, allow_direct=True, **config)
+    trace.create(storage=storage, allow_direct=True, **config)
     for subject, text in MESSAGES:
-        script.publish(subject, text)
+        trace.publish(subject, text)
 
 
-def _empty(script: Script, storage: str) -> None:
-    script.create(storage=storage, allow_direct=True)
+def _empty(trace: TraceBuilder, storage: str) -> None:
+    trace.create(storage=storage, allow_direct=True)
 
 
-def _one(script: Script, storage: str) -> None:
-    _empty(script, storage)
-    script.publish("%.a", "x")
+def _one(trace: TraceBuilder, storage: str) -> None:
+    _empty(trace, storage)
+    trace.publish("%.a", "x")
 
 
 def _deleted(*seqs: int) -> Shape:
-    def write(script: Script, storage: str) -> None:
-        fill(script, storage)
+    def write(trace: TraceBuilder, storage: str) -> None:
+        fill(trace, storage)
         for seq in seqs:
-            script.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
+            trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
 
     return write
 
 
 def _purged(body: Json) -> Shape:
-    def write(script: Script, storage: str) -> None:
-        fill(script, storage)
-        script.ask("STREAM.PURGE.%S", body)
+    def write(trace: TraceBuilder, storage: str) -> None:
+        fill(trace, storage)
+        trace.ask("STREAM.PURGE.%S", body)
 
     return write
 
 
 def _configured(**config: Json) -> Shape:
-    def write(script: Script, storage: str) -> None:
-        fill(script, storage, **config)
+    def write(trace: TraceBuilder, storage: str) -> None:
+        fill(trace, storage, **config)
 
     return write
 
 
-def _went_on(script: Script, storage: str) -> None:
-    _purged(None)(script, storage)
-    script.publish("%.b", "new")
-    script.publish("%.a", "new")
+def _went_on(trace: TraceBuilder, storage: str) -> None:
+    _purged(None)(trace, storage)
+    trace.publish("%.b", "new")
+    trace.publish("%.a", "new")
 
 
 SHAPES: Final[Mapping[str, Shape]] = {

@@ -7,9 +7,9 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.script import Case, Object, Script
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 PATTERNS: Final = ("%.a", "%.b", "%.*", "%.>", "%.a.b", "%.*.b", "%.a.*", "%.a.>", "%.x.*.b")
 _WORDS: Final = ("%.a", "%.x.abcde", "%.x.one-two", "%.y.a.b", "%.x.-")
@@ -79,51 +79,51 @@ def cases() -> Iterator[Case]:
 
 def _overlap(first: str, second: str) -> Case:
     """Try to create, and to update, a second stream that wants what the first one takes."""
-    script = Script()
-    script.create(subjects=[first])
-    script.create("%T", subjects=[second])
-    script.create("%T", subjects=["t%"])
-    script.update("%T", subjects=["t%", second])
-    script.publish("%.a", "x")
-    script.publish("%.a.b", "x")
-    script.ask("STREAM.NAMES", {"subject": second})
-    script.ask("STREAM.NAMES", {"subject": first, "offset": 1})
-    script.look("%T")
-    script.look()
+    trace = TraceBuilder()
+    trace.create(subjects=[first])
+    trace.create("%T", subjects=[second])
+    trace.create("%T", subjects=["t%"])
+    trace.update("%T", subjects=["t%", second])
+    trace.publish("%.a", "x")
+    trace.publish("%.a.b", "x")
+    trace.ask("STREAM.NAMES", {"subject": second})
+    trace.ask("STREAM.NAMES", {"subject": first, "offset": 1})
+    trace.look("%T")
+    trace.look()
     title = f"A stream takes {first}, and another one wants {second}."
-    return script.case(f"streams/subjects/{first}+{second}", title, "STR-CRT-005", "STR-INF-012", "STR-CFG-003")
+    return trace.case(f"streams/subjects/{first}+{second}", title, "STR-CRT-005", "STR-INF-012", "STR-CFG-003")
 
 
 def _transform(source: str, destination: str, storage: str) -> Case:
-    script = Script()
+    trace = TraceBuilder()
     transform: Json = {"src": source, "dest": destination}
-    script.create(storage=storage, subject_transform=transform)
-    script.create(storage=storage)
-    script.publish("%.a", "before")
-    script.update(storage=storage, subject_transform=transform)
+    trace.create(storage=storage, subject_transform=transform)
+    trace.create(storage=storage)
+    trace.publish("%.a", "before")
+    trace.update(storage=storage, subject_transform=transform)
     for subject in _WORDS:
-        script.publish(subject, "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
-    script.look()
-    script.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.z.>"})
+        trace.publish(subject, "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
+    trace.look()
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.z.>"})
     title = f"A stream renames {source or 'nothing'} to {destination or 'nothing'}."
     name = f"streams/transforms/{source}->{destination}"
-    return script.case(name, title, "STR-TRF-002", "STR-TRF-001", "STR-TRF-005", "STR-CFG-023")
+    return trace.case(name, title, "STR-TRF-002", "STR-TRF-001", "STR-TRF-005", "STR-CFG-023")
 
 
 def _republish(republish: Object, storage: str) -> Case:
-    script = Script()
-    script.subscribe("r%.>")
-    script.create(storage=storage, republish=republish, allow_rollup_hdrs=True)
-    script.publish("%.a", "one", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
-    script.publish("%.a", "", headers={"X": "y"})
-    script.publish("%.x.b", "three")
-    script.publish("%.a", "no", headers={"Nats-Expected-Last-Sequence": "9"})
-    script.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
-    script.publish("%.a", "four", headers={"Nats-Rollup": "sub"})
-    script.update(storage=storage, allow_rollup_hdrs=True)
-    script.publish("%.a", "silent")
-    script.look()
+    trace = TraceBuilder()
+    trace.subscribe("r%.>")
+    trace.create(storage=storage, republish=republish, allow_rollup_hdrs=True)
+    trace.publish("%.a", "one", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
+    trace.publish("%.a", "", headers={"X": "y"})
+    trace.publish("%.x.b", "three")
+    trace.publish("%.a", "no", headers={"Nats-Expected-Last-Sequence": "9"})
+    trace.ask("STREAM.MSG.DELETE.%S", {"seq": 2})
+    trace.publish("%.a", "four", headers={"Nats-Rollup": "sub"})
+    trace.update(storage=storage, allow_rollup_hdrs=True)
+    trace.publish("%.a", "silent")
+    trace.look()
     title = f"A stream republishes: {label(republish)}."
     name = f"streams/republish/{label(republish)}"
-    return script.case(name, title, "STR-RPB-001", "STR-RPB-002", "STR-RPB-003", "STR-CFG-024")
+    return trace.case(name, title, "STR-RPB-001", "STR-RPB-002", "STR-RPB-003", "STR-CFG-024")

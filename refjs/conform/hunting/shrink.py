@@ -1,17 +1,19 @@
-"""The smallest trace that still shows a difference: many candidates are tried at a time, on the same server.
+"""Shrinks a trace that shows a difference.  Many smaller candidates are played concurrently on the same server.
 
-An edit leaves a step out, or a key of its JSON, or a header, or a gap of time.
+An edit removes a step, a field of its JSON body, a header, or a pause.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Sequence
-from typing import Final, NamedTuple, TypeAlias, cast
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
 
 import msgspec
 
+from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Task, confirm
+from refjs.conform.hunting.symptoms import Symptom, shows, symptom_of
 from refjs.conform.matching import Json
-from refjs.conform.traces.run import Finding, Judge, steady
+from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Request, Step, Trace
 
 _PACE: Final = 15
@@ -26,58 +28,43 @@ _KEY: Final = "key"
 
 
 class _Edit(NamedTuple):
-    """Leave out what is named: of the step number ``at`` a part, or the whole of it, or the time before it."""
+    """Removes step number ``at``, a part of it, or the pause before it."""
 
     at: int
     kind: str
     path: tuple[str, ...] = ()
 
 
-def shrink(finding: Finding, judge: Judge) -> Finding:
-    """Return a finding of the same kind in a trace that cannot easily be made smaller."""
-    kind = finding.mismatch.kind
-    shrinking = smaller(finding, lambda found: found.mismatch.kind == kind)
-    try:
-        candidates = next(shrinking)
-        while True:
-            steadies = [trace for trace in candidates if steady(trace)]
-            verdicts = iter(judge.judge(steadies, confirm=False))
-            findings = [next(verdicts).finding if trace in steadies else None for trace in candidates]
-            candidates = shrinking.send(findings)
-    except StopIteration as done:
-        return cast("Finding", done.value)
+def shrink(finding: Finding) -> Task[Finding | None]:
+    """Return the finding with the smallest trace that has the same symptom, or None if the symptom does not recur.
 
-
-Shrinking: TypeAlias = Generator[Sequence[Trace], Sequence[Finding | None], Finding]
-"""Asks what becomes of smaller traces, and returns the smallest that still shows the difference."""
-
-
-def smaller(finding: Finding, is_same: Callable[[Finding], bool]) -> Shrinking:
-    """Shrink ``finding`` as long as what is found in the smaller trace is the same.
-
-    First whole steps are left out, then what is in those that are left; halves of them at first, then ever less.
+    Whole steps are removed first, then parts of the remaining steps.
     """
+    small, symptom = finding, symptom_of(finding)
     for choose in (_whole_steps, _parts):
-        while True:
-            size = _size(finding.trace)
-            finding = yield from _reduced(finding, is_same, list(choose(finding.trace)))
-            if _size(finding.trace) == size:
-                break
-    return finding
+        size = None
+        while size != _size(small.trace):
+            size = _size(small.trace)
+            small = yield from _reduced(small, symptom, list(choose(small.trace)))
+    for trace in (small.trace, finding.trace):
+        confirmed = yield from confirm(trace, (SLOWER, SLOWEST))
+        if shows(confirmed, symptom):
+            return confirmed
+    return None
 
 
-def _reduced(finding: Finding, is_same: Callable[[Finding], bool], edits: Sequence[_Edit]) -> Shrinking:
-    """Return what is left of ``finding`` behind all of the ``edits`` that leave the difference there."""
+def _reduced(finding: Finding, symptom: Symptom, edits: Sequence[_Edit]) -> Task[Finding]:
+    """Apply those ``edits`` that preserve the symptom.  Try all at once, then halves, down to single edits."""
     trace, done = finding.trace, list[_Edit]()
     size = len(edits)
     while edits:
         portions = [edits[start : start + size] for start in range(0, len(edits), size)]
-        findings = yield [_apply(trace, [*done, *portion]) for portion in portions]
-        helpful = [(each, found) for each, found in zip(portions, findings, strict=True) if found and is_same(found)]
+        findings = yield Batch([_apply(trace, [*done, *portion]) for portion in portions])
+        helpful = [(each, found) for each, found in zip(portions, findings, strict=True) if shows(found, symptom)]
         if len(helpful) > 1:
             together = [edit for portion, _ in helpful for edit in portion]
-            (found,) = yield [_apply(trace, [*done, *together])]
-            helpful = [(together, found)] if found and is_same(found) else helpful[:1]
+            (found,) = yield Batch([_apply(trace, [*done, *together])])
+            helpful = [(together, found)] if shows(found, symptom) else helpful[:1]
         for portion, found in helpful:
             done += portion
             finding = found

@@ -1,0 +1,61 @@
+"""The engine's mode for ``refjs conform trace``: one verdict for each trace, with no grouping by cause."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import closing
+from typing import Final, TypeVar
+
+from refjs.conform.hunting.comparisons import Target
+from refjs.conform.hunting.scheduler import FAST, SLOWER, SLOWEST, Scheduler, Task, confirm
+from refjs.conform.hunting.scripts import Need, need_of
+from refjs.conform.hunting.shrink import shrink
+from refjs.conform.traces.run import Finding
+from refjs.conform.traces.trace import Trace
+
+_Key = TypeVar("_Key")
+
+_SPEEDS: Final = (FAST, SLOWER, SLOWEST, SLOWEST)
+"""A difference must show in four runs.  A result that the server leaves to chance usually changes in one of them."""
+
+
+def check(
+    target: Target,
+    traces: Mapping[_Key, Trace],
+    report: Callable[[_Key, Finding | None], None] = lambda _key, _finding: None,
+) -> dict[_Key, Finding]:
+    """Return the finding of each trace that differs in every run.  Some findings may be inconclusive.
+
+    ``report`` receives each verdict as soon as it is known.  Raises
+    ``TargetError`` if the server cannot be reached.
+    """
+    findings: dict[_Key, Finding] = {}
+
+    def task(key: _Key) -> Task[None]:
+        finding = yield from confirm(traces[key], _SPEEDS)
+        if finding is not None:
+            findings[key] = finding
+        report(key, finding)
+
+    _run(target, ((trace, task(key)) for key, trace in traces.items()))
+    return findings
+
+
+def shrink_all(target: Target, findings: Sequence[Finding]) -> list[Finding]:
+    """Return ``findings`` with the smallest traces that still show them."""
+    results = list(findings)
+
+    def task(index: int) -> Task[None]:
+        results[index] = (yield from shrink(findings[index])) or findings[index]
+
+    _run(target, ((finding.trace, task(index)) for index, finding in enumerate(findings)))
+    return results
+
+
+def _run(target: Target, tasks: Iterable[tuple[Trace, Task[None]]]) -> None:
+    groups: dict[Need, list[Task[None]]] = {}
+    for trace, task in tasks:
+        groups.setdefault(need_of(trace), []).append(task)
+    for need, group in groups.items():
+        with closing(Scheduler(target.comparison(need))) as scheduler:
+            scheduler.run(iter(group))

@@ -1,0 +1,86 @@
+"""Triage of a hunt's differences: confirm each one, shrink it, and report each cause once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, final
+
+from refjs.conform.hunting.causes import Cause, Causes, beyond
+from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm
+from refjs.conform.hunting.shrink import shrink
+from refjs.conform.hunting.symptoms import Symptom, cut, shows, symptom_of
+from refjs.conform.traces.builder import Case
+from refjs.conform.traces.run import Finding
+from refjs.conform.traces.trace import Trace
+
+_SHRINKING: Final = 4
+"""How many findings are shrunk at a time.  The sooner the first cause is known, the more findings it explains."""
+_TURNS: Final = 4
+"""How often a trace is played, each time without the causes that it has already shown."""
+
+
+@final
+class Triage:
+    """Finds the causes of differences.  ``report`` is called with each new cause and the case that led to it."""
+
+    def __init__(self, scheduler: Scheduler, causes: Causes, report: Callable[[Cause, Case], None]) -> None:
+        self._scheduler = scheduler
+        self._causes = causes
+        self._report = report
+        self._shrinking: dict[Symptom, tuple[Case, Finding]] = {}
+        self._parked: dict[Symptom, list[tuple[Case, Finding]]] = {}
+
+    def investigate(self, case: Case) -> Task[None]:
+        """Play ``case``.  If it differs, find the cause, remove it from the trace and play the rest."""
+        trace: Trace | None = case.trace
+        for _ in range(_TURNS):
+            if trace is None:
+                return
+            (finding,) = yield Batch([trace])
+            if finding is None or finding.inconclusive:
+                return
+            cause = self._causes.explain(finding)
+            if cause is None:
+                confirmed = yield from confirm(trace, (SLOWER, SLOWEST))
+                if shows(confirmed, symptom_of(finding)):
+                    cause = yield from self._find_cause(case, confirmed)
+            if cause is None:
+                return
+            trace = beyond(finding, cause)
+
+    def _find_cause(self, case: Case, finding: Finding) -> Task[Cause | None]:
+        """Shrink a finding and return its cause.  Return None if it has to wait for its turn or does not recur."""
+        finding, symptom = cut(finding), symptom_of(finding)
+        if symptom in self._shrinking or len(self._shrinking) == _SHRINKING:
+            self._parked.setdefault(symptom, []).append((case, finding))
+            return None
+        self._shrinking[symptom] = case, finding
+        found = yield from shrink(finding)
+        del self._shrinking[symptom]
+        if found is not None:
+            self._add(case, found)
+        self._scheduler.resume(self._take_up())
+        return self._causes.explain(finding)
+
+    def _add(self, case: Case, found: Finding) -> None:
+        cause, is_new = self._causes.add(found)
+        if is_new:
+            self._report(cause, case)
+
+    def _take_up(self) -> Task[None]:
+        """Process the parked findings that have the most frequent symptom."""
+        free = [symptom for symptom in self._parked if symptom not in self._shrinking]
+        if free:
+            symptom = max(free, key=lambda each: len(self._parked[each]))
+            for case, finding in sorted(self._parked.pop(symptom), key=lambda each: len(each[1].trace.steps)):
+                if self._causes.explain(finding) is None:
+                    yield from self._find_cause(case, finding)
+
+    def finish(self) -> None:
+        """Report the confirmed findings that there was no time to shrink."""
+        for symptom, begun in self._shrinking.items():
+            self._parked.setdefault(symptom, []).append(begun)
+        for waiting in self._parked.values():
+            for case, finding in sorted(waiting, key=lambda each: len(each[1].trace.steps)):
+                if self._causes.explain(finding) is None:
+                    self._add(case, finding)

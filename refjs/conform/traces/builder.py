@@ -1,0 +1,165 @@
+"""``TraceBuilder``, which writes a trace step by step, and ``Case``, a trace with a name and the rules it covers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final, NamedTuple, TypeAlias
+
+from refjs.conform.matching import Json
+from refjs.conform.traces.compare import UNORDERED
+from refjs.conform.traces.trace import REST, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+
+Object: TypeAlias = dict[str, Json]
+
+STREAM: Final = "%S"
+"""The stream that most traces use."""
+FULL_INFO: Final[Object] = {"subjects_filter": ">", "deleted_details": True}
+"""The body of a STREAM.INFO request that asks for every detail."""
+
+_PACE: Final = 12
+_SETTLE: Final = 60
+
+
+class Case(NamedTuple):
+    """A trace with a description.  For a random trace, the description is empty.
+
+    ``name`` is stable and looks like a path (``streams/config/max_msgs=0/update``).  ``title`` is one sentence in the
+    present tense.  ``rules`` lists IDs from the rule catalogue, the most relevant one first.
+    """
+
+    name: str
+    title: str
+    rules: tuple[str, ...]
+    trace: Trace
+
+
+Family: TypeAlias = Callable[[], Iterator[Case]]
+"""Yields the same cases in the same order on every call."""
+
+
+class TraceBuilder:
+    """Writes a trace.  ``%`` in a name or a subject stands for a prefix that no other trace uses.
+
+    Steps are ``pace`` ms apart, and the trace ends ``settle`` ms after the last one.  Methods that open a lane return
+    its name.
+    """
+
+    def __init__(self, pace: int = _PACE, settle: int = _SETTLE) -> None:
+        self.steps: list[Step] = []
+        self.now = 0
+        """The time of the next step, in ms."""
+        self.settle = settle
+        self._pace = pace
+
+    def add(self, step: Step) -> None:
+        """Append ``step`` and advance the time."""
+        self.steps.append(step)
+        self.now += self._pace
+
+    def lane(self, kind: str) -> str:
+        """Return a lane name for the next step.  If ``kind`` is empty, the step asks for no reply."""
+        return kind and f"{kind}{len(self.steps)}"
+
+    def ask(
+        self,
+        endpoint: str,
+        body: Json = None,
+        kind: str = "ask",
+        *,
+        headers: Mapping[str, str] | None = None,
+        text: str = "",
+    ) -> str:
+        """Send a request to ``$JS.API.<endpoint>``.  The lane's name starts with ``kind``."""
+        return self.request(self.lane(kind), f"$JS.API.{endpoint}", text, headers, body)
+
+    def publish(
+        self, subject: str, text: str = "", kind: str = "ask", *, headers: Mapping[str, str] | None = None
+    ) -> str:
+        """Publish ``text``.  The acknowledgement arrives on a lane whose name starts with ``kind``."""
+        return self.request(self.lane(kind), subject, text, headers)
+
+    def request(
+        self, lane: str, subject: str, text: str = "", headers: Mapping[str, str] | None = None, body: Json = None
+    ) -> str:
+        """Publish ``text`` or the JSON ``body``, and collect the replies on ``lane``."""
+        self.add(Request(at=self.now, lane=lane, subject=subject, headers=dict(headers or {}), json=body, text=text))
+        return lane
+
+    def create(self, name: str = STREAM, /, **config: Json) -> str:
+        """Create a stream.  See ``stream_config`` for the defaults."""
+        return self.ask(f"STREAM.CREATE.{name}", stream_config(name, config))
+
+    def update(self, name: str = STREAM, /, **config: Json) -> str:
+        """Update a stream to the configuration that ``create`` would send."""
+        return self.ask(f"STREAM.UPDATE.{name}", stream_config(name, config))
+
+    def look(self, name: str = STREAM, kind: str = "ask") -> str:
+        """Request the full stream info."""
+        return self.ask(f"STREAM.INFO.{name}", dict(FULL_INFO), kind)
+
+    def rest(self, name: str = STREAM, ms: int = 30) -> None:
+        """Request the stream info once the stream is idle.  refjs waits ``ms``; a server is polled until it agrees."""
+        self.wait(ms)
+        self.look(name, REST)
+
+    def publish_fast(self, subject: str, text: str, place: str, *, headers: Mapping[str, str] | None = None) -> str:
+        """Publish a message of a fast batch.
+
+        ``place`` goes into the reply subject: ``<batch id>.<flow>.<gap mode>.<sequence>.<operation>`` (STR-FST-001).
+        """
+        return self.request(f"{self.lane('fast')}.{place}.$FI", subject, text, headers)
+
+    def ack(self, consumer: str, nth: int, text: str = "+ACK", *, confirmed: bool = True) -> None:
+        """Acknowledge a delivery of ``consumer`` (``<stream>.<name>``).  ``nth`` counts by consumer sequence."""
+        self.add(Ack(at=self.now, lane=self.lane("ack") if confirmed else "", consumer=consumer, nth=nth, text=text))
+
+    def subscribe(self, subject: str, queue: str = "", *, lane: str = "") -> str:
+        """Subscribe to ``subject``."""
+        lane = lane or self.lane("sub")
+        self.add(Subscribe(at=self.now, lane=lane, subject=subject, queue=queue))
+        return lane
+
+    def listen(self, stream: str = STREAM) -> str:
+        """Subscribe to all consumer events of ``stream``.  Their order is not compared."""
+        return self.subscribe(f"$JS.EVENT.*.CONSUMER.*.{stream}.*", lane=f"{UNORDERED} {self.lane('event')}")
+
+    def confirm(self, lane: str, headers: Mapping[str, str] | None = None) -> None:
+        """Answer the last flow-control request on ``lane``.  See ``Confirm`` for the placeholders in ``headers``."""
+        self.add(Confirm(at=self.now, lane=lane, headers=dict(headers or {})))
+
+    def unsubscribe(self, lane: str) -> None:
+        """End the subscription of ``lane``."""
+        self.add(Unsubscribe(at=self.now, lane=lane))
+
+    def restart(self, *, kill: bool = False) -> None:
+        """Stop or kill the server and start it again.  Memory streams are empty afterwards."""
+        self.add(Restart(at=self.now, kill=kill))
+
+    def wait(self, ms: int) -> None:
+        """Let time pass before the next step or the end."""
+        self.now += ms
+
+    def trace(self) -> Trace:
+        """Return the finished trace."""
+        return Trace(steps=list(self.steps), end=self.now + self.settle)
+
+    def case(self, name: str, title: str, *rules: str) -> Case:
+        """Return the finished trace as a case."""
+        return Case(name, title, rules, self.trace())
+
+
+def stream_config(name: str, config: Mapping[str, Json]) -> Object:
+    """Return ``config`` with a name.  The defaults are memory storage and the subject ``%.>``; None omits a field."""
+    whole: Object = {"name": name, "subjects": ["%.>"], "storage": "memory", **config}
+    return {key: value for key, value in whole.items() if value is not None}
+
+
+def needs_time(trace: Trace) -> bool:
+    """Return whether ``trace`` waits somewhere, so that its steps must be sent on schedule and not in lockstep."""
+    before = 0
+    for step in trace.steps:
+        rests = isinstance(step, Request) and step.lane.startswith(REST)
+        if step.at - before > _PACE and not rests:
+            return True
+        before = step.at
+    return trace.end - before > _PACE + _SETTLE

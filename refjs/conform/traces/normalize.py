@@ -1,0 +1,91 @@
+"""Removes from a server's replies what depends on its internal scheduling (docs/divergences.md)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from refjs.conform.matching import Json
+from refjs.conform.traces.ack_floors import without_gaps
+from refjs.conform.traces.compare import Observations
+
+_HEARTBEAT: Final = "100 Idle Heartbeat"
+_LOOKED: Final = re.compile(r"Nats-Last-Stream: \d+\r\n")
+_IDENTITY: Final = re.compile(r"(?<=Nats-Stream-Identity: )\w+")
+"""Each stream has one of its own (CON-SRC-003)."""
+_PINNED: Final = "io.nats.jetstream.advisory.v1.consumer_group_pinned"
+_DELETED: Final = "Unacknowledged message was deleted"
+
+
+def said(observations: Observations, *, restarts: bool = False) -> Observations:
+    """Return ``observations`` without the details that differ from run to run on a correct server.
+
+    - How far a consumer has scanned without finding a message depends on what woke it (CON-POS-014).
+    - Identical consecutive heartbeats count once, because their number depends on how late each one was.
+    - A pin advisory is dropped if no message names that client.  nats-server sends one if the first message is too
+      large for the request.
+    - The advisory for a deleted pending message counts once (CON-PRG-004).
+    - If the server ``restarts``, heartbeats and ``last_active`` are dropped.  nats-server forgets the latter, and it
+      times heartbeats from the restart.
+    """
+    observations = without_gaps(observations)
+    return {
+        lane: _without_echoes(
+            [
+                _said(each, restarts=restarts)
+                for each in _once(heard)
+                if not _is_never_pinned(each) and not (restarts and _is_heartbeat(each))
+            ]
+        )
+        for lane, heard in observations.items()
+    }
+
+
+def _once(heard: Sequence[Json]) -> list[Json]:
+    """Leave out of ``heard`` what tells again that a consumer's pending message was deleted."""
+    told: set[tuple[str, str]] = set()
+    left: list[Json] = []
+    for each in heard:
+        value = each.get("json") if isinstance(each, dict) else None
+        if isinstance(value, dict) and value.get("reason") == _DELETED:
+            message = str(value.get("consumer")), str(value.get("stream_seq"))
+            if message in told:
+                continue
+            told.add(message)
+        left.append(each)
+    return left
+
+
+def _is_never_pinned(described: Json) -> bool:
+    value = described.get("json") if isinstance(described, dict) else None
+    return isinstance(value, dict) and value.get("type") == _PINNED and not str(value.get("pinned_id")).startswith("{")
+
+
+def _without_echoes(heard: Sequence[Json]) -> list[Json]:
+    return [
+        each for place, each in enumerate(heard) if not place or each != heard[place - 1] or not _is_heartbeat(each)
+    ]
+
+
+def _is_heartbeat(described: Json) -> bool:
+    return isinstance(described, dict) and _HEARTBEAT in str(described.get("headers"))
+
+
+def _said(described: Json, *, restarts: bool) -> Json:
+    if not isinstance(described, dict):
+        return described
+    if "headers" in described:
+        described = {**described, "headers": _IDENTITY.sub("", str(described["headers"]))}
+    value = described.get("json")
+    if isinstance(value, dict):
+        for key in ("delivered", "ack_floor") if restarts else ():
+            if isinstance(value.get(key), dict):
+                value = {**value, key: {name: part for name, part in value[key].items() if name != "last_active"}}
+        delivered = value.get("delivered")
+        if isinstance(delivered, dict) and not delivered.get("consumer_seq"):
+            value = {**value, "delivered": {"consumer_seq": 0}}
+        return {**described, "json": value}
+    if _is_heartbeat(described):
+        return {"headers": _LOOKED.sub("", str(described["headers"]))}
+    return described

@@ -1,0 +1,73 @@
+"""Replays a trace on refjs at the times at which a server received its steps, and compares the two.
+
+A step that the client sent late therefore causes no false difference, and hundreds of traces can run concurrently.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import chain
+from typing import Final
+
+import msgspec
+
+from refjs.conform.traces.compare import Mismatch, Observations, compare_as, observe
+from refjs.conform.traces.moments import after, moved
+from refjs.conform.traces.normalize import said
+from refjs.conform.traces.play import Recording
+from refjs.conform.traces.recovery import corrected
+from refjs.conform.traces.run import TOLERANCE, Finding, shifted, try_here
+from refjs.conform.traces.trace import Restart, Step, Trace
+from refjs.types.profile import DEFAULT, Profile
+
+_SHIFTS: Final = 4
+_EARLY: Final = 4
+_LATE: Final = 24
+"""A server may process a step up to ``_EARLY`` ms before and ``_LATE`` ms after its recorded time."""
+_LATE_TIMERS: Final = (350, 700, 1100)
+"""A repeating timer of nats-server drifts by about 1 ms in each of these periods, in ms."""
+
+
+def find(
+    trace: Trace, recording: Recording, factor: int, profile: Profile = DEFAULT, *, jitter: bool
+) -> Finding | None:
+    """Return the first difference between refjs and the ``recording`` of a trace that was slowed down by ``factor``.
+
+    With ``jitter``, a difference does not count if moving the steps by a few milliseconds removes it.
+    """
+    played = at_times(trace, recording)
+    restarts, tolerance = bool(recording.absences), factor * TOLERANCE
+    theirs = said(observe(recording), restarts=restarts)
+
+    def differs(played: Trace) -> tuple[Observations, Mismatch | None]:
+        ours = said(try_here(played, profile), restarts=restarts)
+        known = corrected(ours, theirs, tolerance, killed=recording.killed) if restarts else theirs
+        return ours, compare_as(profile, ours, known, tolerance)
+
+    ours, mismatch = differs(played)
+    if mismatch is None:
+        return None
+    others = chain(
+        (hastened(played, time) for time in _LATE_TIMERS),
+        (shifted(played, number, _EARLY, _LATE) for number in range(_SHIFTS)),
+    )
+    if jitter and any(differs(each)[1] is None for each in others):
+        return None
+    return Finding(trace, mismatch, ours, theirs)
+
+
+def hastened(trace: Trace, time: int) -> Trace:
+    """Return ``trace`` with each step a ms earlier for every ``time`` ms: the effect of timers that drift."""
+    steps = [msgspec.structs.replace(step, at=step.at - step.at // time) for step in trace.steps]
+    return Trace(steps=steps, end=trace.end - trace.end // time)
+
+
+def at_times(trace: Trace, recording: Recording) -> Trace:
+    """Return ``trace`` with the recorded time of each step and the recorded duration of each restart."""
+    steps: list[Step] = []
+    absences = iter(recording.absences)
+    for step, at in zip(trace.steps, recording.times, strict=False):  # fewer where the connection was lost
+        known = [each for each in recording.delays if each[0] <= step.at]
+        timed = moved(msgspec.structs.replace(step, at=at), partial(after, known))
+        steps.append(msgspec.structs.replace(timed, takes=next(absences)) if isinstance(timed, Restart) else timed)
+    return Trace(steps=steps, end=max(recording.ended, steps[-1].at if steps else 0))
