@@ -1,7 +1,7 @@
 """Where a replica keeps its messages: in a body store beside the log of its group.
 
 The log belongs to Raft: it is cut, replaced, and healed by others.  A message is therefore put down once more when it
-is not young any more, and the state that the log begins with says where.  That state is written behind what it points
+is no longer cached, and the state that the log begins with says where.  That state is written behind what it points
 to, so that the two agree whenever the power fails; what was put down later is made anew from the entries behind it.
 
 The files of both bear the name of the key that they are written with; under another key they are written anew.
@@ -21,6 +21,7 @@ from refjs.storage.codec import Reader, Writer
 from refjs.storage.disk import Disk, DiskError
 from refjs.storage.encrypted_log import EncryptedFile
 from refjs.storage.segments import Segments
+from refjs.stream import compaction, paging
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import Seq
 
@@ -102,10 +103,12 @@ class GroupBodies(BodyStore):
             return False
         self._begin()
         self._parts += 1
-        if store.save_index(_PAGES):
+        if paging.save_index(store, _PAGES):
             return True
         self._sparse = self._sparse or self.segments.usage.sparse()
-        self._emptied_to = store.empty_segment(self._sparse, self._emptied_to, _MOVED) if self._sparse else 0
+        self._emptied_to = (
+            compaction.empty_segment(store, self._sparse, self._emptied_to, _MOVED) if self._sparse else 0
+        )
         return self._emptied_to > 0
 
     def save(self, replica: Replica) -> bytes:
@@ -113,7 +116,7 @@ class GroupBodies(BodyStore):
         self._begin()
         sparse = self._sparse if self._parts else self.segments.usage.sparse()
         if sparse and (self._emptied_to or not self._parts):
-            replica.stream.store.empty_segment(sparse, self._emptied_to)
+            compaction.empty_segment(replica.stream.store, sparse, self._emptied_to)
         self._parts = self._sparse = self._emptied_to = 0
         index = replica.index()
         self.segments.roll(b"")
@@ -139,7 +142,7 @@ class GroupBodies(BodyStore):
                 return False
             self._sparse = self._to_empty.pop()
         self._parts = max(self._parts, 1)
-        self._emptied_to = replica.stream.store.empty_segment(self._sparse, self._emptied_to, _MOVED)
+        self._emptied_to = compaction.empty_segment(replica.stream.store, self._sparse, self._emptied_to, _MOVED)
         return True
 
     def give_back(self) -> None:

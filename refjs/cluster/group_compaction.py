@@ -77,7 +77,7 @@ class GroupCompaction:
     def _postpones(self, group: Group, jetstream: JetStream) -> bool:
         """Write a part of the state ahead, where others wait meanwhile; tell whether the rest has time."""
         host = jetstream.host_of(group.name)
-        if host is None or not host.engine.options.in_parts:
+        if host is None or not host.engine.incremental:
             return False
         return host.is_counting() or (group.body_store is not None and group.body_store.prepare(host.replica))
 

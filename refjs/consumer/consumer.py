@@ -368,11 +368,11 @@ class Consumer:
         """Return when the next ack wait is over and ``PassTime`` is due."""
         return self.pending.next_deadline()
 
-    def check_invariants(self) -> None:
-        """Assert every invariant (C2, C3)."""
+    def check_invariants(self, *, is_counting: bool = False) -> None:
+        """Assert every invariant (C2, C3).  ``is_counting`` means that ``num_pending`` is not complete yet."""
         self.pending.check_invariants()
         assert self.ack_floor.consumer_seq <= self.delivered.consumer_seq
-        assert self.num_pending >= 0
+        assert is_counting or self.num_pending >= 0
         assert all(self.ack_floor.stream_seq < seq for seq, _ in self.pending.items())
         assert all(seq < self.next_seq for seq, _ in self.pending.items())
         assert all(seq not in self.exhausted for seq, _ in self.pending.items())

@@ -10,8 +10,8 @@ from refjs.types.plain import decode_consumer_config, encode_config
 from refjs.types.records import SequenceInfo
 
 
-def write_consumer(writer: Writer, consumer: Consumer) -> None:
-    """Append the canonical encoding of ``consumer``."""
+def write_consumer(writer: Writer, consumer: Consumer, num_pending: int | None = None) -> None:
+    """Append the canonical encoding of ``consumer``.  A given ``num_pending`` replaces the consumer's own."""
     writer.text(consumer.name)
     writer.blob(encode_config(consumer.config))
     writer.i64(consumer.created)
@@ -21,7 +21,7 @@ def write_consumer(writer: Writer, consumer: Consumer) -> None:
     writer.u64s(list(consumer.first))
     _write_place(writer, consumer.delivered)
     _write_place(writer, consumer.ack_floor)
-    writer.u64(consumer.num_pending)
+    writer.u64(consumer.num_pending if num_pending is None else num_pending)
     writer.u64(len(consumer.pending))
     for seq, pending in consumer.pending.items():
         writer.u64(seq)

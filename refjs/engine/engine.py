@@ -28,7 +28,7 @@ from refjs.types.rng import Rng
 from refjs.types.units import SECOND, ConnId, Nanos, Subject
 
 if TYPE_CHECKING:
-    from refjs.stream.store import Discarded
+    from refjs.stream.incremental import Discarded
 
 _SELDOM: Final[Nanos] = 10 * SECOND
 _FREED_PER_TURN: Final = 2048
@@ -80,6 +80,7 @@ class Engine:
     ) -> None:
         self.hooks = hooks
         self.options = options
+        self.incremental = options.incremental or options.in_parts
         self.accounts = Accounts(options.security)
         self.crypto = crypto
         self.zones: TimeZones = OnlyUtc()
@@ -144,7 +145,7 @@ class Engine:
 
     def free(self, discarded: Discarded) -> None:
         """Free what a stream has discarded, and let others have their turns in between."""
-        if not self.options.in_parts:
+        if not self.incremental:
             discarded.clear()
         elif not discarded.is_empty():
             self._discarded.append(discarded)

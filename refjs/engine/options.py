@@ -57,10 +57,12 @@ class BrokerOptions:
     passwords_outside: bool = False
     """Whether hashed passwords are checked by ``CheckPassword``, and not within the turn (docs/decisions/0014)."""
     in_parts: bool = False
-    """Whether large removals take many turns, so that others are served in between (docs/decisions/0030)."""
+    """The former name of ``incremental``.  Either one turns the option on."""
     bounds: JetStreamBounds = field(default_factory=JetStreamBounds)
     """What JetStream may take on this server (CFG-JS-002)."""
     security: SecurityConfig = field(default_factory=SecurityConfig)
     websocket_security: SecurityConfig | None = None
     """Who may connect by WebSocket; None: as by any other listener (CFG-WS-005)."""
     leaf: LeafOptions = field(default_factory=LeafOptions)
+    incremental: bool = False
+    """Whether large work is split into steps, so that other clients are served in between (docs/decisions/0030)."""

@@ -29,7 +29,7 @@ from refjs.replica.entries import (
     Refill,
     ReleaseForConsumer,
 )
-from refjs.replica.late_counts import LateCounts
+from refjs.replica.incremental import LateCounts
 from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, Judged
 from refjs.replica.start_position import find_start, start_to_count_from
 from refjs.storage.body_store import BodyStore
@@ -398,6 +398,10 @@ class Replica:
         else:
             consumer.num_pending += count_from(store, consumer.filters, consumer.next_seq)
 
+    def finish_counts(self) -> None:
+        """Finish the incremental counts, so that the ``num_pending`` of every consumer can be read directly."""
+        self.late_counts.finish(self.stream.store)
+
     def _note_strayed(self, consumer: Consumer) -> None:
         """Remember ``consumer`` where its filter does not tell any more whom a removed message concerns."""
         if self._has_strayed(consumer):
@@ -483,7 +487,7 @@ class Replica:
         return lambda subject: tuple([each for each in self.interested(subject) if each.name != name])
 
     def snapshot(self) -> bytes:
-        """Return the whole state as canonical bytes."""
+        """Return the whole state as canonical bytes.  The replica does not change."""
         return self._encode(write_stream)
 
     def outline(self) -> bytes:
@@ -518,12 +522,16 @@ class Replica:
         return cls._of(revision, read_stream(reader, profile, body_store), reader, refilling=refilling)
 
     def index(self) -> bytes:
-        """Return the state without the messages, which the body store has: a log goes on from it (``from_index``)."""
+        """Return the state without the messages, as a checkpoint for ``from_index``.
+
+        Unlike ``snapshot``, this spills every message to the body store and finishes the incremental counts.
+        """
         writer = Writer()
         writer.u64(_INDEX_VERSION)
         writer.u64(self.revision)
         writer.flag(self.refilling)
         write_stream_index(writer, self.stream)
+        self.finish_counts()
         self._write_rest(writer)
         return writer.done()
 
@@ -546,10 +554,10 @@ class Replica:
         return self._of(self.revision, stream, Reader(writer.done()), refilling=self.refilling), lost
 
     def _write_rest(self, writer: Writer) -> None:
-        self.late_counts.finish(self.stream.store)
         writer.u64(len(self.consumers))
         for name in sorted(self.consumers):
-            write_consumer(writer, self.consumers[name])
+            consumer = self.consumers[name]
+            write_consumer(writer, consumer, self.late_counts.num_pending(self.stream.store, consumer))
         self.positions.write(writer)
 
     @classmethod
@@ -577,11 +585,10 @@ class Replica:
         return Replica.restore(self.snapshot(), self.profile)
 
     def check_invariants(self) -> None:
-        """Assert every invariant, those between the stream and its consumers among them."""
+        """Assert the invariants of the stream, of its consumers, and between them.  The replica does not change."""
         self.stream.check_invariants()
-        self.late_counts.finish(self.stream.store)
         for consumer in self.consumers.values():
-            consumer.check_invariants()
+            consumer.check_invariants(is_counting=consumer in self.late_counts.tallies)
             self._check_consumer(consumer)
 
     def _check_consumer(self, consumer: Consumer) -> None:
@@ -589,5 +596,6 @@ class Replica:
         assert consumer.delivered.stream_seq <= max(store.last_seq, consumer.next_seq - 1)
         assert all(store.get(seq) is not None for seq, _ in consumer.pending.items())
         assert consumer.name in self._strayed or not self._has_strayed(consumer)
-        expected = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq)
-        assert consumer.num_pending == expected, (consumer.num_pending, expected)
+        expected = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq, use_tally=False)
+        num_pending = self.late_counts.num_pending(store, consumer)
+        assert num_pending == expected, (num_pending, expected)

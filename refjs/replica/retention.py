@@ -81,8 +81,13 @@ def consumer_deleted(stream: Stream, interested: Interested, *, was_last: bool) 
             stream.remove(message.seq)
 
 
+def becomes_interest(before: Retention, after: Retention) -> bool:
+    """Return whether this change of retention removes the messages that no consumer needs."""
+    return before is Retention.LIMITS and after is Retention.INTEREST
+
+
 def changed(stream: Stream, before: Retention, interested: Interested, *, has_consumers: bool) -> None:
     """Follow a new configuration; what no filter lets through stays until a consumer goes."""
-    if before is Retention.LIMITS and stream.config.retention is Retention.INTEREST:
+    if becomes_interest(before, stream.config.retention):
         for message in unneeded(stream, interested, unwanted=not has_consumers):
             stream.remove(message.seq)

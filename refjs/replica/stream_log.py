@@ -24,6 +24,7 @@ from refjs.storage.disk import Disk
 from refjs.storage.log import Log
 from refjs.storage.records import OVERHEAD, Damage
 from refjs.storage.segments import Hole, Opened, Segments
+from refjs.stream import compaction, paging
 from refjs.stream.copied import Copied
 from refjs.stream.entries import MessageLost, Publish
 from refjs.types.config import StreamConfig
@@ -116,7 +117,9 @@ class StreamLog(Log[GroupEntry]):
         """
         store, is_any = self.replica.stream.store, False
         for number, what in self._segments.shortened():
-            messages = [message for seq in store.inside(number) if (message := store.get(seq)) is not None]
+            messages = [
+                message for seq in compaction.seqs_in_segment(store, number) if (message := store.get(seq)) is not None
+            ]
             lost = [message.seq for message in messages if message.find_loss() is not None]
             for seq in lost:
                 self.replica.apply(MessageLost(seq, self.replica.stream.stamp))
@@ -131,7 +134,7 @@ class StreamLog(Log[GroupEntry]):
         self.is_new = False
         for index, entry in entries:
             self.replica.apply(entry)
-            self.replica.stream.store.make_room()
+            paging.make_room(self.replica.stream.store)
             self._segments.next_index = index + 1
         self.replica.terminated.clear()
         if damage is not None:
@@ -166,7 +169,7 @@ class StreamLog(Log[GroupEntry]):
                 continue
             self._place(entry, place)
             self.replica.apply(entry)
-            self.replica.stream.store.make_room()
+            paging.make_room(self.replica.stream.store)
         self.replica.terminated.clear()
         self.replica.erased.clear()
         self.replica.is_emptied = False
@@ -306,7 +309,7 @@ class StreamLog(Log[GroupEntry]):
 
     def _postpones(self) -> bool:
         """Write some of the index before the state, where much of it has changed, and tell whether that has time."""
-        if self._postponed < _POSTPONED_MAX and self.replica.stream.store.save_index(_PAGES):
+        if self._postponed < _POSTPONED_MAX and paging.save_index(self.replica.stream.store, _PAGES):
             self._postponed += 1
             return True
         self._postponed = 0
@@ -315,7 +318,7 @@ class StreamLog(Log[GroupEntry]):
     def _leave(self, segment: int) -> None:
         """Need nothing of a ``segment`` with what a purge removed, nor of those before it (STR-PRG-011)."""
         if len(self.replica.stream.store):  # published behind the purge, in the same turn
-            self.replica.stream.store.empty_segment(segment)
+            compaction.empty_segment(self.replica.stream.store, segment)
             self.checkpoint()
         self.checkpoint()  # what the newest state but one needs is kept, too
 
@@ -347,7 +350,7 @@ class StreamLog(Log[GroupEntry]):
         """Move as many messages at ``most`` out of a segment that has few left, so that it can go."""
         self._has_moved = True
         try:
-            self._emptied_to = self.replica.stream.store.empty_segment(self._sparse, self._emptied_to, most)
+            self._emptied_to = compaction.empty_segment(self.replica.stream.store, self._sparse, self._emptied_to, most)
         except LostBodyError:  # a page of the index, which no client has asked for: the next start tells of it
             self._emptied_to = 0
         if not self._emptied_to:

@@ -7,16 +7,13 @@ as the stamps of entries, which never fall, and as the times of a backup's messa
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
-from itertools import islice
 from typing import Final, final
 
 from refjs.storage.codec import Reader, Writer
+from refjs.stream.encoded_ids import EncodedIds, KnownIds
 from refjs.types.units import Nanos, Seq
 
 _NEVER: Final[tuple[Nanos, Seq]] = (0, 0)
-_BLOCK: Final = 1000
-"""So many IDs at most are written anew because one of them is forgotten."""
 
 
 @final
@@ -25,15 +22,12 @@ class DuplicateWindow:
 
     def __init__(self, window: Nanos) -> None:
         self.window = window
-        self._known: dict[bytes, tuple[Nanos, Seq]] = {}
+        self._known: KnownIds = {}
         self.ages: deque[bytes] = deque()
         """The IDs, oldest first, unless the times of a backup fell: then until ``_put_in_order``."""
         self._newest: Nanos = 0
         self._is_ordered = True
-        self._written: deque[tuple[int, bytes]] = deque()
-        """The oldest IDs as they were written, some at a time, with their number: a state is written often."""
-        self._forgotten = 0
-        """How many IDs were forgotten since."""
+        self._encoded = EncodedIds()
 
     def find(self, msg_id: bytes, now: Nanos) -> Seq:
         """Return where ``msg_id`` was stored inside the window that ends at ``now``, or 0; nothing changes."""
@@ -44,7 +38,7 @@ class DuplicateWindow:
         """Note that ``msg_id`` was stored at ``seq``, whatever was known of it."""
         if msg_id in self._known:
             self.ages.remove(msg_id)
-            self._written.clear()
+            self._encoded.invalidate()
         if now < self._newest:
             self._is_ordered = False
         else:
@@ -57,13 +51,12 @@ class DuplicateWindow:
         self._put_in_order()
         while self.ages and now - self._known[self.ages[0]][0] >= self.window:
             del self._known[self.ages.popleft()]
-            self._forgotten += 1
 
     def _put_in_order(self) -> None:
         """Sort the IDs by their times: an old one behind a younger one would be forgotten too late."""
         if not self._is_ordered:
             self.ages = deque(sorted(self.ages, key=self._stamp_of))
-            self._written.clear()
+            self._encoded.invalidate()
             self._is_ordered = True
 
     def _stamp_of(self, msg_id: bytes) -> Nanos:
@@ -73,33 +66,7 @@ class DuplicateWindow:
         """Append the window's canonical encoding."""
         writer.i64(self.window)
         writer.u64(len(self.ages))
-        self._write_new()
-        for _, encoded in self._written:
-            writer.encoded(encoded)
-
-    def _write_new(self) -> None:
-        """Bring what was written up to date: forgotten IDs leave its front, new ones follow."""
-        written = self._written
-        while written and self._forgotten >= written[0][0]:
-            self._forgotten -= written.popleft()[0]
-        if written and self._forgotten:
-            left = written.popleft()[0] - self._forgotten
-            written.appendleft((left, self._encode(islice(self.ages, left))))
-        self._forgotten = 0
-        new = islice(self.ages, sum(count for count, _ in written), None)
-        block = list(islice(new, _BLOCK))
-        while block:
-            written.append((len(block), self._encode(block)))
-            block = list(islice(new, _BLOCK))
-
-    def _encode(self, msg_ids: Iterable[bytes]) -> bytes:
-        writer = Writer()
-        for msg_id in msg_ids:
-            stamp, seq = self._known[msg_id]
-            writer.i64(stamp)
-            writer.blob(msg_id)
-            writer.u64(seq)
-        return writer.done()
+        self._encoded.write(writer, self.ages, self._known)
 
     @classmethod
     def read(cls, reader: Reader) -> DuplicateWindow:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from refjs.stream.incremental import Tally, keep_tally, take_tally
 from refjs.stream.store import MessageStore, SubjectChain
-from refjs.stream.tally import TALLIES_MAX, Tally
 from refjs.subject.grammar import ANY_REST, has_wildcards, is_concrete, matches
 from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq, Subject
@@ -114,12 +114,15 @@ def seq_at(store: MessageStore, ts: Nanos) -> Seq:
     return store.last_seq + 1 if first is None else first.seq
 
 
-def count_from(store: MessageStore, patterns: list[Subject], seq: Seq) -> int:
-    """Return how many messages at or after ``seq`` match one of ``patterns`` (none: any)."""
+def count_from(store: MessageStore, patterns: list[Subject], seq: Seq, *, use_tally: bool = True) -> int:
+    """Return how many messages at or after ``seq`` match one of ``patterns`` (none: any).
+
+    If ``begin_tally`` has prepared this count, the call uses up that tally, unless ``use_tally`` is false.
+    """
     if not patterns or any(store.subjects.is_covered_by(pattern) for pattern in patterns):
         return store.count_from(seq)
     if ANY_REST not in patterns:
-        tally = store.take_tally(patterns, seq)
+        tally = take_tally(store, patterns, seq) if use_tally else None
         chains = _chains(store, patterns)
         return store.count_from(seq, chains) if tally is None else tally.count + store.count_from(tally.next, chains)
     others = [chain for subject, chain in store.subjects.values.items() if not is_concrete(subject)]
@@ -134,12 +137,12 @@ def is_much_to_count(store: MessageStore, patterns: list[Subject], seq: Seq) -> 
 
 
 def new_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
-    """Return a count for ``store.count_on``, of which the store knows nothing."""
+    """Return a new tally.  The caller must account for removals, because the store does not report them to it."""
     return Tally(patterns, seq, store.last_seq + 1, {each.subject: each.number for each in _chains(store, patterns)})
 
 
 def begin_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
-    """Return what ``store.count_on`` goes on with until ``count_from`` has little left to count."""
+    """Return a new tally that the store keeps exact.  A later ``count_from`` counts only what the tally has not."""
     tally = new_tally(store, patterns, seq)
-    store.tallies = [*store.tallies[1 - TALLIES_MAX :], tally]
+    keep_tally(store, tally)
     return tally

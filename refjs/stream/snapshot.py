@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from struct import pack
 
 from refjs.storage.body_store import BodyStore
 from refjs.storage.codec import CorruptData, Reader, Writer
+from refjs.stream import paging
 from refjs.stream.duplicate_window import DuplicateWindow
 from refjs.stream.stream import Stream
 from refjs.types.message import LostMessage, StoredMessage
@@ -54,16 +54,17 @@ def read_stream(reader: Reader, profile: Profile, body_store: BodyStore | None =
     stream = _read_head(reader, profile, body_store)
     first_seq, last_seq = reader.u64(), reader.u64()
     stamped, last_ts = reader.flag(), reader.i64()
-    stream.store.load(_read_messages(reader, stream), first_seq, last_seq, last_ts if stamped else None)
-    return stream
-
-
-def _read_messages(reader: Reader, stream: Stream) -> Iterator[StoredMessage]:
-    """Yield what stands next, one after the other: a body store takes them before all are in memory."""
+    store = stream.store
+    store.last_seq = 0
     for _ in range(reader.count()):
         message = read_message(reader)
         stream.expiry.add(message)
-        yield message
+        store.pass_over(message.seq)
+        store.add(message)
+        paging.make_room(store)
+    store.pass_over(last_seq + 1)
+    store.first_seq, store.last_ts = first_seq, last_ts if stamped else None
+    return stream
 
 
 def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
@@ -90,14 +91,14 @@ def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
 def write_stream_index(writer: Writer, stream: Stream) -> None:
     """Append ``stream`` without its messages, and where they are in its body store."""
     _write_head(writer, stream)
-    stream.store.write_index(writer)
+    paging.write_index(stream.store, writer)
     stream.expiry.write(writer)
 
 
 def read_stream_index(reader: Reader, profile: Profile, body_store: BodyStore, *, has_columns: bool) -> Stream:
     """Return the stream that ``write_stream_index`` wrote."""
     stream = _read_head(reader, profile, body_store)
-    stream.store.read_index(reader, has_columns=has_columns)
+    paging.read_index(stream.store, reader, has_columns=has_columns)
     stream.expiry.read(reader)
     return stream
 
@@ -118,7 +119,7 @@ def copy_stream(stream: Stream, body_store: BodyStore) -> tuple[Stream, list[str
         new.pass_over(twin.seq)
         new.add(twin)
         copy.expiry.add(twin)
-        new.make_room()
+        paging.make_room(new)
     new.pass_over(old.last_seq + 1)
     new.last_ts = old.last_ts
     if not lost or len(new) == 0:

@@ -1,28 +1,35 @@
-"""The messages of a stream: sequences, subjects, bytes.
+"""The messages of a stream, by sequence and by subject.
 
-Young messages are in memory.  Where there is a body store, the older ones are on it: ``settle_down`` puts them there,
-their index stays in pages (``stream.message_index``), and a message is made anew whenever it is asked for
-(docs/decisions/0020).  Which messages are where is no state: digests, answers and outcomes do not show it.
+The store knows nothing about limits, retention or time.  An operation on one message costs the same whether the store
+holds ten messages or a million.
 
-Knows nothing of limits, policies or time; every operation on one message costs the same with ten or a million stored.
+A new message is cached in memory.  If the stream has a body store, older messages are on disk, and ``pages`` has an
+index row for each of them (docs/decisions/0020).  Whether a message is cached is not part of the stream's state: it
+does not affect digests, responses or outcomes.
+
+Three modules work on the store's attributes directly: ``stream.paging`` moves messages to disk and saves the index,
+``stream.compaction`` empties sparse segments, and ``stream.incremental`` scans the store in steps.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from itertools import accumulate, islice, pairwise
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from refjs.storage.body_store import BodyStore, LostBodyError
-from refjs.storage.codec import CorruptData, Reader, Writer
+from refjs.stream.gaps import LONG_GAP, SequenceGaps
+from refjs.stream.incremental import Discarded, Removals, Tally
 from refjs.stream.message_index import ROWS, IndexRow, MessageIndex
-from refjs.stream.removals import Removals
-from refjs.stream.tally import Tally
 from refjs.subject.index import SubjectTree
 from refjs.types.config import StorageKind
 from refjs.types.message import Home, LostMessage, StoredMessage
 from refjs.types.units import Nanos, Seq, Subject
+
+CACHED_MAX: Final = 4096
+"""The number of cached messages above which a store with a body store spills to disk."""
+CACHED_BYTES_MAX: Final = 4 << 20
+"""The same threshold for ``MessageStore.cached_bytes``."""
 
 _MEMORY_OVERHEAD: Final = 16
 _FILE_OVERHEAD: Final = 30
@@ -39,57 +46,6 @@ def size_of(storage: StorageKind, subject: Subject, header_size: int, size: int)
     if storage is StorageKind.MEMORY:
         return _MEMORY_OVERHEAD + len(subject) + size
     return _FILE_OVERHEAD + len(subject) + size + (_FILE_HEADER_OVERHEAD if header_size else 0)
-
-
-_YOUNG_MAX: Final = 4096
-"""How many messages stay in memory at most where there is a body store."""
-_YOUNG_BYTES_MAX: Final = 4 << 20
-_KEPT: Final = 3072
-"""How many of them stay when others go, so that few go at once."""
-
-
-_SETTLED: Final = 1024
-"""How many leave memory before others have their turn, where all are to."""
-
-LONG: Final = 1024
-"""How many missing sequences are worth remembering."""
-
-_FEW: Final = 64
-
-_LOOK: Final = 16
-"""To look for the messages of a segment in a page costs as much as to move so many of them."""
-
-_COUNTED_PAGES: Final = 8
-"""How many times ``ROWS`` sequences are counted before others have their turn."""
-
-
-@final
-class SequenceGaps:
-    """Rows of missing sequences, each by its first one and the first one behind it; added in their order."""
-
-    def __init__(self) -> None:
-        self._from: list[Seq] = []
-        self._to: list[Seq] = []
-        self._looked_at = _FEW
-
-    def __len__(self) -> int:
-        return len(self._from)
-
-    def add(self, first: Seq, behind: Seq, first_stored: Seq) -> None:
-        """Note that there is nothing from ``first`` up to ``behind``; rows before ``first_stored`` are forgotten."""
-        if len(self._from) >= self._looked_at:
-            gone = bisect_right(self._to, first_stored)
-            self._from, self._to = self._from[gone:], self._to[gone:]
-            self._looked_at = max(_FEW, 2 * len(self._from))
-        self._from.append(first)
-        self._to.append(behind)
-
-    def land(self, seq: Seq) -> Seq:
-        """Return ``seq``, or the first sequence behind the row that it is in."""
-        if not self._from:
-            return seq
-        at = bisect_right(self._from, seq) - 1
-        return self._to[at] if at >= 0 and seq < self._to[at] else seq
 
 
 @final
@@ -117,48 +73,6 @@ class SubjectChain:
         return self._store.must_get(self.newest_seq)
 
 
-_FREED_AT_ONCE: Final = 4096
-_SUBJECT_COST: Final = 4
-"""To free a subject costs as much as to free so many messages."""
-
-
-@final
-class Discarded:
-    """What a purge has left.  To free a million messages takes a tenth of a second, so it is done in parts."""
-
-    def __init__(self) -> None:
-        self._messages: list[dict[Seq, StoredMessage]] = []
-        self._subjects: list[SubjectTree[SubjectChain]] = []
-
-    def clear(self) -> None:
-        """Free everything at once."""
-        self._messages, self._subjects = [], []
-
-    def is_empty(self) -> bool:
-        """Tell whether there is nothing to be freed."""
-        return not self._messages and not self._subjects
-
-    def add(self, messages: dict[Seq, StoredMessage], subjects: SubjectTree[SubjectChain]) -> None:
-        """Take over what nothing else refers to; what is little goes at once."""
-        if len(messages) > _FREED_AT_ONCE:
-            self._messages.append(messages)
-        if len(subjects) * _SUBJECT_COST > _FREED_AT_ONCE:
-            self._subjects.append(subjects)
-
-    def free(self, count: int) -> None:
-        """Free about ``count`` messages, or subjects that cost as much; the table of all is a part of its own."""
-        if self._messages and self._messages[-1]:
-            messages = self._messages[-1]
-            for _ in range(min(count, len(messages))):
-                messages.popitem()
-        elif self._messages:
-            self._messages.pop()
-        elif self._subjects:
-            self._subjects[-1].take_apart(max(count // _SUBJECT_COST, 1))
-            if not self._subjects[-1]:
-                self._subjects.pop()
-
-
 @final
 class MessageStore(Home):
     """Messages by sequence and by subject; sequences are dense and never reused (STR-SEQ-001)."""
@@ -170,29 +84,33 @@ class MessageStore(Home):
         self.first_ts: Nanos | None = None
         self.last_ts: Nanos | None = None
         self.is_gone = False
-        self.is_crowded = False
-        """Whether it may be time to ``make_room``."""
         self.bytes = 0
         self.subjects: SubjectTree[SubjectChain] = SubjectTree()
+        self.chains: list[SubjectChain | None] = [None]
+        """The subjects by number.  In the on-disk index, number 0 means that a row has no message."""
+        self.free_numbers: list[int] = []
+        self.cached: dict[Seq, StoredMessage] = {}
+        """The messages in memory, oldest first.  All of them are newer than the messages in ``pages``."""
+        self.newest: StoredMessage | None = None
+        """The last message that was added, if it is cached.  The next message often has the same subject."""
+        self.gaps = SequenceGaps()
+
+        # Paging: see ``stream.paging``.
         self.body_store = body_store
-        self._pages: MessageIndex | None = None if body_store is None else MessageIndex(body_store)
-        self._young: dict[Seq, StoredMessage] = {}
-        self._newest: StoredMessage | None = None
-        """The message that came last, if it is in memory: the next one is often on its subject."""
-        self.discarded = Discarded()
-        """To be freed by the server, in parts."""
+        self.pages: MessageIndex | None = None if body_store is None else MessageIndex(body_store)
+        self.cached_bytes = 0
+        """The total size of the bodies that were added since the last spill to disk."""
+        self.is_crowded = False
+        """Whether the cache has passed a threshold, so that the host should call ``paging.make_room``."""
         self.lost: list[Seq] = []
-        """Where the index had rows that the body store has lost when it was read: ``pages.ROWS`` sequences from each
-        on."""
+        """The first sequence of each index page that could not be read when the index was loaded."""
+
+        # Incremental work: see ``stream.incremental``.
+        self.discarded = Discarded()
         self.tallies: list[Tally] = []
-        """Counts that are under way, or not read yet."""
+        """The counts that are in progress, or finished but not yet used."""
         self.removals: list[Removals] = []
-        """Kept for what tells in parts what was here."""
-        self._jumps = SequenceGaps()
-        self._young_bytes = 0
-        """How large the bodies of all messages are that came since messages were last put in the body store."""
-        self._chains: list[SubjectChain | None] = [None]  # by number; 0 is that of no subject
-        self._free_numbers: list[int] = []
+        """One record for each ``MissingSeqs`` scan in progress."""
 
     @property
     def num_deleted(self) -> int:
@@ -200,10 +118,10 @@ class MessageStore(Home):
         return self.last_seq - self.first_seq + 1 - len(self) if len(self) else 0
 
     def __len__(self) -> int:
-        return len(self._young) if self._pages is None else len(self._young) + self._pages.count
+        return len(self.cached) if self.pages is None else len(self.cached) + self.pages.count
 
     def __contains__(self, seq: Seq) -> bool:
-        return seq in self._young or (self._pages is not None and seq in self._pages)
+        return seq in self.cached or (self.pages is not None and seq in self.pages)
 
     # -- changing -----------------------------------------------------------------------------------------------
 
@@ -218,21 +136,21 @@ class MessageStore(Home):
         """Store a message at the sequence that it has, behind all others."""
         seq = message.seq
         assert seq > self.last_seq
-        if not self._young and len(self) == 0:
+        if not self.cached and len(self) == 0:
             self.first_seq = seq
             self.first_ts = message.ts
         self.last_seq = seq
         self.last_ts = message.ts
-        self._young[seq] = message
-        self._young_bytes += message.size
-        if self._pages is not None and (len(self._young) > _YOUNG_MAX or self._young_bytes > _YOUNG_BYTES_MAX):
+        self.cached[seq] = message
+        self.cached_bytes += message.size
+        if self.pages is not None and (len(self.cached) > CACHED_MAX or self.cached_bytes > CACHED_BYTES_MAX):
             self.is_crowded = True
         self.bytes += size_of(self.storage, message.subject, message.header_size, message.size)
         chain = self.subjects.values.get(message.subject)
         if chain is None:
             self._begin_chain(message.subject, seq)
         else:
-            newest = self._newest
+            newest = self.newest
             message.older_seq = chain.newest_seq
             if newest is not None and newest.seq == chain.newest_seq:
                 newest.newer_seq = seq
@@ -240,39 +158,28 @@ class MessageStore(Home):
                 self._link(chain.newest_seq, newer=seq)
             chain.newest_seq = seq
             chain.count += 1
-        self._newest = message
+        self.newest = message
 
     def _begin_chain(self, subject: Subject, seq: Seq) -> None:
-        number = self._free_numbers.pop() if self._free_numbers else len(self._chains)
+        number = self.free_numbers.pop() if self.free_numbers else len(self.chains)
         chain = SubjectChain(self, subject, number, seq)
-        if number == len(self._chains):
-            self._chains.append(chain)
+        if number == len(self.chains):
+            self.chains.append(chain)
         else:
-            self._chains[number] = chain
+            self.chains[number] = chain
         self.subjects.set(subject, chain)
 
     def _link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
         """Change who comes before or after ``seq`` on its subject."""
-        message = self._young.get(seq)
+        message = self.cached.get(seq)
         if message is None:
-            assert self._pages is not None, "who is not young is on the shelf"
-            self._pages.link(seq, older=older, newer=newer)
+            assert self.pages is not None, "a message that is not cached must be in the on-disk index"
+            self.pages.link(seq, older=older, newer=newer)
             return
         if older is not None:
             message.older_seq = older
         if newer is not None:
             message.newer_seq = newer
-
-    def load(self, messages: Iterator[StoredMessage], first_seq: Seq, last_seq: Seq, last_ts: Nanos | None) -> None:
-        """Fill an empty store from a snapshot."""
-        assert len(self) == 0
-        self.last_seq = 0
-        for message in messages:
-            self.pass_over(message.seq)
-            self.add(message)
-            self.make_room()
-        self.pass_over(last_seq + 1)
-        self.first_seq, self.last_ts = first_seq, last_ts
 
     def skip(self, ts: Nanos) -> Seq:
         """Consume a sequence without storing anything (STR-SEQ-002); return it."""
@@ -284,8 +191,8 @@ class MessageStore(Home):
 
     def pass_over(self, seq: Seq) -> None:
         """Let the next message be the one at ``seq``, which is beyond the last: gaps of an origin stay gaps."""
-        if seq - self.last_seq > LONG and len(self):
-            self._jumps.add(self.last_seq + 1, seq, self.first_seq)
+        if seq - self.last_seq > LONG_GAP and len(self):
+            self.gaps.add(self.last_seq + 1, seq, self.first_seq)
         self.last_seq = seq - 1
         if not len(self):
             self.first_seq = seq
@@ -293,14 +200,14 @@ class MessageStore(Home):
     def remove(self, message: StoredMessage, *, more: bool = False) -> None:
         """Remove a stored message; the first sequence moves on, but where ``more`` go and ``find_first`` follows."""
         seq = message.seq
-        young = self._young.pop(seq, None)
-        if young is not None:
-            self._unlink(message.subject, young.older_seq, young.newer_seq)
+        cached = self.cached.pop(seq, None)
+        if cached is not None:
+            self._unlink(message.subject, cached.older_seq, cached.newer_seq)
         else:
-            assert self._pages is not None, "who is not young is on the shelf"
-            row = self._pages.get(seq)
+            assert self.pages is not None, "a message that is not cached must be in the on-disk index"
+            row = self.pages.get(seq)
             assert row is not None, "only what is stored can be removed"
-            self._pages.remove(seq)
+            self.pages.remove(seq)
             self._release(row.place, row.size)
             self._unlink(message.subject, row.older, row.newer)
         self.bytes -= size_of(self.storage, message.subject, message.header_size, message.size)
@@ -316,7 +223,7 @@ class MessageStore(Home):
         assert chain is not None
         chain.count -= 1
         if chain.count == 0:
-            self._end_chain(chain)
+            self.end_chain(chain)
             return
         if older:
             self._link(older, newer=newer)
@@ -327,10 +234,11 @@ class MessageStore(Home):
         else:
             chain.newest_seq = older
 
-    def _end_chain(self, chain: SubjectChain) -> None:
+    def end_chain(self, chain: SubjectChain) -> None:
+        """Forget a subject that has no messages left, and make its number available again."""
         self.subjects.delete(chain.subject)
-        self._chains[chain.number] = None
-        self._free_numbers.append(chain.number)
+        self.chains[chain.number] = None
+        self.free_numbers.append(chain.number)
 
     def _release(self, place: int, size: int) -> None:
         if size and self.body_store is not None:
@@ -349,8 +257,8 @@ class MessageStore(Home):
         """
         self.finish_removals()
         count, self.tallies = len(self), []
-        if self._pages is not None and self.body_store is not None:
-            self._pages.clear()
+        if self.pages is not None and self.body_store is not None:
+            self.pages.clear()
             self.body_store.release_all()
         self._discard()
         self.bytes = 0
@@ -359,9 +267,9 @@ class MessageStore(Home):
         return count
 
     def _discard(self) -> None:
-        self.discarded.add(self._young, self.subjects)
-        self._young, self._newest, self.subjects = {}, None, SubjectTree()
-        self._chains, self._free_numbers = [None], []
+        self.discarded.add(self.cached, self.subjects)
+        self.cached, self.newest, self.subjects = {}, None, SubjectTree()
+        self.chains, self.free_numbers = [None], []
 
     def let_go(self) -> None:
         """Keep nothing in memory: nothing is asked any more, and garbage is collected seldom."""
@@ -369,48 +277,32 @@ class MessageStore(Home):
         self._discard()
 
     def finish_removals(self) -> None:
-        """Have all found at once that is still to be told of what was here: it is about to go."""
+        """Finish every ``MissingSeqs`` scan now, because the messages that it reads are about to be dropped."""
         for removals in self.removals:
             removals.finish()
 
-    # -- the body store ----------------------------------------------------------------------------------------------
+    # -- looking ------------------------------------------------------------------------------------------------
 
-    def make_room(self) -> None:
-        """Put older messages in the body store where there are more in memory than should be."""
-        self.is_crowded = False
-        if len(self._young) > _YOUNG_MAX or self._young_bytes > _YOUNG_BYTES_MAX:
-            self.settle_down(0 if self._young_bytes > _YOUNG_BYTES_MAX else _KEPT)
-
-    def settle_down(self, keep: int = 0) -> None:
-        """Put all but the newest ``keep`` messages in the body store."""
-        pages, body_store, young = self._pages, self.body_store, self._young
-        self._young_bytes = 0
-        if pages is None or body_store is None or len(young) <= keep:
-            return
-        leaving = list(islice(young.values(), len(young) - keep))
-        _put_down(body_store, leaving)
-        chain: SubjectChain | None = None
-        numbers: list[int] = []
-        for message in leaving:
-            if chain is None or chain.subject != message.subject:  # else as that of the one before
-                chain = self.subjects.get(message.subject)
-                assert chain is not None
-            numbers.append(chain.number)
-        pages.add_all(leaving, numbers)
-        self._young, self._newest = dict(islice(young.items(), len(leaving), None)), None
+    def get(self, seq: Seq) -> StoredMessage | None:
+        """Return the message at ``seq``."""
+        message = self.cached.get(seq)
+        if message is None and self.pages is not None and self.pages.count:
+            row = self.pages.get(seq)
+            return None if row is None else self._revive(seq, row)
+        return message
 
     def _revive(self, seq: Seq, row: IndexRow) -> StoredMessage:
-        """Return the message of ``row`` as if it had never left; its body is read when it is asked for."""
-        chain = self._chains[row.chain]
-        assert chain is not None, "a chain lives as long as its messages"
+        """Build the message for an index row.  Its body is read from disk on first access."""
+        chain = self.chains[row.chain]
+        assert chain is not None, "a subject chain exists as long as it has messages"
         message = StoredMessage(seq, row.ts, chain.subject, row.header_size, self if row.size else b"")
         message.size, message.place = row.size, row.place
         return message
 
     def read_body(self, message: StoredMessage) -> bytes:
         assert self.body_store is not None
-        place, pages = message.place, self._pages
-        if pages is not None and pages.has_moved:  # perhaps since the message was asked for
+        place, pages = message.place, self.pages
+        if pages is not None and pages.has_moved:  # Compaction may have moved the body since the message was built.
             row = pages.get(message.seq)
             place = place if row is None else row.place
         try:
@@ -419,127 +311,6 @@ class MessageStore(Home):
             if self.body_store.is_strict:
                 raise
             raise LostMessage(message.seq, str(error)) from error
-
-    def inside(self, segment: int) -> list[Seq]:
-        """Return the messages whose bodies are in a ``segment`` of the body store."""
-        pages = self._pages
-        if pages is None:
-            return []
-        return [seq for number in pages.around(segment) for seq in pages.inside(segment, number)]
-
-    def empty_segment(self, segment: int, start: Seq = 0, most: int = 1 << 60) -> Seq:
-        """Put what is in use of a ``segment`` of the body store somewhere else; what cannot be read stays there.
-
-        It may be done in parts: then return the ``start`` of the next one, 0 at the end.
-        """
-        pages, body_store = self._pages, self.body_store
-        assert pages is not None
-        assert body_store is not None
-        for number in pages.around(segment, start):
-            if most <= 0:
-                return max(number * ROWS, 1)
-            most -= _LOOK
-            for seq in pages.inside(segment, number):
-                if seq < start:
-                    continue
-                if most <= 0:
-                    return seq
-                most, row = most - 1, pages.get(seq)
-                assert row is not None, "a message that is moved stays"
-                try:
-                    data = body_store.read(row.place)
-                except LostBodyError:
-                    continue
-                body_store.release(row.place, row.size)
-                pages.move(seq, body_store.put(data))
-        return 0 if pages.forget_segment(segment, max(most // _LOOK, 1)) else max(pages.end, 1)
-
-    def save_index(self, most: int) -> bool:
-        """Write a part of what ``write_index`` would have to; tell whether much is left."""
-        if self._pages is not None and len(self._young) > _SETTLED:
-            self.settle_down(len(self._young) - _SETTLED)
-            return True
-        return self._pages is not None and self._pages.save(most)
-
-    def write_index(self, writer: Writer) -> None:
-        """Put everything in the body store, and append what finds it again there (``read_index``)."""
-        self.settle_down()
-        pages = self._pages
-        assert pages is not None, "an index points to a shelf"
-        writer.u64(self.first_seq)
-        writer.u64(self.last_seq)
-        writer.flag(self.first_ts is not None)
-        writer.i64(self.first_ts or 0)
-        writer.flag(self.last_ts is not None)
-        writer.i64(self.last_ts or 0)
-        writer.u64(self.bytes)
-        pages.write(writer)
-        chains = [chain for chain in self._chains if chain is not None]  # there may be a million
-        writer.u64(len(chains))
-        writer.column([len(chain.subject) for chain in chains])
-        writer.blob(b"".join([chain.subject for chain in chains]))
-        writer.column([chain.number for chain in chains])
-        writer.column([chain.count for chain in chains])
-        writer.column([chain.oldest_seq for chain in chains])
-        writer.column([chain.newest_seq for chain in chains])
-
-    def read_index(self, reader: Reader, *, has_columns: bool) -> None:
-        """Fill an empty store with what ``write_index`` wrote; before version 2 of an index it ``has_columns`` not."""
-        assert self._pages is not None, "an index points to a shelf"
-        self.first_seq, self.last_seq = reader.u64(), reader.u64()
-        has_first, first_ts, has_last, last_ts = reader.flag(), reader.i64(), reader.flag(), reader.i64()
-        self.first_ts, self.last_ts = first_ts if has_first else None, last_ts if has_last else None
-        self.bytes = reader.u64()
-        self._pages.read(reader, has_columns=has_columns)
-        if self._pages.count and self.last_seq - self._pages.end > LONG:
-            self._jumps.add(self._pages.end, self.last_seq + 1, self.first_seq)
-        chains: dict[int, SubjectChain] = {}
-        for subject, number, count, oldest_seq, newest_seq in (
-            _read_chains(reader) if has_columns else _old_chains(reader)
-        ):
-            chains[number] = chain = SubjectChain(self, subject, number, oldest_seq)
-            chain.count, chain.newest_seq = count, newest_seq
-            self.subjects.set(subject, chain)
-        self._chains = [chains.get(number) for number in range(max(chains, default=0) + 1)]
-        self._free_numbers = [number for number, chain in enumerate(self._chains) if chain is None and number]
-        self.lost = self._pages.drop_lost()
-        if self.lost:
-            self._count_anew(self._pages)
-
-    def _count_anew(self, pages: MessageIndex) -> None:
-        """Link, count and weigh what is left, where a part of the index is lost."""
-        chains, ahead, self.bytes = self._chains, dict[SubjectChain, Seq](), 0
-        for chain in chains:
-            if chain is not None:
-                chain.count = chain.oldest_seq = chain.newest_seq = 0
-        for seq, row in pages.all():
-            chain = chains[row.chain]
-            assert chain is not None, "a chain lives as long as its messages"
-            if row.older != chain.newest_seq:
-                pages.link(seq, older=chain.newest_seq)
-                if chain.count:
-                    pages.link(chain.newest_seq, newer=seq)
-            chain.oldest_seq = chain.oldest_seq or seq
-            chain.newest_seq, ahead[chain] = seq, row.newer
-            chain.count += 1
-            self.bytes += size_of(self.storage, chain.subject, row.header_size, row.size)
-        for chain, newer in ahead.items():
-            if newer:
-                pages.link(chain.newest_seq, newer=0)
-        for chain in chains:
-            if chain is not None and chain.count == 0:
-                self._end_chain(chain)
-        self.find_first()
-
-    # -- looking ------------------------------------------------------------------------------------------------
-
-    def get(self, seq: Seq) -> StoredMessage | None:
-        """Return the message at ``seq``."""
-        message = self._young.get(seq)
-        if message is None and self._pages is not None and self._pages.count:
-            row = self._pages.get(seq)
-            return None if row is None else self._revive(seq, row)
-        return message
 
     def must_get(self, seq: Seq) -> StoredMessage:
         """Return the message at ``seq``, which is there."""
@@ -559,10 +330,10 @@ class MessageStore(Home):
 
     def _neighbour(self, message: StoredMessage, *, newer: bool) -> Seq:
         """Return the sequence before or behind a message now; 0 where there is none, or it is gone itself."""
-        young = self._young.get(message.seq)
-        if young is not None:
-            return young.newer_seq if newer else young.older_seq
-        row = None if self._pages is None else self._pages.get(message.seq)
+        cached = self.cached.get(message.seq)
+        if cached is not None:
+            return cached.newer_seq if newer else cached.older_seq
+        row = None if self.pages is None else self.pages.get(message.seq)
         if row is None:
             return 0
         return row.newer if newer else row.older
@@ -573,71 +344,63 @@ class MessageStore(Home):
 
     def places(self) -> list[tuple[int, int]]:
         """Return all that is in use of the body store: where it is, and its size."""
-        return [] if self._pages is None else self._pages.places()
+        return [] if self.pages is None else self.pages.places()
 
     def messages(self) -> Iterator[StoredMessage]:
         """Yield the messages, oldest first."""
-        if self._pages is not None and self._pages.count:
-            for seq, row in self._pages.all():
+        if self.pages is not None and self.pages.count:
+            for seq, row in self.pages.all():
                 yield self._revive(seq, row)
-        yield from self._young.values()
-
-    def stored_in(self, number: int) -> list[Seq]:
-        """Return the sequences of all messages among the ``ROWS`` that begin with ``number`` times as many."""
-        start, pages = number * ROWS, self._pages
-        found = [] if pages is None else pages.stored_in(number)
-        if pages is None or start + ROWS > pages.end:
-            found += filter(self._young.__contains__, range(start, start + ROWS))
-        return found
+        yield from self.cached.values()
 
     def next_from(self, seq: Seq) -> StoredMessage | None:
         """Return the first message at or after ``seq``."""
         seq = max(seq, self.first_seq)
-        pages, young = self._pages, self._young
+        pages, cached = self.pages, self.cached
         if pages is not None and seq < pages.end:
             found = pages.next_from(seq) if pages.count else 0
             if found:
                 return self.get(found)
             seq = pages.end
         while seq <= self.last_seq:
-            message = young.get(seq)
+            message = cached.get(seq)
             if message is not None:
                 return message
-            seq = self._jumps.land(seq + 1)
+            seq = self.gaps.land(seq + 1)
         return None
 
     def next_wanted(self, seq: Seq, is_wanted: Callable[[Subject], bool]) -> StoredMessage | None:
         """Return the first message at or after ``seq`` whose subject is wanted; each subject is asked about once."""
-        if self._pages is not None and seq < self._pages.end:
+        if self.pages is not None and seq < self.pages.end:
             known, wanted = {0}, set[int]()
-            for first, numbers in self._pages.chains_from(seq):
+            for first, numbers in self.pages.chains_from(seq):
                 new = set(numbers) - known
                 known |= new
-                wanted |= {each for each in new if (chain := self._chains[each]) and is_wanted(chain.subject)}
+                wanted |= {each for each in new if (chain := self.chains[each]) and is_wanted(chain.subject)}
                 if not wanted.isdisjoint(numbers):
                     return self.must_get(first + [each in wanted for each in numbers].index(True))
-            seq = self._pages.end
+            seq = self.pages.end
         answers: dict[Subject, bool] = {}
         while seq <= self.last_seq:
             end = min(seq + ROWS, self.last_seq + 1)
-            for message in map(self._young.get, range(seq, end)):
+            for message in map(self.cached.get, range(seq, end)):
                 if message is not None:
                     if message.subject not in answers:
                         answers[message.subject] = is_wanted(message.subject)
                     if answers[message.subject]:
                         return message
-            seq = self._jumps.land(end)
+            seq = self.gaps.land(end)
         return None
 
     def between(self, start: Seq, end: Seq, is_wanted: Callable[[Subject], bool]) -> list[StoredMessage]:
         """Return the messages from ``start`` up to ``end`` whose subject is wanted."""
         found: list[StoredMessage] = []
-        if self._pages is not None and start < self._pages.end:
-            for seq, number in self._pages.chains_between(start, min(end, self._pages.end)):
-                chain = self._chains[number]
+        if self.pages is not None and start < self.pages.end:
+            for seq, number in self.pages.chains_between(start, min(end, self.pages.end)):
+                chain = self.chains[number]
                 if chain is not None and is_wanted(chain.subject):
                     found.append(self.must_get(seq))
-            start = self._pages.end
+            start = self.pages.end
         message = self.next_from(start)
         while message is not None and message.seq < end:
             if is_wanted(message.subject):
@@ -648,27 +411,15 @@ class MessageStore(Home):
     def chains_of(self, start: Seq, end: Seq) -> list[SubjectChain]:
         """Return the subject of each message from ``start`` up to ``end``, in their order."""
         found: list[SubjectChain] = []
-        if self._pages is not None and start < self._pages.end:
-            numbers = self._pages.chains_between(start, min(end, self._pages.end))
-            found = [chain for _, number in numbers if (chain := self._chains[number]) is not None]
-            start = self._pages.end
+        if self.pages is not None and start < self.pages.end:
+            numbers = self.pages.chains_between(start, min(end, self.pages.end))
+            found = [chain for _, number in numbers if (chain := self.chains[number]) is not None]
+            start = self.pages.end
         message = self.next_from(start)
         while message is not None and message.seq < end:
             found.append(self.subjects.values[message.subject])
             message = self.next_from(message.seq + 1)
         return found
-
-    def behind(self, start: Seq, count: int) -> Seq:
-        """Return a sequence such that about ``count`` messages are from ``start`` on and before it, never more."""
-        if self.num_deleted == 0:
-            return start + count
-        message = self.next_from(start)
-        if message is not None and self._pages is not None and message.seq < self._pages.end:  # one page is read
-            return min((message.seq // ROWS + 1) * ROWS, message.seq + count)
-        while message is not None and count > 1:
-            message = self.next_from(message.seq + 1)
-            count -= 1
-        return self.last_seq + 1 if message is None else message.seq + 1
 
     def count_from(self, seq: Seq, chains: list[SubjectChain] | None = None) -> int:
         """Return how many messages at or after ``seq`` there are, of all or of ``chains``, which none is twice in."""
@@ -678,8 +429,8 @@ class MessageStore(Home):
         if chains is None:
             if self.num_deleted == 0:
                 return self.last_seq - seq + 1
-            count = 0 if self._pages is None else self._pages.count_all_from(seq)
-            return count + len(self._young) - bisect_left(list(self._young), seq)
+            count = 0 if self.pages is None else self.pages.count_all_from(seq)
+            return count + len(self.cached) - bisect_left(list(self.cached), seq)
         count, parted = 0, list[SubjectChain]()
         for chain in chains:
             if chain.oldest_seq >= seq:
@@ -688,55 +439,33 @@ class MessageStore(Home):
                 parted.append(chain)
         return count + self._count_parted(seq, parted)
 
-    def count_on(self, tally: Tally) -> bool:
-        """Count a part of what ``tally`` is for; tell whether there is more."""
-        first, pages = self.next_from(tally.next), self._pages
-        start = tally.end if first is None else min(first.seq, tally.end)
-        end = min((start // ROWS + _COUNTED_PAGES) * ROWS, tally.end)
-        if pages is not None and start < pages.end:
-            end = min(end, pages.end)
-            tally.count += pages.count_between(start, end, tally.numbers)
-        else:
-            subjects = [each.subject for each in map(self._young.get, range(start, end)) if each is not None]
-            tally.count += sum(map(tally.subjects.__contains__, subjects))
-        tally.next = end
-        return end < tally.end
-
-    def take_tally(self, patterns: list[Subject], seq: Seq) -> Tally | None:
-        """Return, once, the count of what matches ``patterns`` from ``seq`` on, if there is one."""
-        for tally in self.tallies:
-            if tally.seq == seq and tally.patterns == patterns:
-                self.tallies = [other for other in self.tallies if other is not tally]
-                return tally
-        return None
-
     def _count_parted(self, seq: Seq, chains: list[SubjectChain]) -> int:
         """Return how many messages of ``chains``, some of which are before ``seq``, are not."""
-        pages, young, count = self._pages, self._young, 0
+        pages, cached, count = self.pages, self.cached, 0
         if pages is not None and pages.count and seq < pages.end and chains:
             count = pages.count_between(seq, pages.end, {chain.number for chain in chains})
             seq = pages.end
         if sum([chain.count for chain in chains]) > 2 * (self.last_seq - seq):  # to follow each subject costs more
             subjects = {chain.subject for chain in chains}
-            last = [young.get(each) for each in range(seq, self.last_seq + 1)]
+            last = [cached.get(each) for each in range(seq, self.last_seq + 1)]
             return count + sum([each is not None and each.subject in subjects for each in last])
         for chain in chains:
             count += self._count_back(seq, chain)
         return count
 
     def _count_back(self, seq: Seq, chain: SubjectChain) -> int:
-        """Return how many young messages of ``chain`` are at or after ``seq``, from the end that is closer."""
-        count, young = 0, self._young
-        if self._pages is None and seq - chain.oldest_seq < chain.newest_seq - seq:
-            message = young.get(chain.oldest_seq)
+        """Return how many cached messages of ``chain`` are at or after ``seq``, from the end that is closer."""
+        count, cached = 0, self.cached
+        if self.pages is None and seq - chain.oldest_seq < chain.newest_seq - seq:
+            message = cached.get(chain.oldest_seq)
             while message is not None and message.seq < seq:
                 count += 1
-                message = young.get(message.newer_seq)
+                message = cached.get(message.newer_seq)
             return chain.count - count
-        message = young.get(chain.newest_seq)
+        message = cached.get(chain.newest_seq)
         while message is not None and message.seq >= seq:
             count += 1
-            message = young.get(message.older_seq)
+            message = cached.get(message.older_seq)
         return count
 
     def check_invariants(self) -> None:
@@ -749,40 +478,4 @@ class MessageStore(Home):
         assert not messages or messages[0].seq == self.first_seq
         assert messages or self.first_seq == self.last_seq + 1 or self.last_seq == 0
         assert sum(chain.count for _, chain in self.subjects.items_matching(b">")) == len(messages)
-        assert self._pages is None or self.is_crowded or len(self._young) <= _YOUNG_MAX
-
-
-_Chain: TypeAlias = tuple[Subject, int, int, Seq, Seq]
-"""What an index says of a subject: itself, its number, how many messages it has, and the oldest and newest of them."""
-
-
-def _read_chains(reader: Reader) -> Iterator[_Chain]:
-    count = reader.count()
-    ends, subjects = list(accumulate(reader.column(count), initial=0)), reader.blob()
-    if ends[-1] != len(subjects):
-        raise CorruptData(f"subjects of {ends[-1]} bytes are announced, and have {len(subjects)}")
-    names = [subjects[begin:end] for begin, end in pairwise(ends)]
-    columns = [reader.column(count) for _ in range(4)]
-    return zip(names, *columns, strict=True)
-
-
-def _old_chains(reader: Reader) -> Iterator[_Chain]:
-    for _ in range(reader.count()):
-        yield reader.blob(), reader.u64(), reader.u64(), reader.u64(), reader.u64()
-
-
-def _put_down(body_store: BodyStore, messages: list[StoredMessage]) -> None:
-    """Have the bodies of ``messages`` in the body store: many are there with their entries, others come together."""
-    anew: list[StoredMessage] = []
-    for message in messages:
-        if message.size == 0:
-            message.place = 0
-        elif message.place > 0:
-            body_store.claim(message.place, message.size)
-        elif message.place:
-            message.place = body_store.put(message.body, -message.place)
-        else:
-            anew.append(message)
-    places = body_store.put_all([message.body for message in anew])
-    for message, place in zip(anew, places, strict=True):
-        message.place = place
+        assert self.pages is None or self.is_crowded or len(self.cached) <= CACHED_MAX

@@ -39,6 +39,7 @@ from refjs.stream.entries import (
     made_from,
 )
 from refjs.stream.expiry import INVALID, NO_TTL, Expiry
+from refjs.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
 from refjs.stream.schedules import Schedules
 from refjs.stream.search import common_beginning, last_matching
 from refjs.stream.sequence_limits import LAST_START, START_TOO_FAR
@@ -482,19 +483,29 @@ class Stream:
         return table.SEQUENCE_NOT_FOUND.filled(seq)
 
     def _configure(self, entry: Configure) -> Outcome:
-        """Prune in nats-server's order: the stream's limits, those of each subject, age (STR-UPD-007)."""
-        before, limit = len(self.store), self.config.max_msgs_per_subject
+        """Put a new configuration in force, and remove the messages that exceed its limits (STR-UPD-007)."""
+        before, old = len(self.store), self.config
         self.window.forget(entry.stamp)
         self.config = decode_stream_config(entry.config)
         self.takes_any = _takes_any(self.config)
         self.window.window = self.config.duplicate_window
         if self.config.allow_msg_ttl:
             self.expiry.allow()
-        self._enforce_stream_limits()
-        if self.config.max_msgs_per_subject > 0 and not 0 < limit <= self.config.max_msgs_per_subject:
-            self._enforce_subject_limits()
-        self._expire(entry.stamp)
+        for limit in ENFORCEMENT_ORDER:
+            if is_enforced(limit, old, self.config):
+                self._enforce(limit, entry.stamp)
         return Removed(before - len(self.store))
+
+    def _enforce(self, limit: Limit, stamp: Nanos) -> None:
+        match limit:
+            case Limit.SIZE:
+                self._enforce_stream_limits()
+            case Limit.PER_SUBJECT:
+                self._enforce_subject_limits()
+            case Limit.AGE:
+                self._expire(stamp)
+            case _:
+                assert_never(limit)
 
     def remove(self, seq: Seq) -> None:
         """Remove the message at ``seq``, where there is one: every consumer that wanted it has it (STR-RET)."""

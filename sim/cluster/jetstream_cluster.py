@@ -131,7 +131,7 @@ class _Machine(Machine[NodeEvent]):
         profile = self._cluster.profiles[me]
         options = self.configuration.options(me)
         options.cluster_name = "sim"
-        options.in_parts = self._cluster.as_served
+        options.incremental = self._cluster.as_served
         self.joins = self.joins or (self._cluster.has_grown and not self._server.disk.list(""))
         quicker = self._cluster.quicker
         cluster = ClusterOptions(
@@ -233,6 +233,8 @@ class _Machine(Machine[NodeEvent]):
         if self.node is None:
             return
         self.node.check_invariants()
+        for group in self.node.groups():
+            _finish_counts(self.node, group)
         self._read_disk(self.node)
         for group, state in _states(self.node):
             if state is not None:
@@ -315,6 +317,7 @@ class _Machine(Machine[NodeEvent]):
                 state = _state_of(jetstream, group.name)
                 if state is not None:
                     witness.sum_up(seen, group.raft, sha256(_written(state)).hexdigest())
+                    _finish_counts(node, group)
                     auditor.look(self._server.name, group.name, seen.applied, state)
             elif seen.applied >= auditor.due.get(group.name, 0) and jetstream is not None:
                 host = jetstream.host_of(group.name)
@@ -382,6 +385,14 @@ def _states(node: Node) -> list[tuple[Group, JetStream | Replica | None]]:
     jetstream = node.broker.jetstream
     assert jetstream is not None
     return [(each, _state_of(jetstream, each.name)) for each in node.groups() if each.health <= ReplicaHealth.FENCED]
+
+
+def _finish_counts(node: Node, group: Group) -> None:
+    """Finish a follower's incremental counts, because the auditor compares ``num_pending`` between servers."""
+    jetstream = node.broker.jetstream
+    host = None if jetstream is None else jetstream.host_of(group.name)
+    if host is not None:
+        host.replica.finish_counts()
 
 
 def _how_far(raft: Raft) -> tuple[int, int]:

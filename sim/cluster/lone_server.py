@@ -55,7 +55,9 @@ _FIRST_AUDIT: Final = 16
 class _Machine(Machine[Event]):
     """Runs a broker on the server."""
 
-    def __init__(self, server: Server[Event], rng: Rng, auditor: Auditor, *, sync_always: bool, in_parts: bool) -> None:
+    def __init__(
+        self, server: Server[Event], rng: Rng, auditor: Auditor, *, sync_always: bool, incremental: bool
+    ) -> None:
         self._auditor = auditor
         self._lagged = 0
         self._steps = 0
@@ -63,7 +65,7 @@ class _Machine(Machine[Event]):
         self._told: dict[str, Promises] = {}
         """Where each stream had come to when it was last looked at."""
         self._sync_always = sync_always
-        self._in_parts = in_parts
+        self._incremental = incremental
         self.port = Port(server)
         self.configuration = Configuration()
         self._store = Store(server.name, server.disk, self.configuration.keys)
@@ -77,7 +79,7 @@ class _Machine(Machine[Event]):
         self.port.without_power = False
         self._steps, self._told = 0, {}
         options = self.configuration.options(self._server.name)
-        options.sync_always, options.in_parts = self._sync_always, self._in_parts
+        options.sync_always, options.incremental = self._sync_always, self._incremental
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
 
     def step(self, event: Event, now: Nanos) -> None:
@@ -93,7 +95,7 @@ class _Machine(Machine[Event]):
         self._steps += 1
         if self._sync_always and disk.is_sound and not disk.is_lax and not disk.full:
             self._hold_to_answers(effects, settled)
-        for host in self.hosts() if self._in_parts and disk.is_sound else []:
+        for host in self.hosts() if self._incremental and disk.is_sound else []:
             self._auditor.step(self._server.name, host.assignment.group, host.replica)
         if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
             self.read_disk()
@@ -175,14 +177,14 @@ class LoneServer(Served):
         actions: tuple[Action, ...],
         *,
         sync_always: bool = True,
-        in_parts: bool = False,
+        incremental: bool = False,
     ) -> None:
         super().__init__(world, network, history, setup, actions)
         (name,) = setup.server_names
         rng = world.stream(f"server {name}")
         self._server: Server[Event] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, rng.split()))
         self._auditor = Auditor(history)
-        self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always, in_parts=in_parts)
+        self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always, incremental=incremental)
         self._machine.give_up = self._restart
         self._server.install(self._machine)
         if setup.profile:

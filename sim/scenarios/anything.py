@@ -247,5 +247,5 @@ def _alone_or_not(
     """
     in_memory = any(isinstance(each, AddStream) and each.config.get("storage") == "memory" for each in actions)
     if setup.servers == 1 and not in_memory:
-        return LoneServer(world, network, history, setup, actions, in_parts=as_served)
+        return LoneServer(world, network, history, setup, actions, incremental=as_served)
     return JetStreamCluster(world, network, history, setup, actions, as_served=as_served)

@@ -17,8 +17,9 @@ from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.codec import Reader, Writer, digest
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
+from refjs.stream import paging
 from refjs.stream.entries import Configure, DeleteMessage, Expire, Publish, Purge, PurgeRange, StreamEntry
-from refjs.stream.missing import MissingSeqs
+from refjs.stream.incremental import MissingSeqs
 from refjs.stream.search import count_from, last_matching, next_matching
 from refjs.stream.snapshot import fork, read_stream, write_stream
 from refjs.stream.stream import Stream
@@ -88,9 +89,9 @@ class StreamIsAList(RuleBasedStateMachine):
         return verdict
 
     @rule(keep=st.integers(0, 3))
-    def settle_down(self, keep: int) -> None:
+    def spill_to_disk(self, keep: int) -> None:
         """Put messages of the twin on its shelf: nobody can tell."""
-        self.twin.store.settle_down(keep)
+        paging.spill_to_disk(self.twin.store, keep)
 
     @rule(data=st.data())
     def publish(self, data: st.DataObject) -> None:

@@ -15,7 +15,7 @@ from typing import Any, Final
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 from refjs.engine.options import BrokerOptions
-from refjs.jetstream.streams.sweep import FEW
+from refjs.jetstream.streams.incremental import FEW
 from refjs.server.machine.encryption import AES, ConfiguredKeys
 from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.memory import MemoryDisk
@@ -41,7 +41,7 @@ def keys_of(kind: str) -> Keyring:
 
 def lone(disk: MemoryDisk, kind: str, now: Nanos = EPOCH) -> Ask:
     """Start a server that is alone on ``disk``, and return how it is asked."""
-    server = VirtualServer(BrokerOptions(server_name="n1", in_parts=True), now=now, disk=disk, keys=keys_of(kind))
+    server = VirtualServer(BrokerOptions(server_name="n1", incremental=True), now=now, disk=disk, keys=keys_of(kind))
     client = server.connect()
     client.send(wire.connect(b'{"verbose":false,"headers":true}') + wire.sub(b"answer", b"1"))
     client.receive()

@@ -26,6 +26,11 @@ from tests.tools.mutant_runs import BUILD, Outcome, Runner
 CENTRAL: Final = (
     "refjs.stream.stream",
     "refjs.stream.store",
+    "refjs.stream.paging",
+    "refjs.stream.compaction",
+    "refjs.stream.gaps",
+    "refjs.stream.incremental",
+    "refjs.stream.encoded_ids",
     "refjs.stream.duplicate_window",
     "refjs.stream.expiry",
     "refjs.consumer.consumer",

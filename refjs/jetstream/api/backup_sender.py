@@ -52,7 +52,7 @@ class BackupSender(Worker):
         window = min(request.window_size, _WINDOW_MAX) if request.window_size > 0 else _WINDOW
         self._slots = max(window // self._chunk, 1)
         self._sent = 0
-        self._per_turn = _PART if engine.options.in_parts else _PER_TURN
+        self._per_turn = _PART if engine.incremental else _PER_TURN
         self._content = BackupWriter(
             host.replica, host.replica.stream.state(), engine.now, consumers=not request.no_consumers
         )
@@ -88,7 +88,7 @@ class BackupSender(Worker):
 
     def _acknowledged(self, _message: Message) -> bool:
         self._slots += 1
-        if self._engine.options.in_parts:  # one part a turn, however many are acknowledged in it
+        if self._engine.incremental:  # one part a turn, however many are acknowledged in it
             self._engine.timers.set(self._alarm, self._engine.now + 1)
         else:
             self._engine.timers.set(self._alarm, None)

@@ -26,7 +26,7 @@ from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.jetstream.streams import stream_identity
-from refjs.jetstream.streams.count_ahead import count_ahead
+from refjs.jetstream.streams.incremental import count_ahead
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.entries import CreateConsumer, ForConsumer
 from refjs.replica.outcomes import GroupOutcome

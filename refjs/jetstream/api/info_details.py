@@ -11,8 +11,8 @@ from typing import Final, final
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Alarm
 from refjs.jetstream.api.subject_counts import SubjectCounts
+from refjs.stream.incremental import MissingSeqs
 from refjs.stream.message_index import ROWS
-from refjs.stream.missing import MissingSeqs
 from refjs.types.json_text import counts_map
 from refjs.types.units import Nanos, Subject
 
@@ -46,7 +46,7 @@ class InfoDetails:
         """Write some parts, and leave others for later."""
         while (cost := next(self._parts, None)) is not None:
             self._spent += cost
-            if self._spent >= _AT_ONCE and self._engine.options.in_parts:
+            if self._spent >= _AT_ONCE and self._engine.incremental:
                 self._spent = 0
                 self._engine.timers.set(self._alarm, self._engine.now + 1)
                 return

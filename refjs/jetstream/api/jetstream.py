@@ -245,6 +245,7 @@ class JetStream(AccountWatcher):
                     self._remove(RemoveStream(known.account, known.name))
         for known in [each for each in self._dormant.values() if each.group not in wanted]:
             self._delete_dormant(known)
+        # A sleeping host has no dormant assignment if ``_take_up`` skipped it because of an unreadable disk.
         for group in [group for group in self._asleep if group not in wanted]:
             self._asleep.pop(group).delete()
         self._engine.logs.drop_deleted(set(wanted))
@@ -381,7 +382,10 @@ class JetStream(AccountWatcher):
         return None
 
     def _take_up(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
-        """Keep a replica where this server is to; one that it has from before is opened, to see whether it may go."""
+        """Host a replica if the assignment names this server, or if the disk has one from an earlier revision.
+
+        An earlier replica is opened before it is removed, because its log may show that the assignment is out of date.
+        """
         logs = self._engine.logs
         if logs.keeps(assignment) or logs.has_kept(assignment):
             self._host(streams, assignment, config)

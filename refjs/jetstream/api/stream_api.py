@@ -27,13 +27,13 @@ from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.api.subject_counts import SubjectCounts
+from refjs.jetstream.streams.incremental import purge
 from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.jetstream.streams.sweep import purge
 from refjs.replica.metadata_entries import AssignStream, MetaEntry, ReassignStream, RemoveStream
 from refjs.replica.outcomes import GroupOutcome
 from refjs.stream import config as rules
 from refjs.stream.entries import DeleteMessage, Purge, Refused, Removed
-from refjs.stream.missing import MissingSeqs
+from refjs.stream.incremental import MissingSeqs
 from refjs.stream.origin_rules import check_filters
 from refjs.stream.search import select
 from refjs.types.config import ConsumerLimits, StreamConfig

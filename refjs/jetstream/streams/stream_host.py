@@ -26,12 +26,12 @@ from refjs.jetstream.streams.atomic_batches import AtomicBatches
 from refjs.jetstream.streams.direct_get import DirectGet, read_directly
 from refjs.jetstream.streams.fast_batches import FastBatches
 from refjs.jetstream.streams.group_restore import GroupRestore, begin_restore
+from refjs.jetstream.streams.incremental import SweptStream, delete_consumer, expiry_step, prepare_update
 from refjs.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.jetstream.streams.pending_answers import PendingAnswers
 from refjs.jetstream.streams.scheduler import Scheduler
 from refjs.jetstream.streams.sources import Sources
 from refjs.jetstream.streams.subject_mapping import map_subjects
-from refjs.jetstream.streams.sweep import SweptStream, delete_consumer, make_room, part_of_time
 from refjs.replica.entries import (
     Adopt,
     CreateConsumer,
@@ -50,7 +50,7 @@ from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, Judg
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.disk import DiskError
 from refjs.storage.log import Log
-from refjs.stream import copying, counter
+from refjs.stream import copying, counter, paging
 from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import (
     Configure,
@@ -146,11 +146,11 @@ class StreamHost(SweptStream):
                 self._pending_answers.settle(leading=False)
         if self._is_count_stuck:
             self._is_count_stuck = False
-            self.replica.late_counts.finish(self.replica.stream.store)
+            self.replica.finish_counts()
         self.drain()
         if self.log.leads() and not self.leading:
             self.replica.late_counts.are_allowed = False
-            self.replica.late_counts.finish(self.replica.stream.store)
+            self.replica.finish_counts()
             self.leading = True
             self.restoring = begin_restore(self.engine, self.account, self.quota, self)
             if self.restoring is None:
@@ -185,7 +185,7 @@ class StreamHost(SweptStream):
     def _keep_up(self) -> None:
         """Bring the group to the revision that the metadata has."""
         if self.replica.revision < self.assignment.revision:
-            make_room(self, decode_stream_config(self.assignment.config), self._adopt)
+            prepare_update(self, decode_stream_config(self.assignment.config), self._adopt)
         else:
             self._pending_answers.settle(leading=self.leading)
 
@@ -377,7 +377,7 @@ class StreamHost(SweptStream):
     def _ring(self, now: Nanos) -> None:
         """Propose that time has passed."""
         self._expiring = True
-        until = part_of_time(self, now)
+        until = expiry_step(self, now)
         self._expired_at = now if until == now else now + 1 - _EXPIRY_PACE  # the rest goes as soon as others had a turn
         leaves_markers = self.replica.stream.config.subject_delete_marker_ttl > 0  # which have the entry's time
         self.propose(Expire(self.stamp() if leaves_markers else until))
@@ -424,7 +424,7 @@ class StreamHost(SweptStream):
         if self.leading and not self.log.leads():
             self.stop_serving()
         if not self.leading:
-            self.replica.late_counts.are_allowed = self.engine.options.in_parts
+            self.replica.late_counts.are_allowed = self.engine.incremental
             if not self.log.hands_over():
                 self._acks.forget()
         while committed:
@@ -453,15 +453,15 @@ class StreamHost(SweptStream):
         assert self.leading or not (self._expiring or self._answers or self.pending_changes.busy() or self.consumers)
 
     def is_counting(self) -> bool:
-        """Tell whether what waits for a consumer is being counted in parts, which a state would have done at once."""
+        """Return whether ``num_pending`` is being computed incrementally.  A checkpoint would finish it in one step."""
         return self._counting.deadline is not None
 
     def _count_on(self, now: Nanos) -> None:
-        """Count a part of what waits for the consumers of a replica that does not lead."""
+        """Advance a follower's incremental count of ``num_pending`` by one step."""
         late = self.replica.late_counts
         try:
             if late.tallies:
-                late.go_on(self.replica.stream.store)
+                late.step(self.replica.stream.store)
         except LostBodyError:
             self._is_count_stuck = True
             return
@@ -474,7 +474,7 @@ class StreamHost(SweptStream):
     def _make_room(self, _now: Nanos) -> None:
         """Let the store write older messages elsewhere, once the answers are out and the sync of new ones has begun."""
         try:
-            self.replica.stream.store.make_room()
+            paging.make_room(self.replica.stream.store)
         except DiskError as error:
             self.engine.hooks.lose_disk(error)
 

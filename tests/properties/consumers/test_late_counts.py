@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import cache
 from typing import Final
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -12,7 +13,7 @@ from refjs.consumer.entries import Deliver, Reset
 from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupEntry
 from refjs.replica.replica import Replica
 from refjs.stream.entries import DeleteMessage, Publish, Purge
-from refjs.stream.search import next_matching
+from refjs.stream.search import begin_tally, next_matching
 from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, StorageKind, StreamConfig
 from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
@@ -75,6 +76,44 @@ def test_late_counts_come_to_the_same_state(steps: list[GroupEntry | str]) -> No
             at_once.apply(entry)
             late.apply(entry)
         elif late.late_counts.tallies:
-            late.late_counts.go_on(late.stream.store)
+            late.late_counts.step(late.stream.store)
 
     assert late.digest() == at_once.digest()
+    late.check_invariants()
+    late.finish_counts()
+    assert late.digest() == at_once.digest()
+
+
+def _progress(replica: Replica) -> object:
+    """Return everything that finishing a count, or using up a tally, would change."""
+    tallies = [*replica.late_counts.tallies.values(), *replica.stream.store.tallies]
+    return [each.num_pending for each in replica.consumers.values()], [(each.next, each.count) for each in tallies]
+
+
+@pytest.mark.parametrize("method", ["snapshot", "outline", "digest", "fork", "check_invariants"])
+def test_inspecting_a_replica_does_not_change_it(method: str) -> None:
+    """An unfinished count stays unfinished, even while ``num_pending`` is negative, and no tally is used up."""
+    replica = Replica.restore(_snapshot(), DEFAULT)
+    replica.late_counts.are_allowed = True
+    replica.apply(_create("a.*"))
+    replica.apply(_delivery(replica))
+    consumer = replica.consumers["C"]
+    for seq in (3 * _STEP, consumer.next_seq):  # These are the starts of the counts that an inspection makes.
+        begin_tally(replica.stream.store, consumer.filters, seq)
+    assert consumer.num_pending == -1
+    before = _progress(replica)
+
+    getattr(replica, method)()
+
+    assert _progress(replica) == before
+
+
+def test_invariants_are_checked_during_a_count() -> None:
+    """A wrong ``num_pending`` is a violation even if the count is unfinished."""
+    replica = Replica.restore(_snapshot(), DEFAULT)
+    replica.late_counts.are_allowed = True
+    replica.apply(_create("a.*"))
+    replica.consumers["C"].num_pending += 1
+
+    with pytest.raises(AssertionError):
+        replica.check_invariants()

@@ -13,6 +13,7 @@ from refjs.storage.body_store import SEGMENT_SHIFT
 from refjs.storage.codec import Reader, Writer
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
+from refjs.stream import compaction, incremental, paging
 from refjs.stream.message_index import ROWS
 from refjs.stream.search import begin_tally, count_from
 from refjs.stream.store import MessageStore, stored_size
@@ -92,21 +93,21 @@ class Stores:
 
     def settle(self) -> None:
         """Put messages on the disk, and give up files of which little is in use."""
-        self.store.settle_down(self.rng.choice([0, 2, 500]))
+        paging.spill_to_disk(self.store, self.rng.choice([0, 2, 500]))
         if self.bodies is not None:
             self.segments.roll(b"")
             sparse = self.segments.usage.sparse()
             if sparse:
-                self.store.empty_segment(sparse)
+                compaction.empty_segment(self.store, sparse)
             self.segments.clean()
 
     def start_again(self) -> None:
         """Go on with what is on the disk."""
         if self.bodies is not None:
             writer = Writer()
-            self.store.write_index(writer)
+            paging.write_index(self.store, writer)
             self.store = MessageStore(self.kind, 0, self.bodies)
-            self.store.read_index(Reader(writer.done()), has_columns=True)
+            paging.read_index(self.store, Reader(writer.done()), has_columns=True)
             assert self.store.lost == []
 
     def agree(self) -> None:
@@ -114,7 +115,7 @@ class Stores:
         store, held = self.store, self.held
         seqs = sorted(held)
         pages = sorted({seq // ROWS for seq in seqs})
-        assert [seq for number in pages for seq in store.stored_in(number)] == seqs
+        assert [seq for number in pages for seq in incremental.stored_in(store, number)] == seqs
         assert (len(store), store.last_seq, store.last_ts) == (len(seqs), self.last, self.last_ts)
         assert store.first_seq == (seqs[0] if seqs else self.last + 1)
         assert store.first_ts == (held[seqs[0]].ts if seqs else None)
@@ -160,7 +161,7 @@ class Stores:
         chains = [chain for subject in sorted(wanted) if (chain := store.subjects.get(subject)) is not None]
         assert store.count_from(start, chains) == len([seq for seq in behind if subjects[seq] in wanted])
         count = self.rng.choice([1, 50, 2_000])
-        following = store.behind(start, count)
+        following = incremental.end_of_step(store, start, count)
         part = [seq for seq in behind if seq < following]
         assert len(part) <= count
         assert part or not behind or start < seqs[0]
@@ -188,17 +189,17 @@ def test_a_lost_part_of_the_index_costs_its_messages_alone(seed: int) -> None:
     while len(run.held) < 3_000:
         run.append()
     writer = Writer()
-    run.store.write_index(writer)
+    paging.write_index(run.store, writer)
     run.segments.flush()
-    assert run.store._pages is not None
-    pages = run.store._pages._pages
+    assert run.store.pages is not None
+    pages = run.store.pages._pages
     lost = sorted(run.rng.sample([*pages], 2))
     for number in lost:
         for place in (pages[number].place, pages[number].twin):
             name, at = run.segments.name(place >> SEGMENT_SHIFT), (place & ((1 << SEGMENT_SHIFT) - 1)) + 30
             run.disk.overwrite(name, at, bytes([run.disk.read(name)[at] ^ 1]))
     run.store = MessageStore(run.kind, 0, run.bodies)
-    run.store.read_index(Reader(writer.done()), has_columns=True)
+    paging.read_index(run.store, Reader(writer.done()), has_columns=True)
     assert run.store.lost == [number * 1024 for number in lost]
     run.held = {seq: kept for seq, kept in run.held.items() if seq // 1024 not in lost}
     for step in (run.agree, run.append, run.agree, run.remove, run.agree):
@@ -218,7 +219,7 @@ def test_what_is_counted_ahead_is_what_is_there_in_the_end(seed: int, kind: Stor
     tally = begin_tally(run.store, patterns, seq)
     changes = [run.append, run.append, run.remove, run.settle, run.skip]
     for _ in range(run.rng.randint(0, 6)):
-        run.store.count_on(tally)
+        tally.step(run.store)
         run.rng.choice([*changes, run.clear] if seed % 4 == 3 else changes)()
     wanted = [
         each for each, kept in run.held.items() if each >= seq and any(matches(p, kept.subject) for p in patterns)
@@ -251,11 +252,11 @@ def test_a_store_on_disk_keeps_few_messages_in_memory(size: int, left: int) -> N
     for _ in range(9_000):
         run.store.append(b"a", 0, bytes(size), 1)
         if run.store.is_crowded:
-            run.store.make_room()
-        assert len(run.store._young) <= left
+            paging.make_room(run.store)
+        assert len(run.store.cached) <= left
     assert len(run.store) == 9_000
     run.store.let_go()
-    assert (run.store.is_gone, len(run.store._young), len(run.store.subjects)) == (True, 0, 0)
+    assert (run.store.is_gone, len(run.store.cached), len(run.store.subjects)) == (True, 0, 0)
 
 
 def test_a_file_that_was_emptied_goes() -> None:
@@ -263,12 +264,12 @@ def test_a_file_that_was_emptied_goes() -> None:
     run = Stores(Random(1), StorageKind.FILE)
     while len(run.held) < 3_000:
         run.append()
-    run.store.write_index(Writer())
+    paging.write_index(run.store, Writer())
     run.segments.roll(b"")
-    while run.store.empty_segment(1, most=500):
+    while compaction.empty_segment(run.store, 1, most=500):
         pass
     for _ in range(3):
-        run.store.write_index(Writer())
+        paging.write_index(run.store, Writer())
         run.segments.roll(b"")
         run.segments.clean()
     assert run.segments.name(1) not in run.disk.list("s/")
@@ -280,7 +281,7 @@ def test_a_file_goes_with_the_last_of_its_messages() -> None:
     run = Stores(Random(1), StorageKind.FILE)
     for _ in range(3):
         run.append()
-    run.store.settle_down()
+    paging.spill_to_disk(run.store)
     for seq in run.held:
         run.store.remove(run.store.must_get(seq))
     for _ in range(3):

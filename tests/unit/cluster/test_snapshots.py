@@ -10,6 +10,7 @@ import pytest
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.replica.replica import Replica
 from refjs.storage.memory import MemoryDisk
+from refjs.stream import paging
 from refjs.stream.entries import DeleteMessage, Publish
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.profile import DEFAULT
@@ -73,7 +74,7 @@ def _filled(bodies: GroupBodies, first: bytes = b"x") -> Replica:
     replica = Replica(StreamConfig(name="S", subjects=["s"], storage=StorageKind.FILE), 0, DEFAULT, bodies)
     for number in range(_MANY):
         replica.apply(Publish(b"s", 0, b"x" * 64 if number else first, 1))
-        replica.stream.store.make_room()
+        paging.make_room(replica.stream.store)
     bodies.save(replica)
     for seq in range(1, _MANY):
         if seq % 10 != 1:

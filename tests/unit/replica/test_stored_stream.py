@@ -14,6 +14,7 @@ from refjs.replica.stream_log import StreamLog
 from refjs.storage.disk import Disk
 from refjs.storage.log import DurableLog
 from refjs.storage.memory import MemoryDisk
+from refjs.stream import paging
 from refjs.stream.entries import DeleteMessage, Publish, Purge
 from refjs.testing.virtual import VirtualServer
 from refjs.types.config import AckPolicy, ConsumerConfig, StreamConfig
@@ -251,7 +252,7 @@ def test_a_crash_while_a_segment_is_emptied_loses_nothing() -> None:
         publish(log, number)
     log.flush()
     log.checkpoint()
-    log.replica.stream.store.settle_down()
+    paging.spill_to_disk(log.replica.stream.store)
     log.propose(Purge(b"", 0, 250))
     apply(log)
     sparse = disk.list(HOME)[0]

@@ -22,7 +22,7 @@ _SUBJECTS: Final = 10
 @pytest.mark.parametrize("storage", ["memory", "file"])
 def test_a_consumer_in_the_middle_of_a_large_stream_lets_others_be_served(storage: str) -> None:
     """Its answer comes some turns later, and counts neither what went in between nor leaves out what came."""
-    server = VirtualServer(BrokerOptions(in_parts=True), disk=MemoryDisk())
+    server = VirtualServer(BrokerOptions(incremental=True), disk=MemoryDisk())
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "storage": storage})
     for start in range(0, _MANY, 1000):

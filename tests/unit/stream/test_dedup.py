@@ -92,3 +92,13 @@ def test_what_was_written_is_not_encoded_again() -> None:
     between = process_time()
     assert written(window) == first
     assert process_time() - between < (between - began) / 5
+
+
+def test_an_id_that_expired_and_returned_is_encoded_again() -> None:
+    """The cached encoding of an ID is not used for a later message with the same ID."""
+    window = DuplicateWindow(10)
+    window.remember(b"id", 1, 100)
+    written(window)
+    window.forget(110)
+    window.remember(b"id", 2, 110)
+    assert DuplicateWindow.read(Reader(written(window))).find(b"id", 110) == 2

@@ -9,7 +9,7 @@ import pytest
 
 from refjs.engine.options import BrokerOptions
 from refjs.storage.memory import MemoryDisk
-from refjs.stream.missing import MissingSeqs
+from refjs.stream.incremental import MissingSeqs
 from refjs.stream.store import MessageStore
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from refjs.types.config import StorageKind
@@ -27,7 +27,7 @@ _DELETED: Final = [each + 1 for each in range(_MANY) if each % _SUBJECTS == 3 or
 
 def _filled(storage: str) -> tuple[VirtualServer, VirtualClient]:
     """Return a server with a stream that lacks one message in ten, and a long row of them."""
-    server = VirtualServer(BrokerOptions(in_parts=True), disk=MemoryDisk())
+    server = VirtualServer(BrokerOptions(incremental=True), disk=MemoryDisk())
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "storage": storage})
     for start in range(0, _MANY, 1000):

@@ -6,10 +6,11 @@ from itertools import chain
 
 import pytest
 
-from refjs.stream.missing import MissingSeqs
+from refjs.stream.gaps import SequenceGaps
+from refjs.stream.incremental import MissingSeqs
 from refjs.stream.search import count_from, seq_at
 from refjs.stream.snapshot import fork
-from refjs.stream.store import MessageStore, SequenceGaps
+from refjs.stream.store import MessageStore
 from refjs.stream.stream import Stream
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.profile import DEFAULT

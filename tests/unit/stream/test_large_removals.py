@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from refjs.engine.options import BrokerOptions
-from refjs.jetstream.streams.sweep import FEW
+from refjs.jetstream.streams.incremental import FEW
 from refjs.storage.memory import MemoryDisk
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from refjs.types.units import MILLISECOND, SECOND
@@ -21,7 +21,7 @@ _SUBJECTS: Final = 10
 
 
 def _filled(storage: str, **config: object) -> tuple[VirtualServer, VirtualClient]:
-    server = VirtualServer(BrokerOptions(in_parts=True), disk=MemoryDisk())
+    server = VirtualServer(BrokerOptions(incremental=True), disk=MemoryDisk())
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "storage": storage, **config})
     ask(client, "CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
@@ -197,3 +197,26 @@ def test_a_part_is_short_where_all_of_it_goes(storage: str) -> None:
     seen, _ = _watch(server, client, "PURGE", {"seq": 3001})
     assert max(before - after for before, after in pairwise([_MANY, *seen])) <= 200
     assert _state(client)["first_seq"] == 3001
+
+
+@pytest.mark.req("STR-UPD-007")
+@pytest.mark.parametrize(
+    ("options", "has_steps"),
+    [(BrokerOptions(), False), (BrokerOptions(incremental=True), True), (BrokerOptions(in_parts=True), True)],
+)
+def test_steps_enforce_limits_in_the_same_order_as_one_entry(options: BrokerOptions, *, has_steps: bool) -> None:
+    """``max_msgs`` removes the old subject entirely.  The per-subject limit, applied first, would have kept some."""
+    server = VirtualServer(options)
+    client = connect(server)
+    config = {"name": "S", "subjects": ["s.*"], "storage": "memory"}
+    ask(client, "STREAM.CREATE.S", config)
+    ask(client, "CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
+    many = FEW + 100
+    client.send(wire.pub(b"s.old", b"") * many + wire.pub(b"s.new", b"") * many)
+
+    seen, _ = _watch(server, client, "UPDATE", {**config, "max_msgs": many, "max_msgs_per_subject": 10})
+
+    assert (len(seen) > 1) == has_steps
+    state = ask(client, "STREAM.INFO.S", {"subjects_filter": ">"})["state"]
+    assert isinstance(state, dict)
+    assert state["subjects"] == {"s.new": 10}

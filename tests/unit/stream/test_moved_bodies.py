@@ -6,6 +6,7 @@ from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.codec import Writer
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
+from refjs.stream import compaction, paging
 from refjs.stream.message_index import ROWS
 from refjs.stream.store import MessageStore
 from refjs.types.config import StorageKind
@@ -27,15 +28,15 @@ def test_a_segment_is_emptied_in_parts() -> None:
         if number % ROWS:
             store.remove(store.must_get(number))
         if store.is_crowded:
-            store.make_room()
-    store.settle_down()
+            paging.make_room(store)
+    paging.spill_to_disk(store)
     left = [message.seq for message in store.messages()]
     segments.roll(b"")
-    start, parts = store.empty_segment(1, 0, 256), 1
+    start, parts = compaction.empty_segment(store, 1, 0, 256), 1
     while start:
-        start, parts = store.empty_segment(1, start, 256), parts + 1
+        start, parts = compaction.empty_segment(store, 1, start, 256), parts + 1
     assert parts > 100 * 16 // 256
-    store.write_index(Writer())  # the pages themselves were there, too
+    paging.write_index(store, Writer())  # the pages themselves were there, too
     for _ in range(2):
         segments.roll(b"")
         segments.clean()
@@ -48,10 +49,10 @@ def test_a_body_is_found_where_it_was_moved_to() -> None:
     store, segments, disk = _on_disk()
     for number in range(3):
         store.append(b"a", 0, b"body %d" % number, ts=number)
-    store.settle_down()
+    paging.spill_to_disk(store)
     held = [store.must_get(seq) for seq in (1, 2, 3)]
     segments.roll(b"")
-    store.empty_segment(1)
+    compaction.empty_segment(store, 1)
     for _ in range(2):  # the one before the last stays for a while
         segments.roll(b"")
         segments.clean()

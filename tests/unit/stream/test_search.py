@@ -7,6 +7,7 @@ import pytest
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
+from refjs.stream import paging
 from refjs.stream.search import count_from, next_matching
 from refjs.stream.store import MessageStore
 from refjs.subject.grammar import matches
@@ -40,7 +41,7 @@ def _filled(count: int, *, is_on_disk: bool) -> MessageStore:
         store.append(subject, 0, b"", 0)
     for seq in range(500, 1700):
         store.remove(store.must_get(seq))
-    store.settle_down(count // 2)
+    paging.spill_to_disk(store, count // 2)
     return store
 
 

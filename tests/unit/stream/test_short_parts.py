@@ -16,7 +16,8 @@ from refjs.replica.stream_log import StreamLog
 from refjs.storage.body_store import SEGMENT_SHIFT
 from refjs.storage.memory import MemoryDisk
 from refjs.stream.entries import Publish, TrimRange
-from refjs.stream.store import Discarded, MessageStore, SubjectChain
+from refjs.stream.incremental import Discarded
+from refjs.stream.store import MessageStore, SubjectChain
 from refjs.subject.index import SubjectTree
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from refjs.types.config import StorageKind, StreamConfig
@@ -33,7 +34,7 @@ _STRIDE: Final = 2459
 
 
 def _filled(subjects: list[bytes]) -> tuple[VirtualServer, VirtualClient]:
-    server = VirtualServer(BrokerOptions(in_parts=True))
+    server = VirtualServer(BrokerOptions(incremental=True))
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "storage": "memory"})
     client.send(b"".join([wire.pub(subject, b"") for subject in subjects]))

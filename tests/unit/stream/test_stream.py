@@ -25,7 +25,7 @@ from refjs.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
-from refjs.stream.missing import MissingSeqs
+from refjs.stream.incremental import MissingSeqs
 from refjs.stream.snapshot import fork
 from refjs.stream.stream import Stream
 from refjs.types.config import Discard, StorageKind, StreamConfig

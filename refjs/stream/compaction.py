@@ -1,0 +1,54 @@
+"""Compaction: moving the live messages out of a sparse segment, so that the segment's file can be deleted.
+
+Compaction changes only where bodies and index pages are on disk.  It does not change the stream's state.  The owner
+of the body store chooses the segment (``replica.stream_log``, ``cluster.group_bodies``).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.storage.body_store import LostBodyError
+from refjs.stream.message_index import ROWS
+from refjs.stream.store import MessageStore
+from refjs.types.units import Seq
+
+_PAGE_COST: Final = 16
+"""Searching or rewriting one index page costs about as much as moving this many messages."""
+
+
+def seqs_in_segment(store: MessageStore, segment: int) -> list[Seq]:
+    """Return the sequences of the messages whose bodies are in ``segment``."""
+    pages = store.pages
+    if pages is None:
+        return []
+    return [seq for number in pages.around(segment) for seq in pages.inside(segment, number)]
+
+
+def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int = 1 << 60) -> Seq:
+    """Move the live bodies and index pages out of ``segment``.  A body that cannot be read stays where it is.
+
+    One call begins at the sequence ``start`` and does about as much work as moving ``most`` messages.  It returns the
+    ``start`` for the next call, or 0 if it has finished.
+    """
+    pages, body_store = store.pages, store.body_store
+    assert pages is not None
+    assert body_store is not None
+    for number in pages.around(segment, start):
+        if most <= 0:
+            return max(number * ROWS, 1)
+        most -= _PAGE_COST
+        for seq in pages.inside(segment, number):
+            if seq < start:
+                continue
+            if most <= 0:
+                return seq
+            most, row = most - 1, pages.get(seq)
+            assert row is not None, "moving a message does not remove it"
+            try:
+                data = body_store.read(row.place)
+            except LostBodyError:
+                continue
+            body_store.release(row.place, row.size)
+            pages.move(seq, body_store.put(data))
+    return 0 if pages.forget_segment(segment, max(most // _PAGE_COST, 1)) else max(pages.end, 1)

@@ -1,0 +1,70 @@
+"""A cache of the duplicate window's encoding.
+
+Every checkpoint writes the whole window, which can hold a million message IDs.  Most of them are unchanged since the
+previous checkpoint, so their encoding is kept in blocks.  The cache never affects the bytes that are written.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from itertools import islice
+from typing import Final, TypeAlias, final
+
+from refjs.storage.codec import Writer
+from refjs.types.units import Nanos, Seq
+
+KnownIds: TypeAlias = dict[bytes, tuple[Nanos, Seq]]
+"""The timestamp and sequence of the message that was stored with each ID."""
+
+_BLOCK: Final = 1000
+"""The number of IDs in a full block.  At most this many are encoded again because older IDs have expired."""
+
+
+@final
+class _Block:
+    """The encoding of consecutive IDs.  The last ID and its sequence show whether the block has expired."""
+
+    __slots__ = ("count", "data", "last_id", "last_seq")
+
+    def __init__(self, msg_ids: list[bytes], known: KnownIds) -> None:
+        writer = Writer()
+        for msg_id in msg_ids:
+            stamp, seq = known[msg_id]
+            writer.i64(stamp)
+            writer.blob(msg_id)
+            writer.u64(seq)
+        self.data = writer.done()
+        self.count = len(msg_ids)
+        self.last_id = msg_ids[-1]
+        self.last_seq = known[self.last_id][1]
+
+    def has_expired(self, known: KnownIds) -> bool:
+        """Return whether all IDs of the block have left the window.  An ID that was used again has a new sequence."""
+        return self.last_id not in known or known[self.last_id][1] != self.last_seq
+
+
+@final
+class EncodedIds:
+    """The encoding of a queue of IDs that grows at its end and expires from its front."""
+
+    def __init__(self) -> None:
+        self._blocks: deque[_Block] = deque()
+
+    def invalidate(self) -> None:
+        """Drop the cache.  The owner must call this after it changes the queue in any other way."""
+        self._blocks.clear()
+
+    def write(self, writer: Writer, queue: deque[bytes], known: KnownIds) -> None:
+        """Append the timestamp, ID and sequence for each ID in ``queue``."""
+        blocks = self._blocks
+        while blocks and blocks[0].has_expired(known):
+            blocks.popleft()
+        if blocks:
+            left = queue.index(blocks[0].last_id) + 1
+            if left < blocks[0].count:
+                blocks[0] = _Block(list(islice(queue, left)), known)
+        new = islice(queue, sum([block.count for block in blocks]), None)
+        while msg_ids := list(islice(new, _BLOCK)):
+            blocks.append(_Block(msg_ids, known))
+        for block in blocks:
+            writer.encoded(block.data)

@@ -1,0 +1,170 @@
+"""Paging: moving a store's older messages from memory to disk, and saving and loading the index that finds them.
+
+Spilling a message puts its body in the body store and adds a row to ``MessageStore.pages``.  It does not change the
+stream's state (docs/decisions/0020).  A store without a body store keeps all of its messages in memory.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import accumulate, islice, pairwise
+from typing import Final, TypeAlias
+
+from refjs.storage.body_store import BodyStore
+from refjs.storage.codec import CorruptData, Reader, Writer
+from refjs.stream.gaps import LONG_GAP
+from refjs.stream.message_index import MessageIndex
+from refjs.stream.store import CACHED_BYTES_MAX, CACHED_MAX, MessageStore, SubjectChain, size_of
+from refjs.types.message import StoredMessage
+from refjs.types.units import Seq, Subject
+
+_KEPT: Final = 3072
+"""The number of messages that stay cached after ``make_room``.  It is large so that each spill is short."""
+_SPILLED_PER_STEP: Final = 1024
+"""The number of messages that one call of ``save_index`` spills."""
+
+
+def make_room(store: MessageStore) -> None:
+    """Spill older messages to disk if the cache is over one of its thresholds."""
+    store.is_crowded = False
+    if len(store.cached) > CACHED_MAX or store.cached_bytes > CACHED_BYTES_MAX:
+        spill_to_disk(store, 0 if store.cached_bytes > CACHED_BYTES_MAX else _KEPT)
+
+
+def spill_to_disk(store: MessageStore, keep: int = 0) -> None:
+    """Move all cached messages except the newest ``keep`` to the body store."""
+    pages, body_store, cached = store.pages, store.body_store, store.cached
+    store.cached_bytes = 0
+    if pages is None or body_store is None or len(cached) <= keep:
+        return
+    leaving = list(islice(cached.values(), len(cached) - keep))
+    _store_bodies(body_store, leaving)
+    chain: SubjectChain | None = None
+    numbers: list[int] = []
+    for message in leaving:
+        if chain is None or chain.subject != message.subject:
+            chain = store.subjects.get(message.subject)
+            assert chain is not None
+        numbers.append(chain.number)
+    pages.add_all(leaving, numbers)
+    store.cached, store.newest = dict(islice(cached.items(), len(leaving), None)), None
+
+
+def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
+    """Make sure that each body is in the body store.  A body that is already there with its log entry is reused."""
+    unwritten: list[StoredMessage] = []
+    for message in messages:
+        if message.size == 0:
+            message.place = 0
+        elif message.place > 0:
+            body_store.claim(message.place, message.size)
+        elif message.place:
+            message.place = body_store.put(message.body, -message.place)
+        else:
+            unwritten.append(message)
+    places = body_store.put_all([message.body for message in unwritten])
+    for message, place in zip(unwritten, places, strict=True):
+        message.place = place
+
+
+def save_index(store: MessageStore, most: int) -> bool:
+    """Do one step of the disk writes of ``write_index`` in advance, and return whether more steps are worthwhile.
+
+    A step either spills some messages or writes at most ``most`` changed index pages.
+    """
+    if store.pages is not None and len(store.cached) > _SPILLED_PER_STEP:
+        spill_to_disk(store, len(store.cached) - _SPILLED_PER_STEP)
+        return True
+    return store.pages is not None and store.pages.save(most)
+
+
+def write_index(store: MessageStore, writer: Writer) -> None:
+    """Spill every message to disk, and append the index from which ``read_index`` restores the store."""
+    spill_to_disk(store)
+    pages = store.pages
+    assert pages is not None, "only a store with a body store has an index"
+    writer.u64(store.first_seq)
+    writer.u64(store.last_seq)
+    writer.flag(store.first_ts is not None)
+    writer.i64(store.first_ts or 0)
+    writer.flag(store.last_ts is not None)
+    writer.i64(store.last_ts or 0)
+    writer.u64(store.bytes)
+    pages.write(writer)
+    chains = [chain for chain in store.chains if chain is not None]  # Columns are faster for a million subjects.
+    writer.u64(len(chains))
+    writer.column([len(chain.subject) for chain in chains])
+    writer.blob(b"".join([chain.subject for chain in chains]))
+    writer.column([chain.number for chain in chains])
+    writer.column([chain.count for chain in chains])
+    writer.column([chain.oldest_seq for chain in chains])
+    writer.column([chain.newest_seq for chain in chains])
+
+
+def read_index(store: MessageStore, reader: Reader, *, has_columns: bool) -> None:
+    """Fill an empty store from the output of ``write_index``.  ``has_columns`` is false for version 1 of the index."""
+    pages = store.pages
+    assert pages is not None, "only a store with a body store has an index"
+    store.first_seq, store.last_seq = reader.u64(), reader.u64()
+    has_first, first_ts, has_last, last_ts = reader.flag(), reader.i64(), reader.flag(), reader.i64()
+    store.first_ts, store.last_ts = first_ts if has_first else None, last_ts if has_last else None
+    store.bytes = reader.u64()
+    pages.read(reader, has_columns=has_columns)
+    if pages.count and store.last_seq - pages.end > LONG_GAP:
+        store.gaps.add(pages.end, store.last_seq + 1, store.first_seq)
+    chains: dict[int, SubjectChain] = {}
+    rows = _read_chains(reader) if has_columns else _read_chains_of_version_1(reader)
+    for subject, number, count, oldest_seq, newest_seq in rows:
+        chains[number] = chain = SubjectChain(store, subject, number, oldest_seq)
+        chain.count, chain.newest_seq = count, newest_seq
+        store.subjects.set(subject, chain)
+    store.chains = [chains.get(number) for number in range(max(chains, default=0) + 1)]
+    store.free_numbers = [number for number, chain in enumerate(store.chains) if chain is None and number]
+    store.lost = pages.drop_lost()
+    if store.lost:
+        _rebuild_chains(store, pages)
+
+
+def _rebuild_chains(store: MessageStore, pages: MessageIndex) -> None:
+    """Recompute the subject links, counts and byte total from the rows that remain after index pages were lost."""
+    chains, ahead, store.bytes = store.chains, dict[SubjectChain, Seq](), 0
+    for chain in chains:
+        if chain is not None:
+            chain.count = chain.oldest_seq = chain.newest_seq = 0
+    for seq, row in pages.all():
+        chain = chains[row.chain]
+        assert chain is not None, "a subject chain exists as long as it has messages"
+        if row.older != chain.newest_seq:
+            pages.link(seq, older=chain.newest_seq)
+            if chain.count:
+                pages.link(chain.newest_seq, newer=seq)
+        chain.oldest_seq = chain.oldest_seq or seq
+        chain.newest_seq, ahead[chain] = seq, row.newer
+        chain.count += 1
+        store.bytes += size_of(store.storage, chain.subject, row.header_size, row.size)
+    for chain, newer in ahead.items():
+        if newer:
+            pages.link(chain.newest_seq, newer=0)
+    for chain in chains:
+        if chain is not None and chain.count == 0:
+            store.end_chain(chain)
+    store.find_first()
+
+
+_Chain: TypeAlias = tuple[Subject, int, int, Seq, Seq]
+"""A subject in the index: the subject, its number, its message count, and its oldest and newest sequence."""
+
+
+def _read_chains(reader: Reader) -> Iterator[_Chain]:
+    count = reader.count()
+    ends, subjects = list(accumulate(reader.column(count), initial=0)), reader.blob()
+    if ends[-1] != len(subjects):
+        raise CorruptData(f"subjects of {ends[-1]} bytes are announced, and have {len(subjects)}")
+    names = [subjects[begin:end] for begin, end in pairwise(ends)]
+    columns = [reader.column(count) for _ in range(4)]
+    return zip(names, *columns, strict=True)
+
+
+def _read_chains_of_version_1(reader: Reader) -> Iterator[_Chain]:
+    for _ in range(reader.count()):
+        yield reader.blob(), reader.u64(), reader.u64(), reader.u64(), reader.u64()
