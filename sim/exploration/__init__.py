@@ -1,1 +1,1 @@
-"""The exploration: draws whole runs, configurations among it, sees what each has reached, and changes what was new."""
+"""Coverage-guided fuzzing of whole simulated runs: generate plans, keep those with new coverage, and mutate them."""

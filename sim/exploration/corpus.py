@@ -1,6 +1,6 @@
-"""The plans that reached something new, in a folder that an exploration goes on with.
+"""The corpus of an exploration: the plans that added coverage, saved in a folder from which the exploration resumes.
 
-``plans.jsonl`` has a line for each, with what it was the first to reach; plans that fail stand beside it as YAML.
+``plans.jsonl`` has one line for each plan, with the features that it added.  Failing plans are saved beside it as YAML.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ _CANDIDATES: Final = 4
 
 
 class BadCorpusError(BadInputError):
-    """A folder cannot hold an exploration; ``str(error)`` is one sentence."""
+    """A folder cannot be used as a corpus; ``str(error)`` is one sentence."""
 
 
 @final
-class Kept(msgspec.Struct, frozen=True):
-    """A plan, what no plan before it had reached, and how long its run took."""
+class Entry(msgspec.Struct, frozen=True):
+    """A plan, the coverage that it added, and the CPU time of its run."""
 
     plan: Plan
     new: tuple[str, ...]
@@ -37,19 +37,19 @@ class Kept(msgspec.Struct, frozen=True):
 
 @final
 class Corpus:
-    """What is known of an exploration; without a folder it is forgotten."""
+    """The plans and the coverage of an exploration.  Without a folder, nothing is saved."""
 
     def __init__(self, folder: Path | None = None, *, enough: int = 1) -> None:
-        """Read what is there; raise ``BadCorpusError`` where it is something else, or another process writes there.
+        """Load the folder; raise ``BadCorpusError`` if it holds other data or another process is writing to it.
 
-        What fewer than ``enough`` runs have reached counts as new.
+        A feature counts as new until ``enough`` runs have covered it.
         """
         self._enough = enough
-        self.scenarios: dict[str, list[Kept]] = {}
-        """What is kept, by its scenario."""
-        self.kept: list[Kept] = []
-        self.times: Counter[str] = Counter()
-        """How many runs reached what."""
+        self.scenarios: dict[str, list[Entry]] = {}
+        """The entries by scenario."""
+        self.entries: list[Entry] = []
+        self.hits: Counter[str] = Counter()
+        """How many runs have covered each feature."""
         self._file = None
         if folder is None:
             return
@@ -65,36 +65,36 @@ class Corpus:
         whole = data[: data.rfind(b"\n") + 1]
         try:
             for line in whole.splitlines():
-                self._take(msgspec.json.decode(line, type=Kept))
-                self.times.update(self.kept[-1].new)
+                self._take(msgspec.json.decode(line, type=Entry))
+                self.hits.update(self.entries[-1].new)
         except msgspec.MsgspecError as error:
             self.close()
-            raise BadCorpusError(f"{path} does not hold an exploration: {error}") from error
+            raise BadCorpusError(f"{path} is not a corpus: {error}") from error
         self._file.truncate(len(whole))  # a line that was being written when the power failed
 
-    def add(self, plan: Plan, reached: Iterable[str], cpu_seconds: float) -> int:
-        """Count what a run has reached, and keep its plan where some of it is new; return how much is."""
-        reached = list(reached)
-        new = tuple(sorted(what for what in reached if self.times[what] < self._enough))
-        self.times.update(reached)
+    def add(self, plan: Plan, coverage: Iterable[str], cpu_seconds: float) -> int:
+        """Count a run's coverage, and save its plan if any feature is new.  Return the number of new features."""
+        coverage = list(coverage)
+        new = tuple(sorted(feature for feature in coverage if self.hits[feature] < self._enough))
+        self.hits.update(coverage)
         if new:
-            kept = Kept(plan, new, round(cpu_seconds, 3))
-            self._take(kept)
+            entry = Entry(plan, new, round(cpu_seconds, 3))
+            self._take(entry)
             if self._file is not None:
-                self._file.write(msgspec.json.encode(kept) + b"\n")
+                self._file.write(msgspec.json.encode(entry) + b"\n")
                 self._file.flush()
         return len(new)
 
     def close(self) -> None:
-        """Let others write to the folder."""
+        """Release the lock on the folder."""
         if self._file is not None:
             self._file.close()
 
     def choose(self, rng: Rng, scenario: str) -> Plan:
-        """Return one of the plans of a scenario, rather one that reached what few others did."""
+        """Return a random plan of a scenario, preferring plans with rare features."""
         candidates = [one(rng, self.scenarios[scenario]) for _ in range(_CANDIDATES)]
-        return min(candidates, key=lambda kept: min((self.times[what] for what in kept.new), default=0)).plan
+        return min(candidates, key=lambda entry: min((self.hits[feature] for feature in entry.new), default=0)).plan
 
-    def _take(self, kept: Kept) -> None:
-        self.kept.append(kept)
-        self.scenarios.setdefault(kept.plan.scenario, []).append(kept)
+    def _take(self, entry: Entry) -> None:
+        self.entries.append(entry)
+        self.scenarios.setdefault(entry.plan.scenario, []).append(entry)

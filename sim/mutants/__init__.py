@@ -1,1 +1,1 @@
-"""Seeded faults of the shipped core, and the campaign that must find each: how sensitive the judges are."""
+"""Mutation testing: inject bugs into the core and measure which of them the checkers, tests and traces detect."""

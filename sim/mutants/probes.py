@@ -1,7 +1,7 @@
-"""Probes in the sound core that tell which faults a run would come by, at next to no cost.
+"""Coverage probes: instrument the unmutated core to find out cheaply which mutation sites a run covers.
 
-A probe stands where a fault would, and changes nothing.  That of a boundary, ``<`` for ``<=``, counts only where both
-sides are equal: everywhere else the fault does what the sound core does.
+A probe sits at a mutation site and changes no behaviour.  The probe of a boundary mutant (``<`` for ``<=``) fires only
+if both operands are equal, because the mutant behaves like the original in all other cases.
 """
 
 from __future__ import annotations
@@ -13,38 +13,37 @@ from importlib import import_module
 from types import CodeType
 from typing import Final, TypeAlias, TypeVar, final
 
-from sim.mutants.rules import RuleMutant, path_of
-from sim.mutants.seeding import code_of, running
+from sim.mutants.patch import Mutant, code_of, path_of, running
 
 T = TypeVar("T")
-_Places: TypeAlias = dict[tuple[int, str], list[tuple[int, RuleMutant]]]
-"""By their line and what they change, the faults of a module with their numbers."""
+_Sites: TypeAlias = dict[tuple[int, str], list[tuple[int, Mutant]]]
+"""The numbered mutants of a module, by line and by the code that they change."""
 
 _NAME: Final = "_probes_"
-"""What the probes are called in a module of the core."""
+"""The global name of the probes in an instrumented module."""
 
 
 @final
 class Probes:
-    """The probes of some faults, which are known by their number among these."""
+    """The probes for a list of mutants.  Each probe is identified by its mutant's index in the list."""
 
-    def __init__(self, mutants: Sequence[RuleMutant]) -> None:
+    def __init__(self, mutants: Sequence[Mutant]) -> None:
         self._names = [mutant.name for mutant in mutants]
-        self._passed: set[int] = set()
+        self._covered: set[int] = set()
         self._left: dict[int, list[object]] = {}
-        self.note = self._passed.add
-        """Notes that a fault's place is come by."""
-        places: dict[str, _Places] = {}
+        self.note = self._covered.add
+        """Records that a mutation site is covered."""
+        sites: dict[str, _Sites] = {}
         for number, mutant in enumerate(mutants):
-            places.setdefault(mutant.module, {}).setdefault((mutant.line, mutant.before), []).append((number, mutant))
-        modules = {module: _probed(module, here) for module, here in places.items()}
+            sites.setdefault(mutant.module, {}).setdefault((mutant.line, mutant.before), []).append((number, mutant))
+        modules = {module: _probed(module, here) for module, here in sites.items()}
         self._codes = {(each.module, each.function): code_of(modules[each.module], each.function) for each in mutants}
 
     @contextmanager
     def watching(self) -> Iterator[set[str]]:
-        """Put the probes in; afterwards the set has the names of the faults that were come by, and not taken."""
+        """Install the probes.  After the block, the set names the covered mutants that ``take`` has not returned."""
         names: set[str] = set()
-        self._passed.clear()
+        self._covered.clear()
         with ExitStack() as stack:
             for (module, function), code in self._codes.items():
                 vars(import_module(module))[_NAME] = self
@@ -53,41 +52,41 @@ class Probes:
         names.update(self.take())
 
     def take(self) -> set[str]:
-        """Return the names of the faults that were come by since the last time."""
-        names = {self._names[number] for number in self._passed}
-        self._passed.clear()
+        """Return the names of the mutants that were covered since the last call."""
+        names = {self._names[number] for number in self._covered}
+        self._covered.clear()
         return names
 
     def left(self, number: int, value: T) -> T:
-        """Keep the left side of a comparison, whose right side may call the same function."""
+        """Push the left operand of a comparison.  A stack is needed because the right operand may recurse."""
         self._left.setdefault(number, []).append(value)
         return value
 
     def right(self, number: int, value: T) -> T:
-        """Note where the right side of a comparison is the left one."""
+        """Record coverage if the right operand of a comparison equals the left one."""
         if self._left[number].pop() == value:
-            self._passed.add(number)
+            self._covered.add(number)
         return value
 
 
-def _probed(module: str, places: _Places) -> CodeType:
-    """Return a module's code with a probe for each of its faults."""
+def _probed(module: str, sites: _Sites) -> CodeType:
+    """Return a module's code with a probe for each of its mutants."""
     path = path_of(module)
     tree = ast.parse(path.read_text())
-    _Prober(places).generic_visit(tree)
+    _Prober(sites).generic_visit(tree)
     return compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
 
 
 @final
 class _Prober(ast.NodeTransformer):
-    """Puts probes into a module."""
+    """Inserts probes into a module."""
 
-    def __init__(self, places: _Places) -> None:
-        self._places = places
-        self._lines = {line for line, _ in places}
+    def __init__(self, sites: _Sites) -> None:
+        self._sites = sites
+        self._lines = {line for line, _ in sites}
 
     def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
-        if isinstance(node, ast.Match):  # a pattern can hold no call: its faults count where it is tried
+        if isinstance(node, ast.Match):  # a pattern cannot contain a call, so the match statement gets its probes
             inner = (each for case in node.cases for each in ast.walk(case.pattern))
             here = [found for each in inner for found in self._at(each)]
         elif isinstance(node, ast.pattern):
@@ -97,7 +96,7 @@ class _Prober(ast.NodeTransformer):
         probed = self.generic_visit(node)
         notes: list[ast.expr] = []
         for number, mutant in here:
-            if mutant.rule == "boundary" and isinstance(probed, ast.Compare):
+            if mutant.operator == "boundary" and isinstance(probed, ast.Compare):
                 probed.left = _call("left", number, probed.left)
                 probed.comparators[0] = _call("right", number, probed.comparators[0])
             else:
@@ -106,10 +105,10 @@ class _Prober(ast.NodeTransformer):
             return ast.copy_location(ast.BoolOp(ast.Or(), [*notes, probed]), node) if notes else probed
         return [*(ast.copy_location(ast.Expr(note), node) for note in notes), probed] if notes else probed
 
-    def _at(self, node: ast.AST) -> list[tuple[int, RuleMutant]]:
-        is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)  # it may read as the fault's place does
+    def _at(self, node: ast.AST) -> list[tuple[int, Mutant]]:
+        is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)  # its text may equal that of a site
         if isinstance(node, ast.stmt | ast.expr) and node.lineno in self._lines and not is_target:
-            return self._places.get((node.lineno, ast.unparse(node)), [])
+            return self._sites.get((node.lineno, ast.unparse(node)), [])
         return []
 
 

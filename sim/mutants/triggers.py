@@ -1,6 +1,8 @@
-"""Faults that give one kind of seeded fault in the core a chance to matter; the seed draws them, as in any scenario."""
+"""Triggers: fault schedules that create the rare situation in which a particular mutant misbehaves."""
 
 from __future__ import annotations
+
+from typing import Final
 
 from refjs.types.rng import Rng
 from sim.faults import (
@@ -11,121 +13,104 @@ from sim.faults import (
     Kill,
     Partition,
     PowerFailure,
+    Replace,
     Reshape,
     SlowDisk,
     SlowLinks,
     StepDown,
 )
+from sim.plans.plan import Plan
 from sim.scenarios.cluster import struck
+from sim.scenarios.machines import damaged_disk
 from sim.scenarios.scenario import Planner
 from sim.world.disk import Fate
 
 
-def dark_elections() -> Planner:
-    """Return what lets the power of all fail while they vote, and their disks take long to keep the votes."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        slow = [SlowDisk(at, 9_000, server, 1_000) for server in servers]
-        again = PowerFailure(at + rng.between(2_100, 2_600), 200, servers, Fate.LOST)
-        return (*slow, PowerFailure(at, 100, servers, Fate.LOST), again)
-
-    return struck("", "", strike).plan
+def _dark_elections(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Cut the power of all servers during an election, while slow disks delay the fsync of their votes."""
+    slow = [SlowDisk(at, 9_000, server, 1_000) for server in servers]
+    again = PowerFailure(at + rng.between(2_100, 2_600), 200, servers, Fate.LOST)
+    return (*slow, PowerFailure(at, 100, servers, Fate.LOST), again)
 
 
-def restarted_candidates() -> Planner:
-    """Return what lets a server stand for election in vain, again and again, and ends it meanwhile."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        alone = servers[rng.below(len(servers))]
-        return (Partition(at, 9_900, (alone,)), Kill(at + rng.between(5_000, 7_000), 100, alone))
-
-    return struck("", "", strike).plan
+def _restarted_candidates(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Isolate a server so that it campaigns repeatedly, and kill it meanwhile."""
+    alone = servers[rng.below(len(servers))]
+    return (Partition(at, 9_900, (alone,)), Kill(at + rng.between(5_000, 7_000), 100, alone))
 
 
-def late_votes() -> Planner:
-    """Return what lets a server's votes come when it is a candidate of the next term already."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        return (SlowLinks(at, 9_000, (servers[rng.below(len(servers))],), rng.between(1_050, 1_900)),)
-
-    return struck("", "", strike).plan
+def _late_votes(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Delay a server's messages so that votes arrive after the next term has begun."""
+    return (SlowLinks(at, 9_000, (servers[rng.below(len(servers))],), rng.between(1_050, 1_900)),)
 
 
-def returning_leaders() -> Planner:
-    """Return what cuts leaders off with clients that write to them, and ends the next leader when they are back."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        del servers
-        away = rng.between(2_500, 5_000)
-        return (Partition(at, away, (LEADER,)), Kill(at + away - 100, 6_000))
-
-    return struck("", "", strike).plan
+def _returning_leaders(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Isolate a leader that clients still write to, and kill its successor when the partition heals."""
+    del servers
+    away = rng.between(2_500, 5_000)
+    return (Partition(at, away, (LEADER,)), Kill(at + away - 100, 6_000))
 
 
-def lonely_leaders() -> Planner:
-    """Return what cuts leaders off from the other servers, not from clients, until another server leads."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        del servers
-        return (Partition(at, rng.between(10_000, 14_000), (LEADER,)),)
-
-    return struck("", "", strike).plan
+def _lonely_leaders(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Isolate a leader from the other servers, but not from clients, until another server leads."""
+    del servers
+    return (Partition(at, rng.between(10_000, 14_000), (LEADER,)),)
 
 
-def minorities() -> Planner:
-    """Return what cuts leaders off with one follower."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        return (Partition(at, rng.between(3_000, 9_000), (LEADER, servers[rng.below(len(servers))])),)
-
-    return struck("", "", strike).plan
+def _minorities(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Partition the leader and one follower from the other servers."""
+    return (Partition(at, rng.between(3_000, 9_000), (LEADER, servers[rng.below(len(servers))])),)
 
 
-def half_joined() -> Planner:
-    """Return what lets servers leave and join again just when the leader hands over, and voters have slow disks."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        slow = [SlowDisk(at, 6_000, servers[rng.below(3)], 300) for _ in range(2)]
-        return (Reshape(at, 2_000, servers[:3]), StepDown(at + 1_900, 2_000, 100), *slow)
-
-    return struck("", "", strike).plan
+def _half_joined(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Remove and re-add servers during a leadership transfer, while voters have slow disks."""
+    slow = [SlowDisk(at, 6_000, servers[rng.below(3)], 300) for _ in range(2)]
+    return (Reshape(at, 2_000, servers[:3]), StepDown(at + 1_900, 2_000, 100), *slow)
 
 
-def smaller_groups() -> Planner:
-    """Return what lets most servers leave a group at once, and join again."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        del rng
-        return (Reshape(at, 4_000, servers[:2]),)
-
-    return struck("", "", strike).plan
+def _smaller_groups(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Remove most servers from the group at once, then add them again."""
+    del rng
+    return (Reshape(at, 4_000, servers[:2]),)
 
 
-def islands() -> Planner:
-    """Return what cuts each server off from each other one, until none leads any more."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        lasting = rng.between(30_000, 40_000)
-        return tuple(Partition(at, lasting, (server,)) for server in servers)
-
-    return struck("", "", strike).plan
+def _islands(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Isolate every server until the group has no leader."""
+    lasting = rng.between(30_000, 40_000)
+    return tuple(Partition(at, lasting, (server,)) for server in servers)
 
 
-def late_snapshots() -> Planner:
-    """Return what lets a server miss much, while the network doubles and delays what it is sent later."""
-
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        away = Kill(at, 5_000, servers[rng.below(len(servers))])
-        return (away, BadWeather(at + 4_900, 12_000, 0, 1_000_000, rng.below(50_000)))
-
-    return struck("", "", strike).plan
+def _late_snapshots(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Keep a server down until it needs a snapshot, then duplicate and delay messages."""
+    away = Kill(at, 5_000, servers[rng.below(len(servers))])
+    return (away, BadWeather(at + 4_900, 12_000, 0, 1_000_000, rng.below(50_000)))
 
 
-def clocks_ahead() -> Planner:
-    """Return what sets a leader's clock forward, and ends that leader before the clock is right again."""
+def _clocks_ahead(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    """Move the leader's clock forward, and kill the leader before its clock is corrected."""
+    del servers
+    return (ClockJump(at, 9_000, LEADER, rng.between(12_000, 20_000)), Kill(at + 1_000, 3_000))
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-        del servers
-        return (ClockJump(at, 9_000, LEADER, rng.between(12_000, 20_000)), Kill(at + 1_000, 3_000))
 
-    return struck("", "", strike).plan
+def _removed_first(rng: Rng, servers: tuple[str, ...]) -> Plan:
+    """Destroy a machine, and remove it from the cluster before its replacement joins."""
+    return Plan(25_000, 60_000, (Replace(12_000, 12_000, servers[rng.below(len(servers))], rng.below(1_000)),))
+
+
+TRIGGERS: Final[dict[str, Planner]] = {
+    "no_faults": lambda _rng, _servers: Plan(1, 30_000),
+    "removed_first": _removed_first,
+    "damaged_disk": damaged_disk().plan,
+    "dark_elections": struck("", "", _dark_elections).plan,
+    "restarted_candidates": struck("", "", _restarted_candidates).plan,
+    "late_votes": struck("", "", _late_votes).plan,
+    "returning_leaders": struck("", "", _returning_leaders).plan,
+    "lonely_leaders": struck("", "", _lonely_leaders).plan,
+    "minorities": struck("", "", _minorities).plan,
+    "half_joined": struck("", "", _half_joined).plan,
+    "smaller_groups": struck("", "", _smaller_groups).plan,
+    "islands": struck("", "", _islands).plan,
+    "late_snapshots": struck("", "", _late_snapshots).plan,
+    "clocks_ahead": struck("", "", _clocks_ahead).plan,
+}
+"""The values of a patch's ``trigger`` field."""

@@ -13,22 +13,22 @@ from refjs.types.rng import Rng
 from sim.checkers.verdict import Kind
 from sim.clients.examiner import held_here
 from sim.clients.scripts import all_recorded
-from sim.exploration.changes import ANYTHING, SHARES, changed
-from sim.exploration.corpus import BadCorpusError, Corpus, Kept
-from sim.exploration.places import telling
+from sim.exploration.corpus import BadCorpusError, Corpus, Entry
+from sim.exploration.mutators import ANYTHING, SHARES, changed
 from sim.exploration.search import plans, play, runnable
+from sim.exploration.sites import minimize
 from sim.faults import Fate, PowerFailure
 from sim.histories.records import Conversed
 from sim.plans.actions import AddStream, Backup, Burst, Delete, Play, Serving
 from sim.plans.plan import Plan, check, parse_plan
-from sim.plans.tour import tour, write_tour
+from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
 from sim.rounds import the_round
 from sim.scenarios.drawing import draw, is_covered
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import draw_plan, run
 from sim.world.setup import Setup
 
-TOUR: Final = [plan for plan in tour() if plan.scenario in runnable()]
+SEED_CORPUS: Final = [plan for plan in read_seed_corpus() if plan.scenario in runnable()]
 PIECE: Final = 20
 FIRST: Final = 4 * PIECE
 """So many plans of the tour are no slow tests."""
@@ -108,7 +108,7 @@ def test_a_run_is_the_same_whether_its_reach_is_watched_or_not() -> None:
 
     assert found.plan.came_to is not None
     assert found.plan.came_to.history == run(SCENARIOS[ANYTHING], 6).history.fingerprint()
-    assert any("Publish > " in what for what in found.reached)
+    assert any("Publish > " in what for what in found.coverage)
 
 
 def test_a_folder_holds_what_was_new_and_takes_one_exploration_at_a_time(tmp_path: Path) -> None:
@@ -123,7 +123,7 @@ def test_a_folder_holds_what_was_new_and_takes_one_exploration_at_a_time(tmp_pat
 
     again = Corpus(tmp_path)
 
-    assert [kept.new for kept in again.kept] == [("a", "b"), ("c",)]
+    assert [kept.new for kept in again.entries] == [("a", "b"), ("c",)]
     assert again.add(drawn(3), "abc", 0.1) == 0
     again.close()
 
@@ -137,8 +137,8 @@ def test_the_command_explores_and_goes_on(tmp_path: Path, capsys: pytest.Capture
     first = capsys.readouterr()
     main(words)
 
-    assert "things reached" in first.out
-    assert "already" in capsys.readouterr().err
+    assert "features covered" in first.out
+    assert "resuming" in capsys.readouterr().err
 
 
 def test_a_scenario_that_cannot_be_explored_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -149,7 +149,7 @@ def test_a_scenario_that_cannot_be_explored_is_refused(tmp_path: Path, capsys: p
 
 def test_a_new_exploration_begins_with_the_tour_and_goes_on_with_plans_of_every_scenario() -> None:
     """All of them can be run; one that goes on does not take the tour again."""
-    corpus, first = Corpus(), tour()[:30]
+    corpus, first = Corpus(), read_seed_corpus()[:30]
     corpus.add(drawn(1), ["something"], 0.1)
 
     new = list(islice(plans(Rng(1), corpus, list(SHARES), first, is_new=True), 600))
@@ -165,7 +165,7 @@ def test_the_tour_has_what_brings_most_first_and_nothing_that_brings_nothing() -
     """Two plans come by each place, where there are two; a slow one has to bring more."""
     runs = [("ab", 1.0), ("abc", 0.1), ("a", 0.1), ("ab", 0.1), ("d", 9.0)]
 
-    chosen = telling([Kept(drawn(seed), tuple(places), seconds) for seed, (places, seconds) in enumerate(runs)])
+    chosen = minimize([Entry(drawn(seed), tuple(places), seconds) for seed, (places, seconds) in enumerate(runs)])
 
     assert [plan.seed for plan in chosen] == [1, 3, 4]
 
@@ -174,17 +174,18 @@ def test_plans_come_back_from_a_tour_as_they_were(tmp_path: Path) -> None:
     """Though what has its default is not written."""
     written = [drawn(seed) for seed in range(40)]
 
-    write_tour(written, tmp_path / "tour.jsonl")
+    write_seed_corpus(written, tmp_path / "tour.jsonl")
 
-    assert [plan.dump() for plan in tour(tmp_path / "tour.jsonl")] == [plan.dump() for plan in written]
+    assert [plan.dump() for plan in read_seed_corpus(tmp_path / "tour.jsonl")] == [plan.dump() for plan in written]
 
 
 @pytest.mark.parametrize(
-    "begin", [pytest.param(at, marks=[pytest.mark.slow] if at >= FIRST else []) for at in range(0, len(TOUR), PIECE)]
+    "begin",
+    [pytest.param(at, marks=[pytest.mark.slow] if at >= FIRST else []) for at in range(0, len(SEED_CORPUS), PIECE)],
 )
 def test_the_tour_is_borne(begin: int) -> None:
     """No judge objects to any of the plans that together come by most of the core."""
-    for plan in TOUR[begin : begin + PIECE]:
+    for plan in SEED_CORPUS[begin : begin + PIECE]:
         found = play(plan)
 
         assert not found.failed, f"{found.finding}\n{plan.dump()}"

@@ -7,8 +7,8 @@ import pytest
 from refjs.stream import message_index, store
 from sim import SCENARIOS, Plan, run
 from sim.cluster.small_sizes import small_sizes
+from sim.mutants.operators import mutants_of
 from sim.mutants.probes import Probes
-from sim.mutants.rules import mutants_of
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull
 from sim.plans.plan import BadPlanError
 from sim.world.setup import Setup

@@ -13,15 +13,14 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field
 from functools import cache
-from importlib import import_module
 from pathlib import Path
-from types import CodeType, FrameType, FunctionType
+from types import CodeType, FrameType
 from typing import Any, Final, Self, TypeAlias
 
 import pytest
 
 from refjs.testing.virtual import VirtualServer
-from sim.mutants.rules import RuleMutant, path_of
+from sim.mutants.patch import Mutant, applied, code_of, path_of
 from tests.support.virtual_api import ask, connect
 
 BUILD: Final = Path("build/mutants")
@@ -41,7 +40,7 @@ class Outcome:
 
 
 @dataclass
-class Reach:
+class Coverage:
     """What one test runs of the modules under test: the lines of each function, counted from its first."""
 
     seconds: float = 0.0
@@ -55,9 +54,9 @@ Round: TypeAlias = Callable[[str, Path], bool]
 
 
 class Runner:
-    """Runs each mutant against the tests that reach it."""
+    """Runs each mutant against the tests that cover it."""
 
-    def __init__(self, mutants: Sequence[RuleMutant], rounds: Sequence[Round], measured: Sequence[str]) -> None:
+    def __init__(self, mutants: Sequence[Mutant], rounds: Sequence[Round], measured: Sequence[str]) -> None:
         self.outcomes: dict[str, Outcome] = {}
         self.processes = 1
         self._mutants = mutants
@@ -66,7 +65,7 @@ class Runner:
         self._failed = ""
         self._killers: dict[str, None] = {}
         """Tests that have noticed a mutant, which try the next ones first."""
-        self._reached: dict[Path, dict[str, Reach]] = {}
+        self._coverage: dict[Path, dict[str, Coverage]] = {}
         self._round = 0
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -86,14 +85,14 @@ class Runner:
             self._meet(left, session.items, meets)
         return True
 
-    def _meet(self, mutants: Sequence[RuleMutant], every: Sequence[pytest.Item], meets: Round) -> None:
-        """Let each mutant meet the tests of one round that reach it."""
+    def _meet(self, mutants: Sequence[Mutant], every: Sequence[pytest.Item], meets: Round) -> None:
+        """Let each mutant meet the tests of one round that cover it."""
         known = _known()
-        running: dict[int, tuple[RuleMutant, list[pytest.Item], int]] = {}
+        running: dict[int, tuple[Mutant, list[pytest.Item], int]] = {}
         for number, mutant in enumerate(mutants):
-            reaches = self._reaches([item for item in every if meets(mutant.module, item.path)])
-            items = [item for item in every if _reaches(reaches.get(item.nodeid), mutant)]
-            items.sort(key=lambda item: reaches[item.nodeid].seconds * (0.1 if item.nodeid in self._killers else 1))
+            coverages = self._coverage_of([item for item in every if meets(mutant.module, item.path)])
+            items = [item for item in every if _covers(coverages.get(item.nodeid), mutant)]
+            items.sort(key=lambda item: coverages[item.nodeid].seconds * (0.1 if item.nodeid in self._killers else 1))
             found = known.get(_key(mutant, self._round))
             if found is not None and found[1] == _proof(found[0], items):
                 self._note(mutant, Outcome(found[0], len(items)))
@@ -101,18 +100,18 @@ class Runner:
             while len(running) >= self.processes:
                 self._settle(running)
             print(f"{number + 1} of {len(mutants)}: {mutant.name}, {len(items)} tests", flush=True)
-            pid, read_end = _forked(lambda write: self._try(mutant, items, reaches, write))  # noqa: B023
+            pid, read_end = _forked(lambda write: self._try(mutant, items, coverages, write))  # noqa: B023
             running[pid] = (mutant, items, read_end)
         while running:
             self._settle(running)
 
-    def _note(self, mutant: RuleMutant, outcome: Outcome) -> None:
+    def _note(self, mutant: Mutant, outcome: Outcome) -> None:
         before = self.outcomes.get(mutant.identity, _ALIVE)
         self.outcomes[mutant.identity] = Outcome(outcome.killed_by, before.tests + outcome.tests)
         if outcome.killed_by:
             self._killers[outcome.killed_by] = None
 
-    def _settle(self, running: dict[int, tuple[RuleMutant, list[pytest.Item], int]]) -> None:
+    def _settle(self, running: dict[int, tuple[Mutant, list[pytest.Item], int]]) -> None:
         """Wait for one mutant's process, and keep what became of it."""
         pid, status = os.wait()
         mutant, items, read_end = running.pop(pid)
@@ -122,40 +121,40 @@ class Runner:
         self._note(mutant, Outcome(killed_by, len(items)))
         with _RESULTS.open("a") as file:
             file.write(json.dumps((_key(mutant, self._round), (killed_by, _proof(killed_by, items)))) + "\n")
-        print(f"    {mutant.identity}: {killed_by or 'ALIVE'}", flush=True)
+        print(f"    {mutant.identity}: {killed_by or 'survived'}", flush=True)
 
-    def _try(self, mutant: RuleMutant, items: Sequence[pytest.Item], reaches: dict[str, Reach], write: int) -> int:
+    def _try(self, mutant: Mutant, items: Sequence[pytest.Item], coverages: dict[str, Coverage], write: int) -> int:
         """Run the tests with the fault until one fails; its name is the last line that is written."""
-        _replace_code(mutant)
-        for item in items:
-            os.write(write, f"{item.nodeid}\n".encode())
-            _limit(reaches[item.nodeid].seconds)
-            self._run(item)
-            if self._failed:
-                return 1
+        with applied(mutant):
+            for item in items:
+                os.write(write, f"{item.nodeid}\n".encode())
+                _limit(coverages[item.nodeid].seconds)
+                self._run(item)
+                if self._failed:
+                    return 1
         return 0
 
     def _run(self, item: pytest.Item) -> None:
         item.config.hook.pytest_runtest_protocol(item=item, nextitem=None)
 
-    # --- what tests reach --------------------------------------------------------------------------------------
+    # --- coverage of tests ----------------------------------------------------------------------------------------
 
-    def _reaches(self, items: Sequence[pytest.Item]) -> dict[str, Reach]:
+    def _coverage_of(self, items: Sequence[pytest.Item]) -> dict[str, Coverage]:
         """Return what each test that passes runs of the modules: measured once for each file of tests."""
-        reaches: dict[str, Reach] = {}
+        coverages: dict[str, Coverage] = {}
         for path in dict.fromkeys(item.path for item in items):
-            if path not in self._reached:
-                kept = BUILD / f"reach-{_digest(*self._measured, _file_digest(path))}.json"
+            if path not in self._coverage:
+                kept = BUILD / f"coverage-{_digest(*self._measured, _file_digest(path))}.json"
                 if not kept.exists():
-                    print(f"what {path.name} reaches", flush=True)
+                    print(f"measuring the coverage of {path.name}", flush=True)
                     own = [item for item in items if item.path == path]
                     pid, read_end = _forked(lambda _write: self._measure(own, kept))  # noqa: B023
                     os.waitpid(pid, 0)
                     os.close(read_end)
                 found = json.loads(kept.read_text())
-                self._reached[path] = {name: Reach(**reach) for name, reach in found.items()}
-            reaches.update(self._reached[path])
-        return reaches
+                self._coverage[path] = {name: Coverage(**coverage) for name, coverage in found.items()}
+            coverages.update(self._coverage[path])
+        return coverages
 
     def _measure(self, items: Sequence[pytest.Item], kept: Path) -> int:
         found: dict[str, object] = {}
@@ -165,7 +164,7 @@ class Runner:
             with _Tracing(self._measured) as tracing:
                 self._run(item)
             if not self._failed:
-                found[item.nodeid] = asdict(Reach(time.process_time() - began, tracing.lines()))
+                found[item.nodeid] = asdict(Coverage(time.process_time() - began, tracing.lines()))
         kept.write_text(json.dumps(found))
         return 0
 
@@ -176,8 +175,8 @@ def _known() -> dict[str, tuple[str, str]]:
     return {key: (killed_by, proof) for key, (killed_by, proof) in map(json.loads, lines)}
 
 
-def _key(mutant: RuleMutant, tests_round: int) -> str:
-    return _digest(mutant.identity, _place(mutant)[2], str(tests_round))
+def _key(mutant: Mutant, tests_round: int) -> str:
+    return _digest(mutant.identity, _function_of(mutant)[2], str(tests_round))
 
 
 def _proof(killed_by: str, items: Sequence[pytest.Item]) -> str:
@@ -224,20 +223,20 @@ class _Tracing:
         return line
 
 
-def _reaches(reach: Reach | None, mutant: RuleMutant) -> bool:
+def _covers(coverage: Coverage | None, mutant: Mutant) -> bool:
     """Tell whether a test runs the changed line; after the function has changed, whether it runs the function."""
-    if reach is None:
+    if coverage is None:
         return False
-    name, first, digest = _place(mutant)
-    lines = reach.lines.get(f"{name} {digest}")
+    name, first, digest = _function_of(mutant)
+    lines = coverage.lines.get(f"{name} {digest}")
     if lines is not None:
         return not _has_code(mutant) or mutant.line - first in lines
-    return any(known.startswith(f"{name} ") for known in reach.lines)
+    return any(known.startswith(f"{name} ") for known in coverage.lines)
 
 
-def _has_code(mutant: RuleMutant) -> bool:
+def _has_code(mutant: Mutant) -> bool:
     """Tell whether Python reports the changed line: it may be a later one of an expression that was folded."""
-    code = _code_in(compile(path_of(mutant.module).read_text(), "", "exec"), mutant.function)
+    code = code_of(compile(path_of(mutant.module).read_text(), "", "exec"), mutant.function)
     return any(line == mutant.line for each in _nested(code) for _, _, line in each.co_lines())
 
 
@@ -262,10 +261,12 @@ def _enclosing(module: str, line: int) -> tuple[str, int, str] | None:
     )
 
 
-def _place(mutant: RuleMutant) -> tuple[str, int, str]:
-    place = _enclosing(mutant.module, mutant.line)
-    assert place is not None, mutant.name
-    return place
+def _function_of(mutant: Mutant) -> tuple[str, int, str]:
+    return next(
+        (name, first, digest)
+        for name, first, _, digest in _functions(mutant.module)
+        if name == f"{mutant.module}:{mutant.function}"
+    )
 
 
 def _outer(code: CodeType) -> Iterator[CodeType]:
@@ -285,24 +286,6 @@ def _nested(code: CodeType) -> Iterator[CodeType]:
 
 def _constants(code: CodeType) -> list[CodeType]:
     return [each for each in code.co_consts if isinstance(each, CodeType)]
-
-
-def _code_in(module: CodeType, function: str) -> CodeType:
-    return next(code for code in _outer(module) if code.co_qualname == function)
-
-
-def _replace_code(mutant: RuleMutant) -> None:
-    """Give the function its faulty code, wherever the process knows it by now."""
-    holder: Any = import_module(mutant.module)
-    *classes, name = mutant.function.split(".")
-    for each in classes:
-        holder = vars(holder)[each]
-    found = vars(holder)[name]
-    found = getattr(found, "fget", None) or getattr(found, "__func__", None) or found
-    while hasattr(found, "__wrapped__"):
-        found = found.__wrapped__
-    assert isinstance(found, FunctionType), f"{mutant.name}: no function"
-    found.__code__ = _code_in(compile(mutant.source, found.__code__.co_filename, "exec"), mutant.function)
 
 
 # --- processes -------------------------------------------------------------------------------------------------

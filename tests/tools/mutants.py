@@ -1,27 +1,29 @@
-"""``python -m tests.tools.mutants [MODULE ...]``: what the tests notice of small faults (``make mutants``).
+"""``python -m sim.mutants --against tests`` (``make mutants``): measure which mutants the test suite kills.
 
-A sample of the mutants of each module (``sim.mutants.rules``) meets the tests that run the changed line, the quickest
-first, until one fails; a test that no longer ends has failed as well.  Mutants that do what the sound module does are
-listed with their reason in ``equivalent_mutants.txt`` and not counted.
+Each mutant runs against the tests that cover its line, quickest first, until one fails or times out.  Equivalent
+mutants are listed with their reasons in ``equivalent_mutants.txt`` and are not counted.
 
-The tests are loaded once: each mutant has a process of its own, forked from there, in which the code of one function
-is replaced.  Results are kept in ``build/mutants``, and asked again when the function or the tests have changed.
+The tests are collected once, and each mutant runs in a forked process.  Results are saved in ``build/mutants`` and
+reused until the function or the tests change.  ``python -m tests.tools.mutants`` is an alias.
 """
 
 from __future__ import annotations
 
 import os
-import random
 import sys
-from argparse import ArgumentParser
-from collections.abc import Iterable, Mapping, Sequence
+from argparse import ArgumentParser, Namespace
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
 import pytest
 
-from sim.mutants.rules import RuleMutant, mutants_of
-from tests.tools.mutant_runs import BUILD, Outcome, Runner
+from sim.bad_input import BadInputError
+from sim.mutants.operators import mutants_of
+from sim.mutants.patch import Mutant
+from sim.mutants.runner import Result, Target, main
+from tests.tools.mutant_runs import Runner
 
 CENTRAL: Final = (
     "refjs.stream.stream",
@@ -69,59 +71,50 @@ WIDE: Final = ("unit/stream", "unit/consumer", "unit/raft", "unit/storage", "uni
                "unit/cluster", "properties", "models/test_pull_small.py", _VECTORS)  # fmt: skip
 """What the others meet then."""
 EQUIVALENT: Final = Path(__file__).with_name("equivalent_mutants.txt")
+_MARKS: Final = "not slow and not flaky and not peer"
+_OPTIONS: Final = ("-q", "-s", "--assert=plain", "-p", "no:cacheprovider", "-p", "no:xdist", "-m", _MARKS)
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Print the score and the survivors; return 0 where the score is high enough."""
-    parser = ArgumentParser(prog="python -m tests.tools.mutants", description="Measure which faults the tests notice.")
-    parser.add_argument("modules", nargs="*", default=CENTRAL, metavar="MODULE", help="default: the central ones")
-    parser.add_argument(
-        "--sample", type=int, default=15, metavar="N", help="mutants of each module (default 15; 0: all)"
-    )
-    parser.add_argument("--seed", type=int, default=1, metavar="S", help="draws another sample (default 1)")
-    parser.add_argument("--only", default="", metavar="TEXT", help="only mutants whose name or identity holds this")
-    parser.add_argument("--score", type=int, default=92, metavar="PERCENT", help="what must be reached (default 92)")
-    parser.add_argument("--near", action="store_true", help="only the tests that are there for the package itself")
-    parser.add_argument("--processes", type=int, default=0, metavar="N", help="default: 2 where the machine is free")
-    args = parser.parse_args(argv)
-    reasons = equivalent(EQUIVALENT.read_text())
-    for identity in outdated(reasons, args.modules):
-        print(f"{EQUIVALENT.name} lists what is no mutant any more: {identity}")
-    chosen = [
-        mutant
-        for module in args.modules
-        for mutant in sample(module, args.sample, args.seed)
-        if args.only in mutant.name or args.only in mutant.identity
-    ]
-    rounds = [_is_near] if args.near else [_is_near, lambda module, path: not _is_near(module, path)]
-    measured = sorted({*CENTRAL, *args.modules})
-    runner = Runner([mutant for mutant in chosen if mutant.identity not in reasons], rounds, measured)
-    runner.processes = args.processes or _free_processors()
-    near = dict.fromkeys(path for module in args.modules for path in _near(module))
-    folders = [f"tests/{path}" for path in (near if args.near else WIDE)]
-    options = [
-        "-q",
-        "-s",
-        "--assert=plain",
-        "-p",
-        "no:cacheprovider",
-        "-p",
-        "no:xdist",
-        "-m",
-        "not slow and not flaky and not peer",
-    ]
-    os.environ["HYPOTHESIS_PROFILE"] = "mutants"
-    status = pytest.main([*options, *folders], plugins=[runner])
-    if status != pytest.ExitCode.OK:
-        return int(status)
-    return report(chosen, runner.outcomes, reasons, args.score)
+class Tests(Target):
+    """Run the tests that cover each mutant.  By default, mutants are generated from the central modules."""
 
+    sources = CENTRAL
 
-def sample(module: str, size: int, seed: int) -> list[RuleMutant]:
-    """Return ``size`` mutants of the module, in the order of its lines; all where it has no more, or ``size`` is 0."""
-    mutants = mutants_of(module)
-    drawn = random.Random(f"{module} {seed}").sample(range(len(mutants)), min(size or len(mutants), len(mutants)))
-    return [mutants[number] for number in sorted(drawn)]
+    def add_options(self, parser: ArgumentParser) -> None:
+        parser.add_argument("--near", action="store_true", help="run only the tests of the mutant's own package")
+        parser.add_argument(
+            "--processes", type=int, default=0, metavar="N", help="default: 2 on an idle machine, else 1"
+        )
+        parser.set_defaults(score=92)
+
+    def run(self, mutants: Sequence[Mutant], args: Namespace) -> list[Result]:
+        """This is not a generator, because the runner's progress thread must not exist while processes are forked."""
+        if any(mutant.edit is None for mutant in mutants):
+            raise BadInputError("a patch with `switch` cannot run against the tests: use --against sim")
+        reasons, modules = equivalent(EQUIVALENT.read_text()), list(dict.fromkeys(each.module for each in mutants))
+        for identity in outdated(reasons, modules):
+            print(f"{EQUIVALENT.name} lists a mutant that no longer exists: {identity}")
+        for mutant in mutants:
+            if mutant.identity in reasons:
+                print(f"equivalent: {mutant.identity}\n    {reasons[mutant.identity]}")
+        counted = [mutant for mutant in mutants if mutant.identity not in reasons]
+        rounds = [_is_near] if args.near else [_is_near, lambda module, path: not _is_near(module, path)]
+        runner = Runner(counted, rounds, sorted({*CENTRAL, *modules}))
+        runner.processes = args.processes or _free_processors()
+        near = dict.fromkeys(path for module in modules for path in _near(module))
+        os.environ["HYPOTHESIS_PROFILE"] = "mutants"
+        status = pytest.main([*_OPTIONS, *(f"tests/{path}" for path in (near if args.near else WIDE))], [runner])
+        if status != pytest.ExitCode.OK:
+            raise SystemExit(int(status))
+        results, killed = [], Counter[str]()
+        for mutant in counted:
+            outcome = runner.outcomes[mutant.identity]
+            killed[mutant.module] += bool(outcome.killed_by)
+            survivor = Result(mutant.name, (), f"{outcome.tests} tests cover that line.\n    {mutant.identity}")
+            results.append(Result(mutant.name, (outcome.killed_by,)) if outcome.killed_by else survivor)
+        for module, total in Counter(mutant.module for mutant in counted).items():
+            print(f"{module:44} {killed[module]:4} of {total:4} killed {100 * killed[module] // total:4} %")
+        return results
 
 
 def equivalent(text: str) -> dict[str, str]:
@@ -138,31 +131,9 @@ def equivalent(text: str) -> dict[str, str]:
 
 
 def outdated(reasons: Iterable[str], modules: Iterable[str]) -> list[str]:
-    """Return what of ``modules`` is listed, and is made by the rules no more: the line has changed."""
+    """Return the listed mutants of ``modules`` that are no longer generated because their line has changed."""
     made = {mutant.identity for module in modules for mutant in mutants_of(module)}
     return [identity for identity in reasons if identity.partition(":")[0] in modules and identity not in made]
-
-
-def report(
-    mutants: Iterable[RuleMutant], outcomes: Mapping[str, Outcome], reasons: Mapping[str, str], wanted: int
-) -> int:
-    """Print a line for each module and each survivor; return 1 where fewer are killed than ``wanted`` percent."""
-    killed: dict[str, list[bool]] = {}
-    for mutant in mutants:
-        if mutant.identity in reasons:
-            print(f"equivalent: {mutant.identity}\n    {reasons[mutant.identity]}")
-            continue
-        outcome = outcomes[mutant.identity]
-        killed.setdefault(mutant.module, []).append(bool(outcome.killed_by))
-        if not outcome.killed_by:
-            place = f"{mutant.module.replace('.', '/')}.py:{mutant.line}"
-            print(f"survivor: {place}\n    {mutant.story} {outcome.tests} tests run that line.\n    {mutant.identity}")
-    for module, each in killed.items():
-        print(f"{module:40} {sum(each):4} of {len(each):4} killed {100 * sum(each) // len(each):4} %")
-    every = [one for each in killed.values() for one in each]
-    score = 100 * sum(every) / max(len(every), 1)
-    print(f"{'all':40} {sum(every):4} of {len(every):4} killed {score:6.1f} %; results are kept in {BUILD}")
-    return int(score < wanted)
 
 
 def _near(module: str) -> tuple[str, ...]:
@@ -179,4 +150,4 @@ def _free_processors() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(["--against", "tests", *sys.argv[1:]]))

@@ -17,8 +17,8 @@ from refjs.types.units import SECOND
 from sim.histories.audit import Auditor
 from sim.histories.history import History
 from sim.histories.records import Settled, Unequal, Unlogged
-from sim.mutants.reach import swapped
-from sim.mutants.rules import mutants_of
+from sim.mutants.operators import mutants_of
+from sim.mutants.patch import applied
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import draw_plan, run
 
@@ -71,7 +71,7 @@ def test_what_a_snapshot_does_not_bring_back_is_found(left_out: str, field: str)
     """A field that the core forgets to write, or to read, is missing on no server yet."""
     fault = next(each for each in mutants_of("refjs.consumer.snapshot") if each.before == left_out)
     history = History()
-    with swapped(fault):
+    with applied(fault):
         Auditor(history).look("n1", "g", 5, replica(2))
 
     assert field in [each.field for each in history.of(Unequal) if not each.other]
@@ -132,7 +132,7 @@ def test_a_consumer_is_what_its_log_makes_of_it() -> None:
 def test_a_fault_that_all_servers_have_is_found(before: str, field: str) -> None:
     """Where the core does otherwise than the rules say, its log betrays it, though no server differs from another."""
     member = Member()
-    with swapped(next(each for each in mutants_of("refjs.consumer.consumer") if each.before == before)):
+    with applied(next(each for each in mutants_of("refjs.consumer.consumer") if each.before == before)):
         assert field in member.serve(*WORK)
 
 
@@ -152,7 +152,7 @@ def test_a_log_that_is_not_on_the_disk_is_found() -> None:
     """What a server would find if it started now is what it has, long before it starts again."""
     scenario = scenario_named("power_cuts")
     faults = [each for each in mutants_of("refjs.raft.durable_state") if each.function == "DiskStore.append"]
-    with swapped(next(each for each in faults if each.after == "pass")):
+    with applied(next(each for each in faults if each.after == "pass")):
         judgement = run(scenario, 1).judgement
 
     (found,) = [each for each in judgement.verdicts if each.property_id == "R10"]
@@ -166,7 +166,7 @@ def test_a_state_that_a_start_would_not_bring_back_is_found() -> None:
     assert plan.setup is not None
     plan = replace(plan, setup=replace(plan.setup, snapshot_entries=10))
     fault = next(each for each in mutants_of("refjs.replica.replica") if each.before == "replica.revision = revision")
-    with swapped(fault):
+    with applied(fault):
         history = run(scenario, 1, plan).history
 
     assert ("revision", "its disk") in {(each.field, each.other) for each in history.of(Unequal)}

@@ -6,8 +6,8 @@ from sim import SCENARIOS, run
 from sim.checkers.evidence import collect
 from sim.checkers.leadership import one_leader_a_term
 from sim.histories.records import Elected
-from sim.mutants.reach import swapped
-from sim.mutants.rules import mutants_of
+from sim.mutants.operators import mutants_of
+from sim.mutants.patch import applied
 
 
 def test_a_leader_without_a_quorum_is_objected_to_though_no_other_one_leads() -> None:
@@ -15,11 +15,11 @@ def test_a_leader_without_a_quorum_is_objected_to_though_no_other_one_leads() ->
     hasty = next(
         each
         for each in mutants_of("refjs.raft.election")
-        if each.rule == "early return left out" and each.function == "_count"
+        if each.operator == "early return left out" and each.function == "_count"
     )
     assert not any(each.lacks for each in run(SCENARIOS["raft_anything"], 1).history.of(Elected))
 
-    with swapped(hasty):
+    with applied(hasty):
         done = run(SCENARIOS["raft_anything"], 1)
 
     hasty_leader = next(each for each in done.history.of(Elected) if each.lacks)

@@ -7,8 +7,8 @@ from itertools import pairwise
 import pytest
 
 from sim.histories.records import Conversed, Mark, Marked
-from sim.mutants.reach import swapped
-from sim.mutants.rules import mutants_of
+from sim.mutants.operators import mutants_of
+from sim.mutants.patch import applied
 from sim.plans.actions import Action, AddStream, Backup, Converse, Publish
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
@@ -37,7 +37,7 @@ def test_servers_answer_as_the_corpus_has_it(servers: int) -> None:
 def test_another_answer_is_objected_to() -> None:
     """A server that knows no duplicates leaves the text where it should have told of one."""
     fault = next(each for each in mutants_of("refjs.stream.duplicate_window") if each.before == "now - stamp")
-    with swapped(fault):
+    with applied(fault):
         played = talked(1, Converse(5_000, "x1", ("STR-DUP-001/1",)))
 
     (broken,) = [verdict for verdict in played.judgement.verdicts if verdict.property_id == "M5"]
@@ -70,7 +70,7 @@ def test_a_backup_restores_what_was_there() -> None:
     sound = talked(1, *actions, end_ms=20_000)
     content = mutants_of("refjs.jetstream.backups.backup_content")
     fault = next(each for each in content if each.after == "message.seq >= self._last")
-    with swapped(fault):
+    with applied(fault):
         faulty = talked(1, *actions, end_ms=20_000)
 
     assert [talk.vector for talk in sound.history.of(Conversed)] == ["backup of ORDERS"]

@@ -27,9 +27,8 @@ from sim.faults import (
 )
 from sim.histories.records import Action as Asked
 from sim.histories.records import Mark, Marked, Outcome, Placed
-from sim.mutants.operation_mutants import MUTANTS
-from sim.mutants.search import attempt
-from sim.mutants.seeding import Mutant
+from sim.mutants.campaign import attempt
+from sim.mutants.patch import load
 from sim.pictures.story import tell
 from sim.plans.actions import Action, AddConsumer, AddStream, Publish, Pull, Purge, RemovePeer, Update
 from sim.plans.plan import BadPlanError, Plan
@@ -237,9 +236,12 @@ def test_anything_draws_all_that_operators_do() -> None:
     assert any(isinstance(action, RemovePeer) for action in actions)
 
 
-@pytest.mark.parametrize(("mutant", "judge"), [*zip(MUTANTS[:2], ("L5", "M3"), strict=True)], ids=("kept", "short"))
-def test_a_replacement_that_goes_wrong_is_objected_to(mutant: Mutant, judge: str) -> None:
+@pytest.mark.parametrize(
+    ("name", "judge"), [("a removed server keeps its streams", "L5"), ("a new server gets no stream", "M3")]
+)
+def test_a_replacement_that_goes_wrong_is_objected_to(name: str, judge: str) -> None:
     """A stream that counts on a server that is gone, or does without the new one, is found."""
+    mutant = next(each for each in load() if each.name == name)
     done = attempt(mutant, 1, replace(planned(Replace(3_000, 6_000, "n1", 0)), end_ms=40_000))
 
     assert judge in [verdict.property_id for verdict in done.judgement.verdicts if not verdict.ok]

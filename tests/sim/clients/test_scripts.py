@@ -9,8 +9,8 @@ from refjs.conform.traces.trace import Request
 from sim import SCENARIOS, Plan, run
 from sim.clients.scripts import named, quiet_places, up_to
 from sim.histories.records import Conversed, Mark, Marked
-from sim.mutants.reach import swapped
-from sim.mutants.rules import RuleMutant, mutants_of
+from sim.mutants.operators import mutants_of
+from sim.mutants.patch import Mutant, applied
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError
 from sim.scenarios.scenario import Run
@@ -33,7 +33,7 @@ def findings(done: Run) -> list[str]:
     ]
 
 
-def left_out(module: str, statement: str) -> RuleMutant:
+def left_out(module: str, statement: str) -> Mutant:
     return next(each for each in mutants_of(module) if each.before.startswith(statement) and each.after == "pass")
 
 
@@ -63,7 +63,7 @@ def test_neither_a_loss_of_power_nor_one_of_a_disk_changes_an_answer(ending: End
 def test_a_plan_is_shrunk_to_the_script_that_goes_wrong() -> None:
     """Here the first, for all of them tell when the last message came."""
     scripts = ACKS, "streams/requests/delete-99/full/memory", WAITING
-    with swapped(left_out("refjs.stream.store", "self.last_ts = message.ts")):
+    with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         *_, last = shrink(played(1, *scripts), lambda plan: run(SCENARIOS["scripts"], plan.seed or 0, plan))
 
     assert [action.scripts for action in last.best.plan.clients or () if isinstance(action, Play)] == [(ACKS,)]
@@ -72,14 +72,14 @@ def test_a_plan_is_shrunk_to_the_script_that_goes_wrong() -> None:
 def test_what_only_a_restart_shows_is_found() -> None:
     """Deliveries that are read back wrongly change no answer, until the server is killed."""
     fault = next(each for each in mutants_of("refjs.consumer.entries") if each.before.startswith("return Deliver"))
-    with swapped(fault):
+    with applied(fault):
         assert not findings(played(1, ACKS))
         assert played(1, ACKS, restarts=20).judgement.kind == "safety"
 
 
 def test_a_reference_that_goes_wrong_does_not_take_the_judge_along() -> None:
     """Where the simulated server and the reference have the same fault, what was recorded tells it."""
-    with swapped(left_out("refjs.stream.store", "self.last_ts = message.ts")):
+    with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         (finding,) = findings(played(1, "streams/requests/delete-99/full/memory"))
 
     assert "what nats-server answers" in finding

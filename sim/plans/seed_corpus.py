@@ -1,6 +1,6 @@
-"""The tour: plans that together come by every place of the core that any run has come by, the most telling first.
+"""The seed corpus: saved plans that together cover every mutation site that any run has covered, most productive first.
 
-``python -m sim.exploration`` writes them.  Explorations begin with them, and the tests run the first ones.
+``python -m sim.exploration`` writes the corpus.  New explorations start from it, and the tests run its first plans.
 """
 
 from __future__ import annotations
@@ -16,27 +16,27 @@ from sim.plans.plan import Plan
 FILE: Final = Path(__file__).with_name("tour.jsonl")
 
 
-def tour(path: Path = FILE) -> list[Plan]:
+def read_seed_corpus(path: Path = FILE) -> list[Plan]:
     """Return the plans."""
     return msgspec.json.Decoder(Plan).decode_lines(path.read_bytes())
 
 
-def write_tour(plans: Sequence[Plan], path: Path = FILE) -> None:
-    """Write the plans, a line each."""
-    path.write_bytes(msgspec.json.Encoder().encode_lines([_said(plan) for plan in plans]))
+def write_seed_corpus(plans: Sequence[Plan], path: Path = FILE) -> None:
+    """Write the plans, one per line."""
+    path.write_bytes(msgspec.json.Encoder().encode_lines([_compact(plan) for plan in plans]))
 
 
-def _said(value: object) -> object:
+def _compact(value: object) -> object:
     """Return a value as plain data, without the fields that have their default."""
     if isinstance(value, tuple):
-        return [_said(each) for each in value]
+        return [_compact(each) for each in value]
     if not isinstance(value, msgspec.Struct):
         return value
     config = value.__struct_config__
-    said: dict[str, object] = {} if config.tag_field is None else {config.tag_field: config.tag}
+    data: dict[str, object] = {} if config.tag_field is None else {config.tag_field: config.tag}
     for field in msgspec.structs.fields(value):
         own = getattr(value, field.name)
         default = field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
         if own != default:
-            said[field.name] = _said(own)
-    return said
+            data[field.name] = _compact(own)
+    return data

@@ -1,8 +1,8 @@
-"""What a run has reached, as a set of short sentences; two runs that reached the same taught the same.
+"""Behavioural coverage: the features of a run, as a set of short strings.  Runs with equal features are equivalent.
 
-It is told of committed entries by the witness, and reads the rest in the history: nothing in the core knows of it, and
-the run goes on as without it.  What came after what in a group says most: an entry after an entry, after a start, after
-a snapshot.
+Features come from committed entries, which the witness reports, and from the history.  Collecting them does not affect
+the run.  The most useful ones are orderings within a Raft group: an entry after an entry, a start or a snapshot.
+Saved corpora contain these strings.
 """
 
 from __future__ import annotations
@@ -40,20 +40,20 @@ from sim.world.network import Network
 from sim.world.setup import Setup
 from sim.world.world import World
 
-_TELLING: Final = frozenset({Mark.LED, Mark.STARTED, Mark.KILLED, Mark.POWER_FAILED, Mark.WIPED, Mark.LEFT})
+_SIGNIFICANT: Final = frozenset({Mark.LED, Mark.STARTED, Mark.KILLED, Mark.POWER_FAILED, Mark.WIPED, Mark.LEFT})
 _NUMBERS: Final = re.compile(r"[\d.:]+|'[^']*'")
 _EVERY_GROUP: Final = ""
 
 
 @final
 @dataclass(slots=True)
-class Reach:
-    """Watches one run."""
+class Features:
+    """Collects the features of one run."""
 
     _pairs: Counter[tuple[str, str, str]] = field(default_factory=Counter)
-    """How often something came after something else, by the kind of the group."""
+    """How often one event followed another, by the kind of group."""
     _before: dict[str, tuple[str, str]] = field(default_factory=dict)
-    """What came last in each group, and before that."""
+    """The last two distinct events of each group."""
     _terms: dict[str, StreamTerms] = field(default_factory=dict)
     _history: History | None = None
     _read: int = 0
@@ -73,38 +73,40 @@ class Reach:
 
         return build
 
-    def reached(self, history: History) -> frozenset[str]:
-        """Return what the run has reached, now that it is over."""
+    def covered(self, history: History) -> frozenset[str]:
+        """Return the features of the finished run."""
         self._catch_up(history.records)
-        said = {
-            f"{kind}: {before} > {then}{_often(times)}" for (kind, before, then), times in self._pairs.items() if before
+        transitions = {
+            f"{kind}: {before} > {then}{_bucket(times)}"
+            for (kind, before, then), times in self._pairs.items()
+            if before
         }
-        return frozenset(said | set(self._told(history)))
+        return frozenset(transitions | set(self._client_features(history)))
 
     def _commit(self, group: str, entries: Sequence[Entry]) -> None:
-        """Note what a group has committed, after what has befallen it since."""
+        """Record a group's committed entries, after the events that preceded them."""
         assert self._history is not None
         self._catch_up(self._history.records)
         for entry in entries:
             self._follow(group, self._name(group, entry))
 
     def _catch_up(self, records: Sequence[Record]) -> None:
-        """Read what has been recorded since the last time."""
+        """Process the records added since the last call."""
         for record in records[self._read :]:
             match record:
-                case Marked() if record.mark in _TELLING:
-                    self._befall(record.group, str(record.mark))
+                case Marked() if record.mark in _SIGNIFICANT:
+                    self._record_event(record.group, str(record.mark))
                 case CutBack():
-                    self._befall(record.group, "cut back")
+                    self._record_event(record.group, "cut back")
                 case Summed(snapshot=True):
-                    self._befall(record.group, "restored")
+                    self._record_event(record.group, "restored")
                 case Requested(stream=StreamTerms() as terms):
                     self._terms[record.target] = terms
                 case _:
                     pass
         self._read = len(records)
 
-    def _befall(self, group: str, what: str) -> None:
+    def _record_event(self, group: str, what: str) -> None:
         for each in [group] if group else list(self._before):
             self._follow(each, what)
 
@@ -117,13 +119,13 @@ class Reach:
             self._before[group] = before, what
 
     def _kind(self, group: str) -> str:
-        """Return what kind of group it is: that of the metadata, or by what its stream keeps."""
+        """Return the kind of a group: the meta group, or the retention policy of its stream."""
         if group == META:
             return META
         return next((terms.retention for name, terms in self._terms.items() if name in group), "stream")
 
     def _name(self, group: str, entry: Entry) -> str:
-        """Return the kind of an entry, and whether it holds several things."""
+        """Return the kind of an entry, in the plural if it names several sequences."""
         if entry.kind is not EntryKind.NORMAL:
             return str(entry.kind.name).lower()
         if group == META:
@@ -134,8 +136,8 @@ class Reach:
             return type(command.entry).__name__ + ("s" if len(seqs) > 1 else "")
         return type(command).__name__ if not isinstance(command, Publishes) else "Publish"
 
-    def _told(self, history: History) -> Iterator[str]:
-        """Yield what clients were told, and which limits were touched."""
+    def _client_features(self, history: History) -> Iterator[str]:
+        """Yield features for the responses that clients received and for the limits that streams reached."""
         counts: Counter[str] = Counter()
         publishes = {record.operation for record in history.of(Invoked)}
         for record in history.records:
@@ -149,21 +151,23 @@ class Reach:
                 case PullEnded():
                     counts[f"pull over: {_NUMBERS.sub('', record.reason)}"] += 1
                 case FloorSeen():
-                    counts[f"pending{_often(record.pending)}, waiting{_often(record.waiting)}"] += 1
+                    counts[f"pending{_bucket(record.pending)}, waiting{_bucket(record.waiting)}"] += 1
                 case Sized():
                     counts[self._size(record)] += 1
                 case _:
                     pass
-        yield from (f"{what}{_often(times)}" for what, times in counts.items())
+        yield from (f"{what}{_bucket(times)}" for what, times in counts.items())
 
     def _size(self, sized: Sized) -> str:
-        """Say how full a stream is, by its limits, and how many gaps it has."""
+        """Describe a stream's limits, how full it is, and how many gaps it has."""
         terms = self._terms.get(sized.stream, StreamTerms())
         limits = [name for name in ("max_msgs", "max_bytes", "max_age", "max_msgs_per_subject") if _is_set(terms, name)]
         full = " full" if 0 < terms.max_msgs <= sized.messages else ""
         begun = " moved on" if sized.first_seq > 1 else ""
-        gaps = f", gaps{_often(sized.deleted)}" if sized.deleted else ""
-        return f"{terms.retention} {terms.discard} {'+'.join(limits)}: holds{_often(sized.messages)}{full}{begun}{gaps}"
+        gaps = f", gaps{_bucket(sized.deleted)}" if sized.deleted else ""
+        return (
+            f"{terms.retention} {terms.discard} {'+'.join(limits)}: holds{_bucket(sized.messages)}{full}{begun}{gaps}"
+        )
 
 
 def _is_set(terms: StreamTerms, name: str) -> bool:
@@ -171,6 +175,6 @@ def _is_set(terms: StreamTerms, name: str) -> bool:
     return limit > 0
 
 
-def _often(times: int) -> str:
-    """Return a number by its size: 0, 1, a few, and so on by powers of eight."""
+def _bucket(times: int) -> str:
+    """Return the bucket of a count: 0, 1, then powers of eight."""
     return f" {'0' if times == 0 else '1' if times == 1 else f'<{8 ** ((times.bit_length() + 2) // 3)}'}"

@@ -1,4 +1,4 @@
-"""Changes a plan a little: its faults, its clients, its configurations, its size; or joins it with another one."""
+"""Mutators for plans: change the faults, the clients or the configurations slightly, or cross two plans."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import draw_plan
 from sim.world.setup import Setup
 
-Change: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
-"""Makes of a plan, and another one, a third."""
+Mutator: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
+"""Derives a new plan from a plan and a second one for crossover."""
 ANYTHING: Final = "anything"
 SHARES: Final = {
     ANYTHING: 8,
@@ -45,21 +45,21 @@ SHARES: Final = {
     "damage_small": 2,
     "replacement": 1,
 }
-"""The scenarios that are explored, and how many plans each gets: a script takes a twentieth of the time."""
+"""The explored scenarios and their weights.  Scripts weigh more because they run twenty times as fast."""
 _ATTEMPTS: Final = 10
 _SHIFT_MS: Final = 50
 
 
 def fresh(rng: Rng, scenarios: Sequence[str]) -> Plan:
-    """Draw a plan of one of the ``scenarios``, each as often as ``SHARES`` says; of scripts it plays one."""
+    """Generate a plan for one of ``scenarios``, weighted by ``SHARES``.  A plan with scripts keeps only one of them."""
     name = one(rng, [name for name in scenarios for _ in range(SHARES[name])])
     plan = draw_plan(scenario_named(name), rng.below(1 << 32))
     playing = _playing(plan)
     return plan if playing is None else with_scripts(plan, (one(rng, playing.scripts),))
 
 
-def varied(rng: Rng, plan: Plan, other: Plan) -> Plan:
-    """Return a plan of the same scenario that is near to ``plan``."""
+def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
+    """Return a plan of the same scenario that is similar to ``plan``."""
     playing = _playing(plan)
     if playing is not None:
         from sim.clients.scripts import akin  # noqa: PLC0415 - it takes seconds to write all cases
@@ -77,19 +77,19 @@ def _playing(plan: Plan) -> Play | None:
 
 
 def _shifted(rng: Rng, fault: Fault, heal_ms: int) -> Fault:
-    """Return a fault that may come a moment later."""
+    """Return the fault, delayed by a small random time."""
     return replace(fault, at_ms=min(fault.at_ms + any_size(rng, _SHIFT_MS) - 1, heal_ms))
 
 
 def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
-    """Return a plan that differs a little from ``plan``, and may have something of ``other``; a new one where none is.
+    """Apply up to three mutators to ``plan``, or generate a new plan if no attempt gives a valid one.
 
-    Its seed is another one, too, so that the same faults come at other moments.
+    The seed also changes, so the same faults meet different timings.
     """
     for _ in range(_ATTEMPTS):
         new = replace(plan, seed=rng.below(1 << 32))
         for _ in range(rng.between(0, 3)):
-            new = _grantable(one(rng, _CHANGES)(rng, new, other))
+            new = _without_refused(one(rng, _MUTATORS)(rng, new, other))
         with suppress(BadPlanError):
             check(new)
             if is_covered(new):
@@ -97,8 +97,8 @@ def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return replace(draw(rng), scenario=plan.scenario, seed=rng.below(1 << 32))
 
 
-def _grantable(plan: Plan) -> Plan:
-    """Return the plan without what must be refused: atomic batches where none is allowed, a deleted stream's backup."""
+def _without_refused(plan: Plan) -> Plan:
+    """Remove requests that a server must refuse: atomic batches that are not allowed, backups of deleted streams."""
     deleted = {each.stream for each in plan.clients or () if isinstance(each, Delete) and not each.consumer}
     actions = [each for each in plan.clients or () if not (isinstance(each, Backup) and each.stream in deleted)]
     allowed = {each.stream for each in actions if isinstance(each, AddStream) and "allow_atomic" in each.config}
@@ -163,7 +163,7 @@ def _one_action_less(rng: Rng, plan: Plan, other: Plan) -> Plan:
 
 
 def _another_action(rng: Rng, plan: Plan, other: Plan) -> Plan:
-    """Change what a client does, or what a stream or a consumer is configured as."""
+    """Mutator a client's action, or the configuration of a stream or a consumer."""
     del other
     actions = plan.clients or ()
     at = rng.below(len(actions))
@@ -190,7 +190,7 @@ def _another_setup(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return replace(plan, setup=replace(plan.setup or Setup(), snapshot_entries=one(rng, SNAPSHOTS)))
 
 
-_CHANGES: Final[tuple[Change, ...]] = (
+_MUTATORS: Final[tuple[Mutator, ...]] = (
     _one_fault_more,
     _one_fault_more,
     _one_ambush_more,

@@ -1,0 +1,132 @@
+"""Code coverage by mutation site, and corpus minimization.
+
+A mutation site is code that a mutation operator changes (``sim.mutants.operators``): a statement, part of a condition,
+or a comparison whose operands are equal.  Probes report the sites, so this needs the interpreted core.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import ExitStack
+from functools import cache, partial
+from heapq import heapify, heappop, heappush
+from multiprocessing import get_context
+from os import cpu_count
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from refjs.conform.traces.run import try_here
+from refjs.conform.traces.trace import Trace
+from refjs.types.rng import Rng
+from sim.clients.scripts import all_recorded
+from sim.exploration.corpus import Entry
+from sim.exploration.mutators import fresh
+from sim.exploration.search import Execution, play
+from sim.mutants.coverage import core_modules, simulated_mutants
+from sim.mutants.patch import Mutant
+from sim.mutants.probes import Probes
+from sim.plans.plan import Plan
+from sim.rounds import conversations
+from sim.scenarios.anything import with_scripts
+
+CANDIDATES: Final = 6
+"""The number of runs saved for each site, from which ``minimize`` chooses."""
+REDUNDANCY: Final = 2
+"""The number of plans in the seed corpus for each site.  One plan could cover a site without any visible effect."""
+_FIRST_RENEWAL: Final = 32
+_PLAYING: Final = ("scripts", "scripts_small")
+_LEAST_SECONDS: Final = 0.05
+
+
+@cache
+def sites() -> Sequence[Mutant]:
+    """Return one mutant for each site.  Mutants of the same code share a site, except for boundary mutants."""
+    mutants = simulated_mutants(core_modules())
+    return list({(each.module, each.line, each.before, each.operator == "boundary"): each for each in mutants}.values())
+
+
+@final
+class _Instrumentation:
+    """The probes of one process.  Probes cost time, so those that have fired often enough are removed periodically."""
+
+    def __init__(self, enough: int) -> None:
+        self._enough = enough
+        self._hits = Counter[str]()
+        self._runs = 0
+        self._stack = ExitStack()
+        self._probes = self._install()
+
+    def play(self, plan: Plan) -> Execution:
+        self._begin()
+        run = play(plan)
+        return replace(run, coverage=frozenset() if run.failed else self._rare())
+
+    def covers_rare_site(self, trace: Trace) -> bool:
+        """Return whether a trace covers a rare site on an in-memory server, which is five hits as fast as a run."""
+        self._begin()
+        try_here(trace)
+        return bool(self._rare())
+
+    def _rare(self) -> frozenset[str]:
+        covered = frozenset(name for name in self._probes.take() if self._hits[name] < self._enough)
+        self._hits.update(covered)
+        return covered
+
+    def _begin(self) -> None:
+        self._runs += 1
+        if self._runs >= _FIRST_RENEWAL and self._runs.bit_count() == 1:
+            self._stack.close()
+            self._probes = self._install()
+        self._probes.take()
+
+    def _install(self) -> Probes:
+        probes = Probes([site for site in sites() if self._hits[site.name] < self._enough])
+        self._stack.enter_context(probes.watching())
+        return probes
+
+
+@cache
+def _instrumentation() -> _Instrumentation:
+    return _Instrumentation(CANDIDATES)
+
+
+def play_instrumented(plan: Plan) -> Execution:
+    """Run a plan.  Its coverage is the set of sites that it covers and that few earlier runs of this process did."""
+    return _instrumentation().play(plan)
+
+
+def every_script(rng: Rng) -> list[Plan]:
+    """Return a plan for each conversation, and a few for each recorded script that covers a rare site."""
+    parts = cpu_count() or 1
+    with ProcessPoolExecutor(parts, mp_context=get_context("spawn")) as pool:
+        names = [name for part in pool.map(partial(_rare_scripts, parts), range(parts)) for name in part]
+    return [*conversations(), *(with_scripts(fresh(rng, [kind]), (name,)) for name in names for kind in _PLAYING)]
+
+
+def _rare_scripts(parts: int, part: int) -> list[str]:
+    probes = _Instrumentation(1)
+    return [script.name for script in all_recorded()[part::parts] if probes.covers_rare_site(script.trace)]
+
+
+def minimize(entries: Sequence[Entry]) -> list[Plan]:
+    """Return plans that cover each site ``REDUNDANCY`` hits, greedily ordered by new coverage per CPU second."""
+    hits = Counter[str]()
+
+    def worth(run: Entry) -> float:
+        return sum(max(REDUNDANCY - hits[site], 0) ** 2 for site in run.new) / (_LEAST_SECONDS + run.cpu_seconds)
+
+    heap = [(-worth(run), number) for number, run in enumerate(entries)]
+    heapify(heap)
+    chosen: list[Plan] = []
+    while heap:
+        was, number = heappop(heap)
+        now = worth(entries[number])
+        if now and now < -was:  # other plans have covered some of its sites since
+            heappush(heap, (-now, number))
+        elif now:
+            hits.update(entries[number].new)
+            chosen.append(replace(entries[number].plan, came_to=None))
+    return chosen

@@ -1,0 +1,154 @@
+"""``python -m sim.mutants --against sim``: run each mutant's scenario seed by seed until a checker reports a violation.
+
+A violation does not count if the unmutated build violates the same property in the same run.
+"""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser, Namespace
+from collections import deque
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import fields, replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from time import process_time
+from typing import Final, final
+
+from msgspec.structs import replace as replace_struct
+
+from refjs.raft.config import RaftRules
+from sim.bad_input import BadInputError
+from sim.checkers.catalogue import PROPERTY_IDS
+from sim.checkers.verdict import Judgement, Kind
+from sim.cluster.profiles import SAFE
+from sim.cluster.raft_group import RaftGroup
+from sim.mutants.patch import Mutant, Patch, TimeLimitError, applied, load, time_limit
+from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
+from sim.mutants.triggers import TRIGGERS
+from sim.plans.plan import Plan
+from sim.scenarios.registry import scenario_named
+from sim.scenarios.scenario import Run, Scenario, run
+from sim.scenarios.shrink import AT_ONCE, Failure, shrink, size
+
+_RESULTS: Final = Path("build/sensitivity.jsonl")
+_PAGE: Final = Path("docs/sensitivity.md")
+_MARKER: Final = "<!-- `python -m sim.mutants` writes the rest of this page. -->\n"
+_RUN_SECONDS_MAX: Final = 300.0
+
+
+@final
+class Campaign(Target):
+    """Run each mutant's scenario in the simulator until a checker kills it, then shrink the failing plan."""
+
+    def add_options(self, parser: ArgumentParser) -> None:
+        add = parser.add_argument
+        add("--seeds", type=int, default=100, metavar="N", help="the most runs for each mutant (default 100)")
+        add("--shrink-seconds", type=float, default=30, metavar="N", help="CPU time for shrinking a plan (default 30)")
+        add("--results", type=Path, metavar="FILE", help=f"save results there and reuse them (default {_RESULTS})")
+
+    def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterator[Result]:
+        """Only a run of the catalogue saves its results by default and updates docs/sensitivity.md."""
+        path = args.results or (None if args.sources else _RESULTS)
+        known = {result.name: result for result in read_results(path, Result)} if path else {}
+        for mutant in mutants:
+            if mutant.name not in known:
+                known[mutant.name] = kill(mutant, seeds=args.seeds, shrink_seconds=args.shrink_seconds)
+                if path:
+                    append_results(path, [known[mutant.name]])
+            yield known[mutant.name]
+        if not args.sources and _PAGE.exists():
+            head = _PAGE.read_text(encoding="utf-8").partition(_MARKER)[0]
+            _PAGE.write_text(head + _MARKER + table(load(), known), encoding="utf-8")
+
+
+def kill(mutant: Mutant, *, seeds: int, shrink_seconds: float) -> Result:
+    """Run at most ``seeds`` seeds until one fails, then shrink its plan for at most ``shrink_seconds`` of CPU time."""
+    began = process_time()
+    for seed in range(seeds):
+        try:
+            failing = attempt(mutant, seed)
+        except TimeLimitError:
+            return Result(mutant.name, (TIMEOUT,), "", seed, seed + 1, process_time() - began)
+        if bad := [verdict for verdict in failing.judgement.verdicts if not verdict.ok]:
+            killed_by, killed_at = tuple(verdict.property_id for verdict in bad), process_time()
+            smallest = _shrunk(mutant, failing, killed_at + shrink_seconds) if shrink_seconds > 0 else None
+            timing = killed_at - began, smallest, process_time() - killed_at
+            return Result(mutant.name, killed_by, bad[0].findings[0], seed, seed + 1, *timing)
+    return Result(mutant.name, runs=seeds, cpu_seconds=process_time() - began)
+
+
+def attempt(mutant: Mutant, seed: int, plan: Plan | None = None) -> Run:
+    """Run one seed with the mutant, and drop the violations that the unmutated build also has."""
+    with applied(mutant), time_limit(_RUN_SECONDS_MAX):
+        outcome = run(scenario_of(mutant.patch), seed, plan)
+    if outcome.judgement.kind is Kind.OK:
+        return outcome
+    unmutated = run(scenario_of(replace_struct(mutant.patch, switch="")), seed, outcome.plan)
+    excused = {verdict.property_id for verdict in unmutated.judgement.verdicts if not verdict.ok}
+    verdicts = tuple(verdict for verdict in outcome.judgement.verdicts if verdict.property_id not in excused)
+    return replace(outcome, judgement=Judgement(verdicts))
+
+
+def _shrunk(mutant: Mutant, failing: Run, deadline: float) -> Plan:
+    """Shrink towards the violation that shows soonest."""
+    kind = failing.judgement.kind
+    worst = [verdict.property_id for verdict in failing.judgement.verdicts if verdict.kind is kind]
+    failure = Failure(kind, next((name for name in worst if name in AT_ONCE), worst[0]))
+    steps = shrink(
+        failing, lambda plan: attempt(mutant, plan.seed or 0, plan), failure, is_over=lambda: process_time() > deadline
+    )
+    try:
+        return deque(steps, maxlen=1)[0].best.plan
+    except TimeLimitError:
+        return failing.plan
+
+
+def raft_rules(patch: Patch) -> RaftRules:
+    """Return the rules with the patch's switch turned on."""
+    if patch.switch not in (known := [field.name for field in fields(RaftRules)]):
+        raise BadInputError(f"{patch.switch!r} is not a switch; choose one of {', '.join(known)}")
+    return RaftRules(**{patch.switch: True})
+
+
+def scenario_of(patch: Patch) -> Scenario:
+    """Return the patch's scenario with its clients, trigger, cluster size and Raft profile."""
+    if patch.trigger and patch.trigger not in TRIGGERS:
+        raise BadInputError(f"{patch.trigger!r} is not a trigger; choose one of {', '.join(TRIGGERS)}")
+    scenario = scenario_named(patch.scenario)
+    scenario = replace(
+        scenario,
+        clients=patch.clients or scenario.clients,
+        plan=TRIGGERS.get(patch.trigger, scenario.plan),
+        setup=replace_struct(scenario.setup, servers=patch.servers),
+    )
+    if not patch.contested and not patch.switch:
+        return scenario
+    if patch.scenario != "raft_group":
+        raise BadInputError("`switch` and `contested` need `scenario: raft_group`")
+    rules = replace(raft_rules(patch), guard_empty_votes=True) if patch.switch else SAFE.rules
+    profile = replace(SAFE, rules=rules, cautious=patch.prevotes or not patch.contested, contested=patch.contested)
+    # Liveness is not promised if servers compete in elections forever.
+    properties = tuple(name for name in scenario.properties if not (patch.contested and name.startswith("L")))
+    return replace(scenario, deploy=partial(RaftGroup, profile=profile), properties=properties)
+
+
+def table(mutants: Sequence[Mutant], results: Mapping[str, Result]) -> str:
+    """Return the generated part of docs/sensitivity.md."""
+    rows = [(mutant, results[mutant.name]) for mutant in mutants if mutant.name in results]
+    killers = {name for _, result in rows for name in result.killed_by}
+    idle = ", ".join(name for name in PROPERTY_IDS if name not in killers) or "none"
+    return (
+        f"\nResults as of {datetime.now(UTC):%Y-%m-%d}: {sum(bool(result.killed_by) for _, result in rows)} killed, "
+        f"{sum(not result.killed_by for _, result in rows)} survived, {len(mutants) - len(rows)} not run.\n"
+        f"Checkers that killed no mutant: {idle}.\n\n"
+        "| mutant | effect | killed by | runs | CPU s | shrunk plan |\n|---|---|---|---:|---:|---|\n"
+    ) + "".join(_row(mutant, result) for mutant, result in rows)
+
+
+def _row(mutant: Mutant, result: Result) -> str:
+    killed_by, shrunk = ", ".join(result.killed_by) or "**survived**", "-"
+    if result.smallest is not None:
+        faults, publishes, _, _ = size(result.smallest)
+        shrunk = f"{faults} / {publishes} / {result.smallest.end_ms / 1000:.1f}"
+    return f"| {mutant.name} | {mutant.story} | {killed_by} | {result.runs} | {result.cpu_seconds:.1f} | {shrunk} |\n"

@@ -1,0 +1,278 @@
+"""``python -m sim.mutants --reach``: count how often each scenario triggers a mutant, and how often that kills it.
+
+Runs are deterministic, so a mutant was not triggered if its history equals that of the unmutated build.  For the same
+reason a run is repeated only with the mutants whose sites it covers (``sim.mutants.probes``).
+"""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser, Namespace
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from itertools import product
+from pathlib import Path
+from time import process_time
+from typing import Final, NamedTuple, final
+
+import msgspec
+
+from refjs.terminal import Progress
+from refjs.types.rng import Rng
+from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.mutants.campaign import raft_rules
+from sim.mutants.operators import mutants_of
+from sim.mutants.patch import Mutant, TimeLimitError, applied, path_of, time_limit
+from sim.mutants.probes import Probes
+from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
+from sim.plans.plan import Plan
+from sim.plans.seed_corpus import read_seed_corpus
+from sim.rounds import the_round
+from sim.scenarios.registry import scenario_named
+from sim.scenarios.scenario import Scenario, clear_away, draw_plan, run
+
+PACKAGES: Final = ("stream", "consumer", "raft", "storage", "replica", "jetstream", "cluster")
+"""The packages whose modules are mutated."""
+_NOT_SIMULATED: Final = frozenset({"cluster.founding", "cluster.frames", "cluster.hello"})
+"""Simulated routes have no framing or handshake, and the founding members are given."""
+SEED_CORPUS: Final = "tour"
+"""The value of ``--scenario`` that selects the plans of the seed corpus."""
+ALL_SCRIPTS: Final = "round"
+"""The value of ``--scenario`` that selects the plans of ``sim.rounds``."""
+SCENARIOS: Final = (
+    SEED_CORPUS,
+    ALL_SCRIPTS,
+    "anything",
+    "anything_small",
+    "raft_anything",
+    "meddling",
+    "damage_small",
+)
+_MODEL_ONLY: Final = frozenset({"fork", "fingerprint"})
+_SOLO_RUNS: Final = 1
+"""How many runs a generated mutant gets alone.  Most are killed in the first run that covers them."""
+_SLOWDOWN_MAX: Final = 10
+_GRACE_SECONDS: Final = 5.0
+"""A mutated run may take this much CPU time, plus ``_SLOWDOWN_MAX`` times that of the unmutated run."""
+
+
+@final
+class Counts(msgspec.Struct, frozen=True):
+    """What the runs of one scenario did to one mutant.  No more runs are made after the first violation."""
+
+    name: str
+    scenario: str
+    runs: int
+    differ: int
+    """Runs with only this mutant whose history differs from that of the unmutated build."""
+    killed: int = msgspec.field(name="objected")
+    by: tuple[str, ...] = ()
+    """The properties that the mutant violates and the unmutated build does not."""
+
+
+class _Run(NamedTuple):
+    fingerprint: str
+    violated: frozenset[str]
+    seconds: float
+
+
+class _Trial(NamedTuple):
+    plan: Plan
+    column: str
+    """The plan's scenario, ``SEED_CORPUS`` or ``ALL_SCRIPTS``."""
+    unmutated: _Run
+
+
+@final
+class Coverage(Target):
+    """Count how often each scenario triggers and kills hand-written and generated mutants."""
+
+    def add_options(self, parser: ArgumentParser) -> None:
+        add = partial(parser.add_argument, metavar="N")
+        add("--scenario", action="append", metavar="NAME", help=f"default: {', '.join(SCENARIOS)}")
+        add("--seeds", type=int, default=100, help="runs of each scenario (default 100)")
+        add("--rules", type=int, default=100, help="how many mutants to generate (default 100)")
+        add("--sample", type=int, default=1, help="the seed that chooses the generated mutants (default 1)")
+        add("--module", action="append", metavar="MODULE", help="generate mutants of these (default: the whole core)")
+        add("--tries", type=int, default=20, help="runs for each hand-written mutant (default 20)")
+        add("--results", type=Path, default="build/reach.jsonl", metavar="FILE", help="default: %(default)s")
+        parser.add_argument("--any", action="store_true", help="skip the other scenarios after a mutant is killed")
+
+    def select(self, args: Namespace) -> list[Mutant]:
+        generated = [] if args.sources else sampled(args.module or core_modules(), args.rules, args.sample)
+        return [*super().select(args), *generated]
+
+    def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterable[Result]:
+        """Print a table with a column for each scenario, instead of returning one result for each mutant."""
+        scenarios, names = args.scenario or SCENARIOS, {mutant.name for mutant in mutants}
+        known = [row for row in read_results(args.results, Counts) if row.name in names and row.scenario in scenarios]
+        names -= {row.name for row in known}
+        survey = Survey([mutant for mutant in mutants if mutant.name in names], tries=args.tries, anywhere=args.any)
+        plans = list(_plans(scenarios, args.seeds))
+        try:
+            with Progress("measuring coverage", len(plans), unit="plans") as progress:
+                for plan, column in plans:
+                    survey.add(plan, column)
+                    progress.advance()
+        except KeyboardInterrupt:
+            print("interrupted: the table shows the runs that were completed")
+        append_results(args.results, survey.rows)
+        print(*table([*known, *survey.rows]), sep="\n")
+        return ()
+
+
+def _plans(scenarios: Sequence[str], seeds: int) -> Iterator[tuple[Plan, str]]:
+    if SEED_CORPUS in scenarios:
+        yield from ((plan, SEED_CORPUS) for plan in read_seed_corpus())
+    if ALL_SCRIPTS in scenarios:
+        yield from ((plan, ALL_SCRIPTS) for plan in the_round(Rng(1)))
+    for seed, name in product(range(seeds), scenarios):
+        if name not in (SEED_CORPUS, ALL_SCRIPTS):
+            yield draw_plan(scenario_named(name), seed), name
+
+
+def simulated_mutants(modules: Sequence[str]) -> list[Mutant]:
+    """Return the generated mutants of the modules, except in functions that only the model checker calls."""
+    everything = (mutant for module in modules for mutant in mutants_of(module))
+    return [mutant for mutant in everything if mutant.function.rpartition(".")[2] not in _MODEL_ONLY]
+
+
+def sampled(modules: Sequence[str], most: int, seed: int = 1) -> list[Mutant]:
+    """Return at most ``most`` generated mutants.  The sample stays the same until the modules change."""
+    everything = simulated_mutants(modules)
+    rng = Rng(seed)
+    while len(everything) > max(most, 0):
+        everything[rng.below(len(everything))] = everything[-1]
+        everything.pop()
+    return sorted(everything, key=lambda mutant: (mutant.module, mutant.line))
+
+
+def core_modules() -> list[str]:
+    """Return the modules of ``PACKAGES`` that simulated servers run."""
+    root = path_of("refjs.core_build").parent
+    files = [file for package in PACKAGES for file in sorted((root / package).rglob("*.py")) if file.stem[0] != "_"]
+    names = [".".join(file.relative_to(root).with_suffix("").parts) for file in files]
+    return [f"refjs.{name}" for name in names if name not in _NOT_SIMULATED]
+
+
+@final
+class Survey:
+    """Counts, one plan at a time, which mutants change the history and which are killed.
+
+    A mutant runs alone in the first runs that cover it.  After that, surviving generated mutants share their runs, and
+    a shared run is bisected if it shows something new.  Hand-written mutants always run alone, at most ``tries`` times.
+    With ``anywhere``, a mutant that one scenario has killed is not tried in the others.
+    """
+
+    def __init__(self, mutants: Sequence[Mutant], *, tries: int, anywhere: bool = False) -> None:
+        self._mutants = mutants
+        self._tries = tries
+        self._anywhere = anywhere
+        self._probes = Probes([mutant for mutant in mutants if mutant.operator])
+        self._runs = 0
+        self._tried = Counter[tuple[str, str]]()
+        self._rows: dict[tuple[str, str], Counts] = {}
+        self._triggered: set[tuple[str, str]] = set()
+        self._killed: set[tuple[str, str]] = set()
+
+    @property
+    def rows(self) -> list[Counts]:
+        """The counts so far."""
+        return list(self._rows.values())
+
+    def add(self, plan: Plan, scenario: str = "") -> None:
+        """Run a plan, and count it under ``scenario`` or, by default, under its own scenario."""
+        scenario = scenario or plan.scenario
+        self._runs += 1
+        left = [mutant for mutant in self._mutants if self._key(mutant, scenario) not in self._killed]
+        if not left:
+            return
+        with self._probes.watching() as covered:
+            unmutated = _played(scenario_named(plan.scenario), plan)
+        trial = _Trial(plan, scenario, unmutated)
+        shared: dict[bool, dict[tuple[str, str], Mutant]] = {False: {}, True: {}}
+        for mutant in left:
+            self._count(mutant, scenario, runs=1)
+            key = self._key(mutant, scenario)
+            if mutant.operator and mutant.name not in covered:
+                continue
+            if self._tried[key] < (_SOLO_RUNS if mutant.operator else self._tries):
+                self._tried[key] += 1
+                self._try([mutant], trial)
+            elif mutant.operator:
+                pool, function = shared[key in self._triggered], (mutant.module, mutant.function)
+                if function not in pool or self._runs % 2:  # the mutants of one function could overlap
+                    pool[function] = mutant
+        for pool in shared.values():
+            self._try(list(pool.values()), trial)
+
+    def _try(self, mutants: Sequence[Mutant], trial: _Trial) -> None:
+        if not mutants:
+            return
+        mutated = _mutated(mutants, trial)
+        differs, new = mutated.fingerprint != trial.unmutated.fingerprint, mutated.violated - trial.unmutated.violated
+        key = self._key(mutants[0], trial.column)
+        if len(mutants) == 1:
+            self._count(mutants[0], trial.column, differ=differs, by=tuple(sorted(new)))
+            self._triggered.update([key] if differs else [])
+            self._killed.update([key] if new else [])
+        elif new or (differs and key not in self._triggered):
+            self._try(mutants[: len(mutants) // 2], trial)
+            self._try(mutants[len(mutants) // 2 :], trial)
+
+    def _key(self, mutant: Mutant, scenario: str) -> tuple[str, str]:
+        return mutant.name, "" if self._anywhere else scenario
+
+    def _count(
+        self, mutant: Mutant, scenario: str, *, runs: int = 0, differ: int = 0, by: tuple[str, ...] = ()
+    ) -> None:
+        row = self._rows.get((mutant.name, scenario), Counts(mutant.name, scenario, 0, 0, 0))
+        self._rows[mutant.name, scenario] = Counts(
+            mutant.name, scenario, row.runs + runs, row.differ + differ, int(bool(by)), by
+        )
+
+
+def table(rows: Sequence[Counts]) -> Iterator[str]:
+    """Yield a line for each mutant with two counts for each scenario, then the totals."""
+    by_mutant: dict[str, dict[str, Counts]] = {}
+    for row in rows:
+        by_mutant.setdefault(row.name, {})[row.scenario] = row
+    scenarios = tuple(dict.fromkeys(row.scenario for row in rows))
+    yield "  ".join([*(f"{scenario:>20}" for scenario in scenarios), "mutant"])
+    yield "  ".join([*(f"{'differ, killed':>20}" for _ in scenarios), ""])
+    for name, found in by_mutant.items():
+        cells = [_cell(found.get(scenario)) for scenario in scenarios]
+        yield "  ".join([*cells, name])
+    yield from (_summary(scenario, [row for row in rows if row.scenario == scenario]) for scenario in scenarios)
+    if len(scenarios) > 1:
+        yield _summary("together", rows)
+
+
+def _cell(row: Counts | None) -> str:
+    return f"{'-':>20}" if row is None else f"{f'{row.differ}, {row.killed} of {row.runs}':>20}"
+
+
+def _summary(scenario: str, rows: Sequence[Counts]) -> str:
+    mutants = len({row.name for row in rows})
+    triggered, killed = len({row.name for row in rows if row.differ}), len({row.name for row in rows if row.killed})
+    share = f"{100 * triggered // mutants} % are triggered and {100 * killed // mutants} % are killed"
+    return f"{scenario}: of {mutants} mutants, {share}"
+
+
+def _mutated(mutants: Sequence[Mutant], trial: _Trial) -> _Run:
+    scenario, limit = scenario_named(trial.plan.scenario), _GRACE_SECONDS + _SLOWDOWN_MAX * trial.unmutated.seconds
+    if mutants[0].patch.switch:
+        scenario = replace(scenario, deploy=partial(JetStreamCluster, rules=raft_rules(mutants[0].patch)))
+    with suppress(TimeLimitError), applied(*mutants), time_limit(limit):
+        return _played(scenario, trial.plan)
+    return _Run("", frozenset({TIMEOUT}), limit)
+
+
+def _played(scenario: Scenario, plan: Plan) -> _Run:
+    clear_away()
+    began = process_time()
+    outcome = run(scenario, plan.seed or 0, plan)
+    violated = frozenset(verdict.property_id for verdict in outcome.judgement.verdicts if not verdict.ok)
+    return _Run(outcome.history.fingerprint(), violated, process_time() - began)

@@ -1,0 +1,298 @@
+"""The patch format for injecting a bug, and the mechanism that applies it.
+
+A patch changes the source text of one function.  ``applied`` compiles that text and swaps the function's code object,
+so every module that has imported the function sees the bug and no file changes.  A compiled core cannot be patched.
+"""
+
+from __future__ import annotations
+
+import ast
+import io
+import re
+import signal
+import tokenize
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from functools import cache, lru_cache
+from importlib import import_module
+from importlib.util import find_spec
+from itertools import accumulate, pairwise
+from pathlib import Path
+from textwrap import indent
+from types import CodeType, FunctionType
+from typing import Final, NamedTuple, TypeAlias, final
+
+import msgspec
+
+from sim.bad_input import BadInputError
+from sim.plans.actions import Action
+
+Function: TypeAlias = ast.FunctionDef | ast.AsyncFunctionDef
+
+CATALOGUE: Final = Path(__file__).with_name("catalogue.yaml")
+"""The hand-written mutants that the simulator's checkers must kill."""
+
+
+@final
+class Patch(msgspec.Struct, frozen=True):
+    """One entry of a patch file.  docs/sensitivity.md describes each field."""
+
+    module: str = ""
+    sound: str = ""
+    faulty: str | None = None
+    story: str = ""
+    function: str = ""
+    insert: str = ""
+    append: str = ""
+    switch: str = ""
+    name: str = ""
+    alias: str = ""
+    killed_by: tuple[str, ...] = ()
+    scenario: str = "anything"
+    trigger: str = ""
+    clients: tuple[Action, ...] = ()
+    servers: int = 3
+    contested: bool = False
+    prevotes: bool = False
+
+
+class Edit(NamedTuple):
+    """A range of bytes in a module's source, and its replacement."""
+
+    begin: int
+    end: int
+    text: bytes
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Mutant:
+    """One bug, located in the current source.  A mutant that only sets a ``RaftRules`` switch has no edit."""
+
+    name: str
+    identity: str = ""
+    """Identifies the mutant without a line number, so it stays the same if the function moves."""
+    module: str = ""
+    function: str = ""
+    """The qualified name, such as ``MessageStore.add``."""
+    line: int = 0
+    operator: str = ""
+    """The mutation operator that generated the mutant; empty for a hand-written one."""
+    before: str = ""
+    after: str = ""
+    edit: Edit | None = field(default=None, repr=False)
+    patch: Patch = field(default=Patch(), repr=False, compare=False)
+
+    @property
+    def story(self) -> str:
+        """A sentence that describes the bug."""
+        what = f"omits `{self.before}`" if self.after == "pass" else f"has `{self.after}` for `{self.before}`"
+        return self.patch.story or f"{self.function} of {self.module} {what} in line {self.line}."
+
+    def matches(self, text: str) -> bool:
+        """Return whether ``text`` is part of the name, the former name, or a generated mutant's identity."""
+        return text in self.name or text in (self.identity if self.operator else self.patch.alias)
+
+
+@final
+class Source:
+    """The text of a module, with its functions by qualified name."""
+
+    def __init__(self, text: str) -> None:
+        self.data = text.encode()
+        self.tree = ast.parse(text)
+        self.functions = list(_functions(self.tree, ""))
+        self.starts = [0, 0, *accumulate(map(len, self.data.splitlines(keepends=True)))]
+        """The byte offset of each line, by its number."""
+
+    def span(self, node: ast.stmt | ast.expr) -> tuple[int, int]:
+        """Return the byte offsets at which a node begins and ends."""
+        assert node.end_lineno is not None
+        assert node.end_col_offset is not None
+        return self.starts[node.lineno] + node.col_offset, self.starts[node.end_lineno] + node.end_col_offset
+
+    def without_prose(self) -> bytes:
+        """Return the text with spaces in place of comments and docstrings, so that all offsets stay valid."""
+        spans = [self.span(node) for node in ast.walk(self.tree) if _is_docstring(node) and isinstance(node, ast.Expr)]
+        for token in tokenize.tokenize(io.BytesIO(self.data).readline):
+            if token.type == tokenize.COMMENT:
+                begin = self.starts[token.start[0]] + len(token.line[: token.start[1]].encode())
+                spans.append((begin, begin + len(token.string.encode())))
+        code = bytearray(self.data)
+        for begin, end in spans:
+            code[begin:end] = re.sub(rb".", b" ", code[begin:end])
+        return bytes(code)
+
+    def edited(self, edits: Sequence[Edit]) -> bytes:
+        """Return the text with the edits made; raise ``BadInputError`` if two of them overlap."""
+        data, ordered = self.data, sorted(edits)
+        if any(first.end > second.begin for first, second in pairwise(ordered)):
+            raise BadInputError("two patches change the same text: move one of them to another file")
+        for begin, end, text in reversed(ordered):
+            data = data[:begin] + text + data[end:]
+        return data
+
+
+def path_of(module: str) -> Path:
+    """Return the path of a module's source without importing the module."""
+    top, *rest = module.split(".")
+    package = find_spec(top) if top else None
+    folder = next(iter(package.submodule_search_locations or ()), "") if package else ""
+    path = Path(folder, *rest).with_suffix(".py") if folder else None
+    if path is None or not path.exists():
+        raise BadInputError(f"{module!r} is not a module whose source is installed")
+    return path
+
+
+@cache
+def source_of(module: str) -> Source:
+    """Return the source of a module."""
+    return Source(path_of(module).read_text(encoding="utf-8"))
+
+
+def read_patches(path: Path) -> list[Patch]:
+    """Read a list of patches from a JSON or YAML file."""
+    decode = msgspec.yaml.decode if path.suffix in (".yaml", ".yml") else msgspec.json.decode
+    try:
+        return decode(path.read_bytes(), type=list[Patch])
+    except (OSError, msgspec.MsgspecError) as error:
+        raise BadInputError(f"{path} is not a list of patches: {' '.join(str(error).split())}") from error
+
+
+def load(path: Path = CATALOGUE) -> list[Mutant]:
+    """Return the mutants of a patch file; raise ``BadInputError`` if a patch does not apply."""
+    mutants = []
+    for number, patch in enumerate(read_patches(path), 1):
+        try:
+            mutants.append(locate(patch, f"patch {number}"))
+        except (BadInputError, SyntaxError, ValueError) as error:
+            raise BadInputError(f"{path}: {patch.name or f'patch {number}'} does not apply: {error}") from error
+    return mutants
+
+
+def locate(patch: Patch, name: str = "patch", source: Source | None = None) -> Mutant:
+    """Return the mutant that a patch makes of its module.  ``name`` is used if the patch has none."""
+    name = patch.name or name
+    if [patch.faulty is not None, *map(bool, (patch.insert, patch.append, patch.switch))].count(True) != 1:
+        raise BadInputError("it needs exactly one of `faulty`, `insert`, `append` and `switch`")
+    if patch.switch:
+        return Mutant(name, patch=patch)
+    if not (patch.sound or (patch.function and patch.faulty is None)):
+        raise BadInputError("it needs `sound`, the text to look for")
+    source = source or source_of(patch.module)
+    scope = next((node for each, node in source.functions if each == patch.function), None)
+    if patch.function and scope is None:
+        raise BadInputError(f"{patch.module} has no function {patch.function}")
+    edit = _edit(patch, source, scope)
+    ast.parse(source.edited([edit]))
+    line = source.data[: edit.end].rstrip().count(b"\n") + 1
+    around = (each for each, node in source.functions if node.lineno <= line <= (node.end_lineno or 0))
+    function = patch.function or next(around, "")
+    if not function:
+        raise BadInputError(f"{patch.sound!r} is not inside a function of {patch.module}")
+    after = edit.text.decode().strip()
+    identity = f"{patch.module}:{function}: {patch.sound} -> {after}"
+    return Mutant(name, identity, patch.module, function, line, "", patch.sound, after, edit, patch)
+
+
+def _edit(patch: Patch, source: Source, scope: Function | None) -> Edit:
+    if scope is not None and (patch.append or not patch.sound):
+        first = next((node for node in scope.body if not _is_docstring(node)), scope.body[0])
+        at = source.starts[(scope.end_lineno or 0) + 1 if patch.append else first.lineno]
+        return _statements(at, patch.append or patch.insert, first.col_offset)
+    if patch.append:
+        raise BadInputError("`append` needs `function`")
+    begin, end = (0, len(source.data)) if scope is None else source.span(scope)
+    found = list(re.compile(re.escape(patch.sound.encode())).finditer(source.data, begin, end))
+    faulty = patch.faulty or ""
+    if len(found) != 1:  # look again, this time ignoring comments, docstrings and white space
+        tokens = map(re.escape, re.findall(rb"\w+|\S", patch.sound.encode()))
+        found = list(re.compile(rb"\s*".join(tokens)).finditer(source.without_prose(), begin, end))
+        faulty = faulty.strip()
+    if len(found) != 1:
+        raise BadInputError(f"{patch.function or patch.module} contains {patch.sound!r} {len(found)} times, not once")
+    if not patch.insert:
+        return Edit(*found[0].span(), faulty.encode())
+    at = source.data.rfind(b"\n", 0, found[0].start()) + 1
+    return _statements(at, patch.insert, len(source.data) - at - len(source.data[at:].lstrip(b" ")))
+
+
+def _statements(at: int, text: str, column: int) -> Edit:
+    return Edit(at, at, indent(text.rstrip() + "\n", " " * column).encode())
+
+
+def _functions(parent: ast.Module | ast.ClassDef, prefix: str) -> Iterator[tuple[str, Function]]:
+    for node in parent.body:
+        if isinstance(node, ast.ClassDef):
+            yield from _functions(node, f"{prefix}{node.name}.")
+        elif isinstance(node, Function):
+            yield f"{prefix}{node.name}", node
+
+
+def _is_docstring(node: ast.AST) -> bool:
+    return isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant) and isinstance(node.value.value, str)
+
+
+@contextmanager
+def applied(*mutants: Mutant) -> Iterator[None]:
+    """Give the core of this process the mutants' bugs for the duration of the block."""
+    edits: dict[tuple[str, str], tuple[Edit, ...]] = {}
+    for mutant in mutants:
+        if mutant.edit is not None:
+            key = mutant.module, mutant.function
+            edits[key] = (*edits.get(key, ()), mutant.edit)
+    with ExitStack() as stack:
+        for (module, function), own in edits.items():
+            stack.enter_context(running(module, function, _mutated_code(module, function, own)))
+        yield
+
+
+@lru_cache(maxsize=4096)
+def _mutated_code(module: str, function: str, edits: tuple[Edit, ...]) -> CodeType:
+    return code_of(compile(source_of(module).edited(edits), path_of(module), "exec", dont_inherit=True), function)
+
+
+def code_of(module: CodeType, function: str) -> CodeType:
+    """Return the code of a function that a module or one of its classes defines."""
+    code = module
+    for name in function.split("."):
+        code = next(each for each in code.co_consts if isinstance(each, CodeType) and each.co_name == name)
+    return code
+
+
+@contextmanager
+def running(module: str, function: str, code: CodeType) -> Iterator[None]:
+    """Make a function run other code for the duration of the block."""
+    found: object = import_module(module)
+    for name in function.split("."):
+        found = vars(found)[name]
+    for wrapped in ("fget", "__func__", "__wrapped__"):
+        found = getattr(found, wrapped, None) or found
+    if not isinstance(found, FunctionType):
+        raise BadInputError(f"{function} is compiled, and mutants need the interpreted core")
+    original, found.__code__ = found.__code__, code
+    try:
+        yield
+    finally:
+        found.__code__ = original
+
+
+class TimeLimitError(BaseException):
+    """A run exceeded its CPU time.  It is not an ``Exception``, so no handler for failures of the core catches it."""
+
+
+@contextmanager
+def time_limit(seconds: float) -> Iterator[None]:
+    """Raise ``TimeLimitError`` after ``seconds`` of CPU time, because a mutant can loop forever."""
+
+    def end(*_signal: object) -> None:
+        raise TimeLimitError
+
+    before = signal.signal(signal.SIGPROF, end)
+    signal.setitimer(signal.ITIMER_PROF, seconds)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        signal.signal(signal.SIGPROF, before)

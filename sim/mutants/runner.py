@@ -1,0 +1,171 @@
+"""``python -m sim.mutants``: choose mutants, run them against a target, and report which are killed.
+
+A ``Target`` is whatever tries to kill the mutants.  The targets ``tests`` and ``conform`` need a source checkout.
+"""
+
+from __future__ import annotations
+
+import signal
+import sys
+from argparse import ArgumentParser, Namespace
+from collections.abc import Iterable, Sequence
+from itertools import chain
+from pathlib import Path
+from pkgutil import resolve_name
+from typing import Final, TypeVar, final
+
+import msgspec
+
+from refjs.terminal import Progress, printable
+from sim.bad_input import BadInputError
+from sim.mutants.operators import sample
+from sim.mutants.patch import CATALOGUE, Mutant, load
+from sim.plans.plan import Plan
+
+T = TypeVar("T")
+
+TIMEOUT: Final = "never ends"
+"""Takes the place of a checker's name if a mutant was killed by exceeding its time limit."""
+_TARGETS: Final = {
+    "sim": "sim.mutants.campaign:Campaign",
+    "reach": "sim.mutants.coverage:Coverage",
+    "explore": "sim.exploration.planted:Exploration",
+    "tests": "tests.tools.mutants:Tests",
+    "conform": "tests.hunting.conformance:Conformance",
+}
+
+
+@final
+class Result(msgspec.Struct, frozen=True):
+    """What happened to one mutant.  It survived if ``killed_by`` is empty."""
+
+    name: str
+    killed_by: tuple[str, ...] = msgspec.field(default=(), name="found_by")
+    """The checkers, tests or traces that detected the mutant."""
+    finding: str = ""
+    seed: int = 0
+    runs: int = 0
+    cpu_seconds: float = 0.0
+    smallest: Plan | None = None
+    """The smallest plan found that still violates the same property."""
+    shrink_seconds: float = 0.0
+
+
+class Target:
+    """Something that tries to kill mutants.  The docstring of a subclass appears in ``--help``."""
+
+    sources: Sequence[str] = (str(CATALOGUE),)
+    """The mutants to run if the command line names none."""
+
+    def add_options(self, parser: ArgumentParser) -> None:
+        """Add the target's own options.  They replace common options of the same name."""
+
+    def select(self, args: Namespace) -> list[Mutant]:
+        """Return the mutants that the command line names."""
+        named = [_mutants_in(source, args) for source in args.sources if not source.isdecimal()]
+        numbers = [int(source) for source in args.sources if source.isdecimal()]
+        if named and not numbers:
+            return [*chain(*named)]
+        default = [mutant for source in self.sources for mutant in _mutants_in(source, args)]
+        if numbers and max(numbers) >= len(default):
+            raise BadInputError(f"there is no mutant {max(numbers)}: the {len(default)} defaults are numbered from 0")
+        return [*chain(*named), *(default[number] for number in numbers)] if numbers else default
+
+    def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterable[Result]:
+        """Return a result for each mutant that counts towards the score.  A generator gets a progress indicator."""
+        raise NotImplementedError
+
+
+def _mutants_in(source: str, args: Namespace) -> list[Mutant]:
+    if source.startswith(("refjs.", "sim.")) and not Path(source).exists():
+        return sample(source, max(args.sample, 0), args.seed)
+    return load(Path(source))
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Return 0 if enough mutants were killed, 1 if too many survived, and 2 for bad input."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that targets stop the processes they started
+    try:
+        target, args = _parse(argv)
+        mutants = _selected(target, args)
+        return _report(mutants, target.run(mutants, args), args.score)
+    except (BadInputError, OSError) as error:
+        print(f"sim.mutants: {printable(str(error))}", file=sys.stderr)
+        return 2
+    except KeyboardInterrupt:
+        raise SystemExit("sim.mutants: interrupted") from None
+
+
+def _parse(argv: Sequence[str] | None) -> tuple[Target, Namespace]:
+    parser = ArgumentParser(prog="python -m sim.mutants", add_help=False, conflict_handler="resolve")
+    add = parser.add_argument
+    add("--against", choices=_TARGETS, default="sim", help="what tries to kill the mutants (default sim)")
+    add("--reach", dest="against", action="store_const", const="reach", help="the same as --against reach")
+    parser.allow_abbrev = False
+    name = parser.parse_known_args(argv)[0].against
+    parser.allow_abbrev = True
+    try:
+        target: Target = resolve_name(_TARGETS[name])()
+    except ModuleNotFoundError as error:
+        raise BadInputError(f"--against {name} must run in a source checkout with the test dependencies") from error
+    parser.description = f"Inject bugs into refjs and report which are detected. {target.__doc__}"
+    add("-h", "--help", action="help", help="show the options of the chosen target and exit")
+    add(
+        "sources",
+        nargs="*",
+        metavar="SOURCE",
+        help="a patch file, a module to mutate, or the number of a default mutant",
+    )
+    add("--only", default="", metavar="TEXT", help="run only the mutants whose name contains TEXT")
+    add("--sample", type=int, default=15, metavar="N", help="mutants for each module (default 15; 0 means all)")
+    add("--seed", type=int, default=1, metavar="N", help="the seed for random choices (default 1)")
+    add(
+        "--score",
+        type=int,
+        default=100,
+        metavar="PERCENT",
+        help="exit with 1 if fewer are killed (default %(default)s)",
+    )
+    target.add_options(parser)
+    return target, parser.parse_intermixed_args(argv)
+
+
+def _selected(target: Target, args: Namespace) -> list[Mutant]:
+    mutants = [each for each in target.select(args) if each.matches(args.only)]
+    if not mutants:
+        raise BadInputError("no mutant was selected: check the sources and --only")
+    if len({mutant.name for mutant in mutants}) < len(mutants):
+        raise BadInputError("two selected mutants have the same name: give each patch its own `name`")
+    return mutants
+
+
+def _report(mutants: Sequence[Mutant], results: Iterable[Result], score: int) -> int:
+    stories = {mutant.name: mutant.story for mutant in mutants}
+    killed = total = 0
+    with Progress("running mutants", len(mutants)) as progress:
+        for result in results:
+            killed, total = killed + bool(result.killed_by), total + 1
+            outcome = f"killed by {', '.join(result.killed_by)}" if result.killed_by else "SURVIVED"
+            details = result.finding if result.killed_by else f"{stories[result.name]} {result.finding}"
+            with progress.paused():
+                print(printable(f"{result.name}: {outcome}: {details}".rstrip(": "), multiline=True), flush=True)
+            progress.advance()
+    if total:
+        print(f"{killed} of {total} mutants killed ({100 * killed / total:.1f} %)")
+    return int(100 * killed < score * total)
+
+
+def read_results(path: Path, kind: type[T]) -> list[T]:
+    """Read a file of JSON lines that may be missing or may end in an incomplete line."""
+    data = path.read_bytes() if path.exists() else b""
+    try:
+        return msgspec.json.Decoder(kind).decode_lines(data[: data.rfind(b"\n") + 1])
+    except msgspec.MsgspecError as error:
+        raise BadInputError(f"{path} does not contain results of this command: {error}") from error
+
+
+def append_results(path: Path, rows: Sequence[msgspec.Struct]) -> None:
+    """Append to a file of JSON lines."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("ab") as file:
+        file.write(msgspec.json.Encoder().encode_lines(rows))

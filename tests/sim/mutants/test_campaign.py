@@ -1,0 +1,73 @@
+"""The simulator's checkers kill the mutants of the catalogue."""
+
+from __future__ import annotations
+
+import pytest
+
+from sim.checkers.verdict import Kind
+from sim.faults import Kill, LostDisk
+from sim.mutants.campaign import attempt, kill, table
+from sim.mutants.patch import Mutant, Patch, load
+from sim.mutants.runner import Result
+from sim.plans.actions import Ids, Publish
+from sim.plans.plan import Plan
+from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.scenario import run
+from sim.scenarios.shrink import size
+
+BY_NAME = {mutant.name: mutant for mutant in load()}
+SAMPLE = {
+    "entries acknowledged before they are durable": "R8",
+    "half is a quorum": "R8",
+    "a candidate requests votes before fsync": "R13",
+    "a snapshot lacks its last entry": "R10",
+    "ballot forgotten by a restart": "R6",
+    "no heartbeats": "L4",
+    "a leader withdraws entries": "R2",
+    "members change at once": "R9",
+    "a candidate tries once": "L3",
+    "an erased message is only removed": "P16",
+}
+"""Faults that the first seeds show, and a judge that must object."""
+
+
+@pytest.mark.parametrize("name", SAMPLE)
+def test_a_seeded_fault_is_found(name: str) -> None:
+    """A few runs with the fault in the core are enough for its judge, and a small plan is enough to see it again."""
+    found = kill(BY_NAME[name], seeds=3, shrink_seconds=1.0)
+
+    assert SAMPLE[name] in found.killed_by
+    assert found.smallest is not None
+    assert size(found.smallest) < size(attempt(BY_NAME[name], found.seed).plan)
+    again = attempt(BY_NAME[name], found.smallest.seed or 0, found.smallest)
+    assert not all(verdict.ok for verdict in again.judgement.verdicts)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [name for name in BY_NAME if name not in SAMPLE])
+def test_each_mutant_is_killed_by_its_checkers(name: str) -> None:
+    """The catalogue names the checkers that kill each mutant."""
+    assert set(BY_NAME[name].patch.killed_by) <= set(kill(BY_NAME[name], seeds=100, shrink_seconds=0).killed_by)
+
+
+def test_what_the_sound_core_cannot_help_does_not_count() -> None:
+    """A judge who objects to the same run without the fault has not found the fault."""
+    harmless = Mutant("nothing", patch=Patch(scenario="raft_group"))
+    lost = tuple(LostDisk(25_000, 1_000, server) for server in ("n1", "n2", "n3"))
+    plan = Plan(30_000, 60_000, lost, (Publish(20_000, "p1", 4, ids=Ids.NONE),))
+
+    assert run(SCENARIOS["raft_group"], 2, plan).judgement.kind is Kind.ALLOWED_LOSS
+    assert attempt(harmless, 2, plan).judgement.kind is Kind.OK
+
+
+def test_the_table_names_what_nobody_found() -> None:
+    """A fault that was not found, and judges that no fault has proven, stand in the table as such."""
+    mutants = [Mutant(name, patch=Patch(story=name[0])) for name in ("one", "two", "three")]
+    small = Plan(1_000, 2_500, (Kill(500, 100),), (Publish(0, "p1", 4),))
+    found = Result("one", ("P1",), "x", 0, 1, 0.5, small, 3.25)
+    page = table(mutants, {"one": found, "two": Result("two", (), "", 0, 9, 4.0)})
+
+    assert "| one | o | P1 | 1 | 0.5 | 1 / 4 / 2.5 |" in page
+    assert "| two | t | **survived** | 9 | 4.0 | - |" in page
+    assert "1 killed, 1 survived, 1 not run" in page
+    assert "killed no mutant: P2, P3" in page

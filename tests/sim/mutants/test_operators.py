@@ -1,0 +1,71 @@
+"""Mutation operators generate mutants that each change one expression or statement."""
+
+from __future__ import annotations
+
+from sim.mutants.operators import mutants_of, sample
+from sim.mutants.patch import Source, source_of
+from tests.tools.mutants import CENTRAL, EQUIVALENT, equivalent
+
+SOURCE = '''"""A module."""
+
+
+def smaller(one: int, other: int, log: list[int]) -> int:
+    """Return the smaller one."""
+    assert one < 1000, "too large"
+    if not log:
+        raise ValueError(f"{one + other} is wrong")
+    log.append(one)
+    return min(
+        one,
+        other,
+    )
+'''
+
+
+def test_a_mutant_changes_what_runs_and_nothing_else() -> None:
+    """Conditions, calls and arguments change; assertions, messages, docstrings, annotations and lines do not."""
+    changes = [(mutant.operator, mutant.before, mutant.after) for mutant in mutants_of("small", Source(SOURCE))]
+
+    assert changes == [
+        ("condition negated", "not log", "log"),
+        ("statement left out", "raise ValueError(f'{one + other} is wrong')", "pass"),
+        ("call left out", "log.append(one)", "pass"),
+        ("extreme", "min(one, other)", "max(one, other)"),
+    ]
+
+
+def test_every_mutant_is_distinct() -> None:
+    """Names, identities and sources are unique, and each source compiles with unchanged line numbers."""
+    mutants, source = mutants_of("refjs.stream.duplicate_window"), source_of("refjs.stream.duplicate_window")
+    texts = {source.edited([mutant.edit]) for mutant in mutants if mutant.edit}
+
+    assert len({each.name for each in mutants}) == len({each.identity for each in mutants}) == len(texts) > 50
+    assert len(texts) == len(mutants)
+    for text in texts:
+        compile(text, "mutant", "exec")
+        assert text.count(b"\n") == source.data.count(b"\n")
+
+
+def test_an_identity_outlives_other_lines() -> None:
+    """Lines above a function change its mutants' names.  Neither they nor comments change the identities."""
+    text = SOURCE.replace("module.", "module.\n\nWith a reason.").replace("append(one)", "append(one)  # why")
+    moved = mutants_of("small", Source(text))
+
+    assert [mutant.identity for mutant in moved] == [mutant.identity for mutant in mutants_of("small", Source(SOURCE))]
+    assert all(mutant.name not in {old.name for old in mutants_of("small", Source(SOURCE))} for mutant in moved)
+
+
+def test_every_equivalent_mutant_has_a_reason() -> None:
+    """What is not counted says why."""
+    reasons = equivalent(EQUIVALENT.read_text())
+
+    assert [identity for identity, reason in reasons.items() if not reason] == []
+    assert {identity.partition(":")[0] for identity in reasons} <= {*CENTRAL}
+
+
+def test_a_sample_is_drawn_by_its_seed() -> None:
+    """The same seed draws the same mutants, another one others, and no sample is larger than what there is."""
+    module = "refjs.stream.duplicate_window"
+
+    assert sample(module, 9, 1) == sample(module, 9, 1) != sample(module, 9, 2)
+    assert sample(module, 0, 1) == sample(module, 5000, 2) == mutants_of(module)
