@@ -1,11 +1,25 @@
-"""The grammar of what the simulator says: numbers with their nouns, and lists."""
+"""Helpers for the simulator's messages: numbers with their nouns, lists, and validation errors."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Sequence
 from typing import Final
 
+from sim.limits import PATTERNS
+
 _HISSING: Final = ("s", "x", "ch", "sh")
+_MISMATCHES: Final = (
+    (r"Object missing required field", "missing field"),
+    (r"Object contains unknown field", "unknown field"),
+    (r"Invalid (enum )?value", "unknown value"),
+    (r"Expected `int` >= (-?\d+)", r"must be at least \1"),
+    (r"Expected `int` <= (-?\d+)", r"must be at most \1"),
+    (r"Expected `str` of length <= (\d+)", r"must be at most \1 characters long"),
+    (r"Expected `array` of length >= 1", "must not be empty"),
+    (r"Expected", "expected"),
+)
+"""How msgspec begins a validation error, and the replacement."""
 
 
 def counted(number: int, noun: str) -> str:
@@ -24,3 +38,16 @@ def listed(names: Iterable[str]) -> str:
     """Return names, of which there is one at least, as a sentence lists them."""
     *most, last = names
     return f"{', '.join(most)} and {last}" if most else last
+
+
+def explain_mismatch(error: Exception, choices: Sequence[str] = ()) -> str:
+    """Return a validation error of msgspec as ``field: problem``, followed by the field's valid ``choices``."""
+    problem, _, path = str(error).partition(" - at `")
+    for pattern, accepted in PATTERNS.items():
+        problem = problem.replace(f"`str` matching regex {pattern!r}", accepted)
+    for original, replacement in _MISMATCHES:
+        problem = re.sub(f"^{original}", replacement, problem)
+    if choices:
+        problem += f"; choose from {', '.join(choices)}"
+    field = path.rpartition("$")[2].rstrip("`").removeprefix(".")
+    return f"{field}: {problem}" if field else problem

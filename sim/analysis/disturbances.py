@@ -43,10 +43,10 @@ class Trouble:
     def what(self) -> str:
         """What befell, in a few words."""
         words = {
-            Mark.CUT: "cut off",
+            Mark.CUT: "partitioned",
             Mark.POWER_FAILED: "without power",
-            Mark.WEATHER: "bad weather",
-            Mark.WIPED: "wiped clean",
+            Mark.WEATHER: "unreliable network",
+            Mark.WIPED: "disk lost",
             Mark.JOINED: f"added to the cluster {self.detail}".strip(),
             Mark.GONE: "gone for good",
             Mark.REMOVED: "removed from the cluster",

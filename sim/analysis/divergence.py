@@ -53,7 +53,7 @@ def plan_differences(one: dict[str, object], other: dict[str, object]) -> list[s
             found += [f"{name}: only in the first: {step}" for step in mine if step not in theirs]
             found += [f"{name}: only in the second: {step}" for step in theirs if step not in mine]
         elif mine != theirs:
-            found.append(f"{name}: {mine} and {theirs}")
+            found.append(f"{name}: {mine} vs. {theirs}")
     return found
 
 

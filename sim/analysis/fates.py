@@ -26,7 +26,7 @@ class Became(StrEnum):
     RECOVERED = "unanswered, but stored"
     UNKNOWN = "unanswered"
     REFUSED = "refused"
-    REMOVED = "acknowledged, and not stored any more"
+    REMOVED = "acknowledged and later removed"
     TWICE = "stored twice"
     LOST = "acknowledged and lost"
 

@@ -13,10 +13,9 @@ from time import perf_counter
 from typing import Final, final
 
 import msgspec
-from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 from rich.text import Text
 
+from refjs.terminal import Progress, make_console, printable
 from refjs.types.units import SECOND
 from sim.checkers.verdict import GRAVITY, Exit, Kind, seconds
 from sim.commands.verdict_table import COLORS
@@ -48,7 +47,7 @@ def run_campaign(args: Namespace) -> int:
     else:
         _summarize(ordered, args.seeds or 0, tally.new, perf_counter() - started)
     if interrupted:
-        print(_how_to_go_on(args, ordered), file=sys.stderr)
+        print(printable(_how_to_go_on(args, ordered)), file=sys.stderr)
         return INTERRUPTED
     return Exit[_worst(ordered).name]
 
@@ -60,18 +59,22 @@ class _Tally:
     def __init__(self, args: Namespace) -> None:
         self.rows: dict[int, Row] = {}
         self.new = 0
+        self.not_ok = 0
+        self._has_failure = False
         self._next: int = args.first
         self._is_printed: bool = args.json
         self._until_failure: bool = args.until_failure
 
     def is_over(self) -> bool:
         """Whether a run has failed, where that is what the campaign waits for; an allowed loss is no failure."""
-        return self._until_failure and any(row.kind not in _NO_FAILURES for row in self.rows.values())
+        return self._until_failure and self._has_failure
 
-    def add(self, row: Row) -> None:
-        """Take the row of a run that has just ended."""
+    def add(self, row: Row, *, is_new: bool = True) -> None:
+        """Take the row of a run that has just ended, or that an earlier campaign saved."""
         self.rows[row.seed] = row
-        self.new += 1
+        self.new += is_new
+        self.not_ok += row.kind is not Kind.OK
+        self._has_failure |= row.kind not in _NO_FAILURES
         self.print_due()
 
     def print_due(self) -> None:
@@ -100,27 +103,28 @@ def _batches(args: Namespace, tally: _Tally) -> Iterator[range]:
 
 def _run(args: Namespace, seeds: range, results: Results | None, tally: _Tally) -> bool:
     """Add the rows that are missing to ``tally`` and ``results``; return whether an interrupt ended it."""
+    if results:
+        results.check_seeds(seeds)
     known = results.done(args.scenario, seeds, args.profile) if results else {}
     if known:
-        print(f"{len(known):,} of {len(seeds):,} runs are in {args.out} already", file=sys.stderr)
-        tally.rows |= known
-        tally.print_due()
+        print(printable(f"Resuming: {len(known):,} of {len(seeds):,} runs are already in {args.out}"), file=sys.stderr)
+        for row in known.values():
+            tally.add(row, is_new=False)
     if tally.is_over():
         return False
-    columns = TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn()
-    missing = [seed for seed in seeds if seed not in known]
+    missing = [seed for seed in seeds if seed not in known] if known else seeds
     runs = campaign(args.scenario, missing, profile=args.profile, jobs=args.jobs, scheduler=args.scheduler)
-    with results or nullcontext(), Progress(*columns, console=Console(stderr=True), transient=True) as progress:
-        task = progress.add_task(args.scenario, total=len(seeds), completed=len(known))
+    with results or nullcontext(), Progress(args.scenario, len(seeds), completed=len(known), unit="runs") as progress:
         try:
             with closing(runs):
                 for row in runs:
                     if results:
                         results.add(row)
-                    tally.add(row)
-                    bad = sum(one.kind is not Kind.OK for one in tally.rows.values())
-                    failing = f", {bad:,} failing" if bad else ""
-                    progress.update(task, advance=1, description=f"{args.scenario}{failing}")
+                    with progress.paused() if args.json else nullcontext():
+                        tally.add(row)
+                    progress.advance()
+                    if tally.not_ok:
+                        progress.update(description=f"{args.scenario}, {tally.not_ok:,} failing")
                     if tally.is_over():
                         break
         except KeyboardInterrupt:
@@ -150,7 +154,7 @@ def _how_to_go_on(args: Namespace, rows: list[Row]) -> str:
     words += ["--first", str(args.first), *(["--until-failure"] if args.until_failure else [])]
     words += _profile_option(args.profile)
     words += ["--scheduler", args.scheduler] if args.scheduler else []
-    return f"interrupted, with {counted(len(rows), 'run')} kept. Go on with: {shlex.join([*words, '--out', str(out)])}"
+    return f"Interrupted; {counted(len(rows), 'run')} saved. To resume: {shlex.join([*words, '--out', str(out)])}"
 
 
 def _profile_option(profile: Release | None) -> list[str]:
@@ -163,11 +167,11 @@ def _worst(rows: list[Row]) -> Kind:
 
 
 def _summarize(rows: list[Row], wanted: int, new: int, wall_seconds: float) -> None:
-    console = Console(highlight=False, soft_wrap=True)
+    console = make_console(soft_wrap=True)
     bad = [row for row in rows if row.kind is not Kind.OK]
     for row in bad[:_FAILURES_SHOWN]:
         said = f" {', '.join(row.violated)}: {row.finding}"
-        console.print(Text.assemble((f"seed {row.seed}", COLORS[row.kind]), said))
+        console.print(Text.assemble((f"seed {row.seed}", COLORS[row.kind]), printable(said)))
     if len(bad) > _FAILURES_SHOWN:
         console.print(f"and {counted(len(bad) - _FAILURES_SHOWN, 'more seed')}")
     counts = ", ".join(f"{number} {kind.value}" for kind in Kind if (number := sum(row.kind is kind for row in rows)))
@@ -175,22 +179,22 @@ def _summarize(rows: list[Row], wanted: int, new: int, wall_seconds: float) -> N
     done = f"{len(rows):,} of {counted(wanted, 'run')}" if wanted else counted(len(rows), "run")
     console.print(
         f"{done}: {counts or 'none'}; {simulated / 3600:,.1f} simulated hours; "
-        f"{counted(new, 'run')} in {wall_seconds:.1f} s ({new / wall_seconds:.1f} a second)"
+        f"{counted(new, 'run')} in {wall_seconds:.1f} s ({new / wall_seconds:.1f} per second)"
     )
     if rows:
         console.print(_longest_waits(rows))
     if bad:
         first = bad[0]
         words = ["refjs", "sim", "shrink", first.scenario, "--seed", str(first.seed), *_profile_option(first.profile)]
-        console.print(f"smaller: {' '.join(words)} --out small.yaml", style="dim")
+        console.print(printable(f"To minimise the first failure: {shlex.join(words)} --out small.yaml"), style="dim")
 
 
 def _longest_waits(rows: list[Row]) -> str:
     """Say what clients had to bear at worst, and in which runs."""
     patient = max(rows, key=lambda row: row.waited_ns)
-    said = f"a client waited up to {seconds(patient.waited_ns)} for an answer (seed {patient.seed})"
+    said = f"longest wait for a publish: {seconds(patient.waited_ns)} (seed {patient.seed})"
     led = [(row.leaderless_ns, row.seed) for row in rows if row.leaderless_ns is not None]
     if not led:
         return said
     longest, seed = max(led, key=lambda pair: pair[0])
-    return f"{said}; a group had no leader for up to {seconds(longest)} (seed {seed})"
+    return f"{said}; longest time without a leader: {seconds(longest)} (seed {seed})"

@@ -19,15 +19,17 @@ import json
 import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from rich.console import Console
 from rich.table import Table
 
+from refjs.terminal import make_console, printable
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
+from sim.limits import INT64_MAX
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.registry import SCENARIOS
 from sim.world.releases import Release
@@ -37,34 +39,44 @@ if TYPE_CHECKING:
 
 BAD_INPUT: Final = 2
 INTERRUPTED: Final = 130
-_WHICH: Final = "one of the list, or your own as FILE.py:NAME"
+SEEDS_MAX: Final = 10_000_000
+JOBS_MAX: Final = 1_024
+MINUTES_MAX: Final = 365 * 24 * 60
+_WHICH: Final = "a name from `refjs sim list`, or your own scenario as FILE.py:NAME"
+_JOBS: Final = f"number of worker processes (default: one per core; at most {JOBS_MAX:,})"
+_EXIT_CODES: Final = (
+    "exit codes: 0 all checked properties hold, 1 two histories differ, 2 invalid input, 3 safety violation, "
+    "4 liveness violation, 5 the run was stuck, 6 a loss that no cluster could prevent, 130 interrupted"
+)
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add ``sim`` with its commands; what is parsed is for ``run``."""
-    sim = subparsers.add_parser("sim", help="simulate clusters under faults and judge what happened")
+    """Add ``sim`` and its subcommands; pass the parsed arguments to ``run``."""
+    sim = subparsers.add_parser("sim", help="simulate clusters under faults and check the results", epilog=_EXIT_CODES)
     commands = sim.add_subparsers(dest="sim_command", required=True, metavar="COMMAND")
     there = _command(commands, "list", "list the scenarios", "list")
-    there.add_argument("--json", action="store_true", help="print a line of JSON for each scenario")
+    there.add_argument("--json", action="store_true", help="print one line of JSON per scenario")
     there.set_defaults(sim_run=_list)
-    one = _command(commands, "run", "run a scenario, or a plan", "run leader_crash --seed 7 --story")
-    one.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's)")
-    one.add_argument("--seed", type=int, help="draws the plan and every delay (default: the plan's, or 1)")
-    one.add_argument("--plan", type=Path, metavar="FILE", help="follow this plan (YAML) instead of one that is drawn")
+    one = _command(commands, "run", "run a scenario or a plan", "run leader_crash --seed 7 --story")
+    one.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
+    one.add_argument("--seed", type=int, help="seed for the plan and all random delays (default: the plan's, or 1)")
+    one.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan instead of generating one")
     _profile(one)
-    one.add_argument("--save-plan", type=Path, metavar="FILE", help="write the plan, to be read, edited and run again")
+    one.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
     _output(one)
     one.set_defaults(sim_run=_later("run_command", "run_one"))
     _add_plan_commands(commands)
-    again = _command(commands, "judge", "judge a history that was saved", "judge run.jsonl --json")
-    again.add_argument("history_file", type=Path, metavar="FILE")
-    again.add_argument("--scenario", default="", help="judge by this one's properties, such as mine.py:NAME")
+    again = _command(commands, "judge", "check a saved history against the properties", "judge run.jsonl --json")
+    again.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
+    again.add_argument("--scenario", default="", help="check this scenario's properties, for example mine.py:NAME")
+    again.add_argument("--partial", action="store_true", help="accept a history that has no `ended` record")
     _output(again)
     again.set_defaults(sim_run=_later("run_command", "judge_file"))
-    found = _command(commands, "gallery", "show what others found in released servers", "gallery power_failure")
+    does = "reproduce published bugs of nats-server releases"
+    found = _command(commands, "gallery", does, "gallery power_failure")
     names = ", ".join(finding.name for finding in FINDINGS)
-    found.add_argument("finding", nargs="*", metavar="FINDING", help=f"only these of {names}")
-    found.add_argument("--json", action="store_true", help="print a line of JSON for each finding")
+    found.add_argument("finding", nargs="*", metavar="FINDING", help=f"the findings to run (default: all): {names}")
+    found.add_argument("--json", action="store_true", help="print one line of JSON per finding")
     found.add_argument("--plans", action="store_true", help="print the plan of each finding as YAML")
     found.set_defaults(sim_run=_later("gallery_command", "show_gallery"))
     _add_campaign(commands)
@@ -88,54 +100,62 @@ def _command(commands: SubParsers, name: str, does: str, example: str) -> Argume
 
 
 def _add_plan_commands(commands: SubParsers) -> None:
-    again = _command(commands, "replay", "run what was kept again: does it come to the same?", "replay plan.yaml")
+    again = _command(
+        commands, "replay", "rerun a saved plan or history and check that the result is identical", "replay plan.yaml"
+    )
     again.add_argument("file", type=Path, metavar="FILE", help="a plan or a history")
     again.add_argument("--json", action="store_true", help="print the verdicts as one JSON object")
     _verbose(again)
     again.set_defaults(sim_run=_later("plan_commands", "replay"))
-    less = _command(commands, "shrink", "make a failing plan as small as it goes", "shrink failing.yaml")
-    which = "a plan, a history, or with --seed a scenario, your own as FILE.py:NAME"
+    less = _command(commands, "shrink", "reduce a failing plan to a minimal one", "shrink failing.yaml")
+    which = "a plan, a history, or a scenario (a name or FILE.py:NAME) to run with --seed"
     less.add_argument("what", metavar="FILE|SCENARIO", help=which)
-    less.add_argument("--seed", type=int, default=1, help="of the scenario (default 1)")
+    less.add_argument("--seed", type=int, default=1, help="seed for the scenario (default: 1)")
     _profile(less)
-    less.add_argument("--out", type=Path, metavar="FILE", help="write the small plan there instead of printing it")
-    less.add_argument("--json", action="store_true", help="print verdicts and plan as one JSON object")
+    less.add_argument("--out", type=Path, metavar="FILE", help="save the minimal plan instead of printing it")
+    less.add_argument("--json", action="store_true", help="print the verdicts and the plan as one JSON object")
     less.set_defaults(sim_run=_later("plan_commands", "shrink_plan"))
-    two = _command(commands, "diff", "show where two runs part for the first time", "diff one.jsonl other.yaml")
-    two.add_argument("one", type=Path, metavar="A", help="a history, or a plan, which is run")
-    two.add_argument("other", type=Path, metavar="B")
-    two.add_argument("--json", action="store_true", help="print what differs as one JSON object")
+    two = _command(commands, "diff", "show the first difference between two runs", "diff one.jsonl other.yaml")
+    two.add_argument("one", type=Path, metavar="A", help="a history, or a plan to run")
+    two.add_argument("other", type=Path, metavar="B", help="the history or plan to compare it with")
+    two.add_argument("--json", action="store_true", help="print the differences as one JSON object")
     two.set_defaults(sim_run=_later("plan_commands", "diff"))
 
 
 def _add_campaign(commands: SubParsers) -> None:
     example = "campaign chaos --seeds 10000 --out chaos.parquet"
-    many = _command(commands, "campaign", "run many seeds of a scenario, on all cores or a cluster", example)
+    many = _command(commands, "campaign", "run a scenario with many seeds, on all cores or on a Dask cluster", example)
     many.add_argument("scenario", help=_WHICH)
-    how_many = "how many (default 100, and with --until-failure no end)"
-    many.add_argument("--seeds", type=_positive, metavar="N", help=how_many)
+    how_many = f"number of seeds (default: 100, or unlimited with --until-failure; at most {SEEDS_MAX:,})"
+    many.add_argument("--seeds", type=_up_to(SEEDS_MAX), metavar="N", help=how_many)
     many.add_argument("--until-failure", action="store_true", help="stop at the first run that fails")
-    many.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed (default 0)")
+    many.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
     _profile(many)
-    many.add_argument("--out", type=Path, metavar="FILE", help="keep results (.jsonl or .parquet), or go on with them")
-    many.add_argument("--jobs", type=_positive, metavar="N", help="how many processes (default: one for each core)")
-    many.add_argument("--scheduler", default="", metavar="ADDRESS", help="a Dask cluster's, such as tcp://host:8786")
-    many.add_argument("--json", action="store_true", help="print a line of JSON for each run, as they end")
+    many.add_argument(
+        "--out", type=Path, metavar="FILE", help="save results to this .jsonl or .parquet file, or resume from it"
+    )
+    many.add_argument("--jobs", type=_up_to(JOBS_MAX), metavar="N", help=_JOBS)
+    many.add_argument(
+        "--scheduler", default="", metavar="ADDRESS", help="address of a Dask scheduler, such as tcp://host:8786"
+    )
+    many.add_argument("--json", action="store_true", help="print one line of JSON per run, in seed order")
     many.set_defaults(sim_run=_later("campaign_command", "run_campaign"))
 
 
 def _add_exploration(commands: SubParsers) -> None:
-    does = "draw and change whole runs, and go on with those that reached something new"
+    does = "search for bugs by mutating the plans that cover new code"
     new = _command(commands, "explore", does, "explore --minutes 10")
-    new.add_argument("--minutes", type=_positive, metavar="N", help="for how long (default: until it is interrupted)")
-    new.add_argument("--runs", type=_positive, metavar="N", help="how many runs at most")
-    where = "keep plans there, and go on with those that are there (default: exploration)"
+    new.add_argument(
+        "--minutes", type=_up_to(MINUTES_MAX), metavar="N", help="time limit (default: run until interrupted)"
+    )
+    new.add_argument("--runs", type=_up_to(INT64_MAX), metavar="N", help="maximum number of runs")
+    where = "save plans in this folder, and resume from the plans in it (default: exploration)"
     new.add_argument("--out", type=Path, default=Path("exploration"), metavar="FOLDER", help=where)
-    new.add_argument("--jobs", type=_positive, metavar="N", help="how many processes (default: one for each core)")
-    which = "only plans of this scenario; again for more (default: all in which everything is drawn)"
+    new.add_argument("--jobs", type=_up_to(JOBS_MAX), metavar="N", help=_JOBS)
+    which = "explore only this scenario; can be repeated (default: all fully randomised scenarios)"
     new.add_argument("--scenario", action="append", metavar="NAME", help=which)
-    new.add_argument("--seed", type=int, help="what the plans are drawn from (default: the time)")
-    new.add_argument("--json", action="store_true", help="print a line of JSON for each objection")
+    new.add_argument("--seed", type=int, help="seed for generating plans (default: the current time)")
+    new.add_argument("--json", action="store_true", help="print one line of JSON per violation")
     new.set_defaults(sim_run=_later("explore_command", "run_exploration"))
 
 
@@ -145,19 +165,19 @@ def run(args: Namespace) -> int:
     try:
         return command(args)
     except BadInputError as error:
-        print(f"refjs sim: {error}", file=sys.stderr)
+        print(f"refjs sim: {printable(str(error))}", file=sys.stderr)
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
-        print(f"refjs sim: {where}{error.strerror or error}", file=sys.stderr)
+        print(printable(f"refjs sim: {where}{error.strerror or error}"), file=sys.stderr)
     return BAD_INPUT
 
 
 def _output(parser: ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="print the verdicts as one JSON object")
-    parser.add_argument("--history", type=Path, metavar="FILE", help="write the history as JSON lines")
-    parser.add_argument("--picture", type=Path, metavar="FILE", help="draw the run (.png, .svg or .pdf)")
-    parser.add_argument("--report", type=Path, metavar="FILE", help="write a page that shows everything (.html)")
-    parser.add_argument("--story", action="store_true", help="tell what happened in a few sentences")
+    parser.add_argument("--history", type=Path, metavar="FILE", help="save the history as JSON lines")
+    parser.add_argument("--picture", type=Path, metavar="FILE", help="save a timeline of the run (.png, .svg or .pdf)")
+    parser.add_argument("--report", type=Path, metavar="FILE", help="save an interactive report (.html)")
+    parser.add_argument("--story", action="store_true", help="also print a timeline of the faults and their effects")
     _verbose(parser)
 
 
@@ -166,7 +186,7 @@ def _verbose(parser: ArgumentParser) -> None:
 
 
 def _profile(parser: ArgumentParser) -> None:
-    does = f"let the servers follow the rules of a release: {', '.join(Release)}"
+    does = f"make the servers imitate a release: {', '.join(Release)}"
     parser.add_argument("--profile", type=_release, metavar="RELEASE", help=does)
 
 
@@ -174,14 +194,19 @@ def _release(text: str) -> Release:
     try:
         return Release(text)
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is none of {', '.join(Release)}") from None
+        raise argparse.ArgumentTypeError(f"unknown release {text!r}; choose from {', '.join(Release)}") from None
 
 
-def _positive(text: str) -> int:
-    number = int(text)
-    if number < 1:
-        raise argparse.ArgumentTypeError(f"{number} is not positive")
-    return number
+def _up_to(most: int) -> Callable[[str], int]:
+    """Return an argument type that accepts the whole numbers from 1 to ``most``."""
+
+    def count(text: str) -> int:
+        with suppress(ValueError):
+            if 1 <= int(text) <= most:
+                return int(text)
+        raise argparse.ArgumentTypeError(f"expected a whole number from 1 to {most:,}, not {text!r}")
+
+    return count
 
 
 def _list(args: Namespace) -> int:
@@ -195,7 +220,7 @@ def _list(args: Namespace) -> int:
         table.add_column(title)
     for scenario in SCENARIOS.values():
         table.add_row(scenario.name, str(scenario.setup.servers), scenario.question)
-    Console().print(table)
+    make_console().print(table)
     return Exit.OK
 
 

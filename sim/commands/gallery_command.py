@@ -6,10 +6,10 @@ from argparse import Namespace
 from typing import Final
 
 import msgspec
-from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from refjs.terminal import Progress, make_console
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
 from sim.commands.plan_commands import with_result
@@ -24,8 +24,13 @@ def show_gallery(args: Namespace) -> int:
     unknown = [name for name in args.finding if name not in {finding.name for finding in FINDINGS}]
     if unknown:
         there = ", ".join(finding.name for finding in FINDINGS)
-        raise UnknownFindingError(f"there is no finding {unknown[0]!r}; there are {there}")
-    exhibits = [show(finding) for finding in FINDINGS if not args.finding or finding.name in args.finding]
+        raise UnknownFindingError(f"unknown finding {unknown[0]!r}; choose from {there}")
+    chosen = [finding for finding in FINDINGS if not args.finding or finding.name in args.finding]
+    exhibits: list[Exhibit] = []
+    with Progress("reproducing", len(chosen), unit="findings") as progress:
+        for finding in chosen:
+            exhibits.append(show(finding))
+            progress.advance()
     if args.json:
         for exhibit in exhibits:
             print(_as_json(exhibit))
@@ -43,7 +48,7 @@ class UnknownFindingError(BadInputError):
 
 def _tell(exhibits: list[Exhibit]) -> None:
     """Print a table of which property each finding breaks, and below it what the judges say."""
-    console = Console(highlight=False)
+    console = make_console()
     table = Table(box=None, pad_edge=False)
     for title in ("finding", "release", "expected", "found", "2.15", "refjs", ""):
         table.add_column(title)
@@ -52,7 +57,7 @@ def _tell(exhibits: list[Exhibit]) -> None:
         found = finding.property_id if exhibit.evidence else "nothing"
         release = finding.profile.name.removeprefix("nats-")
         safe = exhibit.safe.judgement.kind.value
-        newest = "same" if exhibit.is_open else "mended"
+        newest = "same" if exhibit.is_open else "fixed"
         table.add_row(finding.name, release, finding.property_id, found, newest, safe, AS_EXPECTED[exhibit.as_expected])
     console.print(table)
     for exhibit in exhibits:

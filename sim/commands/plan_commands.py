@@ -6,6 +6,7 @@ A run is kept as its plan (YAML) or as its history (JSON lines), which holds the
 from __future__ import annotations
 
 import re
+import shlex
 import sys
 from argparse import Namespace
 from dataclasses import dataclass
@@ -15,8 +16,8 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 from rich.console import Console
-from rich.progress import Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 
+from refjs.terminal import Progress, make_console, printable
 from refjs.types.saved_text import as_utf8
 from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.verdict import Exit, Judgement
@@ -82,47 +83,51 @@ def follow(plan: Plan, *, scenario: str = "", seed: int | None = None) -> Run:
     """Run a plan, under its own scenario and seed where no others are named."""
     name = scenario or plan.scenario
     if not name:
-        raise BadPlanError("the plan does not say which scenario it is for: name one, or add `scenario:` to it")
+        raise BadPlanError("the plan does not name a scenario; add a `scenario:` line to it")
     chosen = plan.seed if seed is None else seed
     return run(scenario_named(name), 1 if chosen is None else chosen, plan)
 
 
 def replay(args: Namespace) -> int:
     """Run what was kept again, and tell whether it came to the same history."""
-    kept = read(args.file)
-    outcome = follow(_plan_in(kept, args.file))
+    with Progress(f"replaying {args.file}"):
+        kept = read(args.file)
+        outcome = follow(_plan_in(kept, args.file))
     same = kept.fingerprint == outcome.history.fingerprint()
     if args.json:
         more = {"scenario": outcome.scenario, "seed": outcome.seed, "expected": kept.fingerprint, "same": same}
         print(as_json(outcome.judgement, outcome.history, **more))
     else:
-        console = Console(highlight=False)
+        console, fingerprint = make_console(), outcome.history.fingerprint()[:16]
         show(console, outcome.judgement, verbose=args.verbose)
         if same:
-            console.print(f"the same history, byte for byte: {kept.fingerprint[:16]}")
+            console.print(f"The history is identical: fingerprint {kept.fingerprint[:16]}")
         elif kept.fingerprint:
-            console.print(f"another history: {outcome.history.fingerprint()[:16]}, not {kept.fingerprint[:16]}")
+            console.print(
+                printable(f"The history differs: fingerprint {fingerprint}, expected {kept.fingerprint[:16]}")
+            )
             if kept.history is not None:
                 _tell_divergence(console, kept.history, outcome.history)
         else:
-            console.print(f"the plan does not say what it came to; now it is {outcome.history.fingerprint()[:16]}")
+            console.print(f"The plan has no saved result to compare with. This run's fingerprint is {fingerprint}.")
     return Exit.OK if same or not kept.fingerprint else DIFFERENT
 
 
 def diff(args: Namespace) -> int:
     """Show where two runs part for the first time; exit code 1 where they do."""
-    one, other = (_history(path) for path in (args.one, args.other))
+    with Progress("comparing the runs"):
+        one, other = (_history(path) for path in (args.one, args.other))
     plans = [plan.as_data() if (plan := plan_of(history)) else {} for history in (one, other)]
     differences, parting = plan_differences(*plans), first_divergence(one, other)
     if args.json:
         record = {"same": parting is None, "plan": differences, "parting": parting}
         print(msgspec.json.encode(record).decode())
         return DIFFERENT if parting else Exit.OK
-    console = Console(highlight=False, soft_wrap=True)
+    console = make_console(soft_wrap=True)
     for difference in differences:
-        console.print(f"plan, {difference}", style="dim", markup=False)
+        console.print(printable(f"plan, {difference}"), style="dim")
     if parting is None:
-        console.print(f"the same history: {len(one.records):,} records")
+        console.print(f"The histories are identical ({counted(len(one.records), 'record')}).")
         return Exit.OK
     _tell_divergence(console, one, other)
     return DIFFERENT
@@ -132,15 +137,13 @@ def shrink_plan(args: Namespace) -> int:
     """Make a failing plan small, show its progress, and keep the best where it is interrupted."""
     if args.out:
         args.out.parent.resolve(strict=True)  # a folder that is missing is told now, not when all is done
-    failing = _failing(args)
-    best, interrupted = failing, False
-    columns = SpinnerColumn(), TextColumn("{task.description}"), TimeElapsedColumn()
-    with Progress(*columns, console=Console(stderr=True), transient=True) as progress:
-        task = progress.add_task("shrinking")
+    with Progress("shrinking") as progress:
+        failing = _failing(args)
+        best, interrupted = failing, False
         try:
             for shrunk in shrink(failing, follow):
                 best = shrunk.best
-                progress.update(task, description=_progress(shrunk))
+                progress.update(description=_progress(shrunk))
         except KeyboardInterrupt:
             interrupted = True
     plan = with_result(best)
@@ -151,7 +154,7 @@ def shrink_plan(args: Namespace) -> int:
     else:
         _tell_shrunk(failing, best, args.out)
     if interrupted:
-        print("interrupted: this is the smallest so far", file=sys.stderr)
+        print("Interrupted. This is the smallest plan found so far.", file=sys.stderr)
     return INTERRUPTED if interrupted else best.judgement.exit_code
 
 
@@ -162,7 +165,7 @@ def _failing(args: Namespace) -> Run:
     path = Path(args.what)
     if not path.exists():
         there = ", ".join(SCENARIOS)
-        raise BadPlanError(f"there is neither a file nor a scenario {args.what!r}; scenarios are {there}")
+        raise BadPlanError(f"{args.what!r} is neither a file nor a scenario; the scenarios are {there}")
     return follow(with_profile(_plan_in(read(path), path), args.profile))
 
 
@@ -182,30 +185,30 @@ def _tell_divergence(console: Console, one: History, other: History) -> None:
     parting = first_divergence(one, other)
     if parting is None:
         return
-    console.print(f"the same until line {parting.line - 1}; then they part:")
+    console.print(f"The histories first differ at line {parting.line}:")
     for record in parting.before:
-        console.print(f"    {_line(record)}", style="dim", markup=False)
-    console.print(f"  - {_line(parting.one)}", style="red", markup=False)
-    console.print(f"  + {_line(parting.other)}", style="green", markup=False)
+        console.print(f"    {_line(record)}", style="dim")
+    console.print(f"  - {_line(parting.one)}", style="red")
+    console.print(f"  + {_line(parting.other)}", style="green")
     for name, (mine, theirs) in parting.fields().items():
-        console.print(f"    {name}: {mine} and {theirs}", markup=False)
+        console.print(printable(f"    {name}: {mine} vs. {theirs}"))
 
 
 def _line(record: Record | None) -> str:
-    return "(the end)" if record is None else msgspec.json.encode(record).decode()
+    return "(end of history)" if record is None else msgspec.json.encode(record).decode()
 
 
 def _tell_shrunk(failing: Run, best: Run, out: Path | None) -> None:
-    console = Console(highlight=False, soft_wrap=True)
-    console.print(f"{_measure(failing.plan)} have become {_measure(best.plan)}:", style="bold")
+    console = make_console(soft_wrap=True)
+    console.print(f"Reduced {_measure(failing.plan)} to {_measure(best.plan)}:", style="bold")
     for line in in_words(best.plan):
-        console.print(f"  {line}", markup=False)
+        console.print(f"  {printable(line)}")
     for paragraph in story.tell(best.history, best.judgement)[-2:]:
-        console.print(paragraph, markup=False)
+        console.print(printable(paragraph))
     if out:
-        console.print(f"again: refjs sim replay {out}", style="dim")
+        console.print(printable(f"To run it again: refjs sim replay {shlex.quote(str(out))}"), style="dim")
     else:
-        console.print(with_result(best).dump(), markup=False, end="")
+        console.print(with_result(best).dump(), end="")
 
 
 def _measure(plan: Plan) -> str:
@@ -214,4 +217,4 @@ def _measure(plan: Plan) -> str:
 
 
 def _progress(shrunk: Shrunk) -> str:
-    return f"{_measure(shrunk.best.plan)} left after {counted(shrunk.runs, 'run')}"
+    return f"shrinking: {_measure(shrunk.best.plan)} left after {counted(shrunk.runs, 'run')}"

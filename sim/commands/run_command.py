@@ -7,9 +7,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from rich.console import Console
 from rich.text import Text
 
+from refjs.terminal import Progress, make_console, printable
 from refjs.types.units import SECOND
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Judgement
@@ -38,16 +38,18 @@ def run_one(args: Namespace) -> int:
     plan = load_plan(args.plan) if args.plan else None
     name = args.scenario or (plan.scenario if plan else "")
     if not name:
-        raise UsageError("name a scenario, or a plan that names one; refjs sim list shows them")
+        raise UsageError("specify a scenario, or a plan that names one; `refjs sim list` shows the scenarios")
     scenario = scenario_named(name)
     _check_outputs(args)
     seed = next(seed for seed in (args.seed, plan.seed if plan else None, 1) if seed is not None)
     plan = draw_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     plan = with_profile(plan, args.profile)
-    outcome = run(scenario, seed, plan, film=args.report is not None)
-    if args.save_plan:
-        args.save_plan.write_text(with_result(outcome).dump(), encoding="utf-8")
-    _keep(args, outcome.history, outcome.judgement, scenario.question)
+    with Progress(f"simulating {scenario.name}") as progress:
+        outcome = run(scenario, seed, plan, film=args.report is not None)
+        progress.update(description="writing files")
+        if args.save_plan:
+            args.save_plan.write_text(with_result(outcome).dump(), encoding="utf-8")
+        _keep(args, outcome.history, outcome.judgement, scenario.question)
     if args.json:
         print(as_json(outcome.judgement, outcome.history, scenario=outcome.scenario, seed=outcome.seed))
     else:
@@ -59,38 +61,40 @@ def run_one(args: Namespace) -> int:
 def judge_file(args: Namespace) -> int:
     """Judge a history that was saved."""
     _check_outputs(args)
-    history = _load(args.history_file)
-    judgement = judge_again(history, args.scenario)
-    _keep(args, history, judgement)
+    with Progress(f"checking {args.history_file}"):
+        history = _load(args.history_file, require_end=not args.partial)
+        judgement = judge_again(history, args.scenario)
+        _keep(args, history, judgement)
     if args.json:
         print(as_json(judgement, history))
     else:
-        show(Console(highlight=False), judgement, verbose=args.verbose)
+        show(make_console(), judgement, verbose=args.verbose)
         _narrate(args, history, judgement)
     return judgement.exit_code
 
 
-def _load(path: Path) -> History:
+def _load(path: Path, *, require_end: bool) -> History:
     """Return the history in a file; raise ``UsageError`` where it holds a plan, ``BadHistoryError`` where neither."""
     try:
-        return load(path)
+        return load(path, require_end=require_end)
     except BadHistoryError:
         with suppress(BadPlanError):
             load_plan(path)
-            raise UsageError(f"{path} is a plan, not a history: refjs sim replay runs and judges it") from None
+            raise UsageError(f"{path} is a plan, not a history; use `refjs sim replay` to run it") from None
         raise
 
 
 def _check_outputs(args: Namespace) -> None:
     """Raise ``UsageError`` where a picture has no format, or where one file is to hold two things."""
     if args.picture is not None and args.picture.suffix not in _PICTURES:
-        raise UsageError(f"a picture ends in {', '.join(_PICTURES)}, not {args.picture.suffix!r}")
+        raise UsageError(f"--picture must end in one of {', '.join(_PICTURES)}, not {args.picture.suffix!r}")
     if args.report is not None and args.report.suffix in _PICTURES:
-        raise UsageError(f"a report is a page (.html), not {args.report.suffix!r}: --picture draws one")
+        raise UsageError(f"--report writes HTML; use --picture for a {args.report.suffix} file")
     first: dict[Path, str] = {}
     for name in _OUTPUTS:
         path: Path | None = vars(args).get(name)
         if path is not None and (path.is_file() or not path.exists()):  # else it is a device, such as /dev/null
+            path.parent.resolve(strict=True)  # a missing folder is reported before the run, not after it
             option = f"--{name.replace('_', '-')}"
             other = first.setdefault(path.resolve(), option)
             if other != option:
@@ -101,7 +105,7 @@ def _narrate(args: Namespace, history: History, judgement: Judgement) -> None:
     if args.story:
         print()
         for paragraph in story.tell(history, judgement):
-            Console(highlight=False).print(paragraph, markup=False)
+            make_console(soft_wrap=True).print(printable(paragraph))
 
 
 def _keep(args: Namespace, history: History, judgement: Judgement, question: str = "") -> None:
@@ -117,7 +121,7 @@ def _keep(args: Namespace, history: History, judgement: Judgement, question: str
 
 def _print_run(scenario: Scenario, outcome: Run, *, verbose: bool) -> None:
     """Print the verdict and a short summary; ``verbose`` adds the property table and the faults."""
-    console, plan = Console(highlight=False), outcome.plan
+    console, plan = make_console(), outcome.plan
     show(console, outcome.judgement, verbose=verbose)
     heading = Text.assemble((f"{outcome.scenario}, seed {outcome.seed}: ", "bold"), scenario.question)
     console.print(heading, soft_wrap=True)
@@ -125,7 +129,7 @@ def _print_run(scenario: Scenario, outcome: Run, *, verbose: bool) -> None:
         is_skipped = fault.at_ms >= plan.heal_ms
         if verbose or is_skipped:
             why = " (skipped: it is scheduled at or after heal_ms)" if is_skipped else ""
-            console.print(Text(f"  {describe(fault)}{why}", style="dim"), soft_wrap=True)
+            console.print(Text(f"  {printable(describe(fault))}{why}", style="dim"), soft_wrap=True)
     sizes = [
         counted((plan.setup or scenario.setup).servers, "server"),
         counted(sum(fault.at_ms < plan.heal_ms for fault in plan.faults), "fault"),

@@ -9,6 +9,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from refjs.terminal import printable
 from sim.checkers.scope import is_judged, not_judged, summary, why_not
 from sim.checkers.verdict import Judgement, Kind, Verdict
 from sim.histories.history import History
@@ -27,9 +28,11 @@ def show(console: Console, judgement: Judgement, *, verbose: bool = False) -> No
     console.print(Text.assemble("verdict: ", (judgement.kind.value, COLORS[judgement.kind])))
     for verdict in judgement.verdicts:
         for finding in verdict.findings:
-            console.print(Text.assemble((f"{verdict.property_id}: ", COLORS[verdict.kind]), finding), soft_wrap=True)
+            console.print(
+                Text.assemble((f"{verdict.property_id}: ", COLORS[verdict.kind]), printable(finding)), soft_wrap=True
+            )
     for note in dict.fromkeys(v.note for v in judgement.verdicts if v.kind is Kind.ALLOWED_LOSS and v.note):
-        console.print(Text(f"No cluster could prevent this loss: {note}."), soft_wrap=True)
+        console.print(Text(f"No cluster could prevent this loss: {printable(note)}."), soft_wrap=True)
     if verbose:
         console.print(_table(judgement))
     hint = "" if verbose else " (--verbose lists them)"
@@ -43,7 +46,7 @@ def _table(judgement: Judgement) -> Table:
     for title in ("property", "verdict", "examined", "what must hold"):
         table.add_column(title, justify="right" if title == "examined" else "left")
     for verdict in judgement.verdicts:
-        table.add_row(Text(verdict.property_id), _word(verdict), f"{verdict.examined:,}", Text(_title(verdict)))
+        table.add_row(Text(verdict.property_id), _word(verdict), f"{verdict.examined:,}", printable(_title(verdict)))
     present = {verdict.property_id for verdict in judgement.verdicts}
     for name, reason in not_judged(judgement).items():
         if name not in present:

@@ -35,7 +35,8 @@ from sim.faults.processes import (
     SlowProcess,
     Upgrade,
 )
-from sim.faults.targets import LEADER, Millis
+from sim.faults.targets import LEADER
+from sim.limits import Millis
 from sim.world.cues import Cue
 from sim.world.disk import Fate
 from sim.world.disk_corruption import FileClass

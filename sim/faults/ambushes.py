@@ -9,7 +9,8 @@ from typing import Final, assert_never, final
 from refjs.types.units import MILLISECOND
 from sim.faults.networks import Partition
 from sim.faults.processes import Kill, Pause, PowerFailure
-from sim.faults.targets import LEADER, Arena, Count, FaultBase, Mend, Millis
+from sim.faults.targets import LEADER, Arena, FaultBase, Mend
+from sim.limits import Count, Millis, Number, PositiveMillis
 from sim.wording import counted
 from sim.world.cues import Cue
 from sim.world.disk import Fate
@@ -45,7 +46,7 @@ _VICTIMS: Final = {
 _BLOWS: Final = {
     Blow.KILL: "is killed",
     Blow.POWER_FAILURE: "loses power",
-    Blow.PARTITION: "is cut off",
+    Blow.PARTITION: "is partitioned",
     Blow.PAUSE: "is paused",
 }
 
@@ -60,21 +61,23 @@ class Ambush(FaultBase, tag="ambush", frozen=True):
     cue: Cue = Cue.WINS
     blow: Blow = Blow.KILL
     victim: Victim = Victim.ITSELF
-    down_ms: Count = 500
+    down_ms: PositiveMillis = 500
     times: Count = 1
-    skip: Millis = 0
+    skip: Number = 0
     late_ms: Millis = 0
     """How long after the step that gave the cue."""
     fate: Fate = Fate.LOST
-    writes: Millis = 0
+    writes: Number = 0
     """Power fails in the middle of that write from then on, which may be one of the same step."""
 
     def words(self) -> str:
-        cue = self.cue.replace("_", " ") + (f" ({counted(self.skip, 'time')} unharmed)" if self.skip else "")
+        cue = self.cue.replace("_", " ") + (
+            f" (after skipping {counted(self.skip, 'occurrence')})" if self.skip else ""
+        )
         late = f" {self.late_ms} ms later" if self.late_ms else ""
-        write = f" in write {self.writes}" if self.writes and self.blow is Blow.POWER_FAILURE else ""
+        write = f" during write {self.writes}" if self.writes and self.blow is Blow.POWER_FAILURE else ""
         often = f", up to {self.times} times" if self.times > 1 else ""
-        blow = f"{_VICTIMS[self.victim]} {_BLOWS[self.blow]}{late}{write}, for {self.down_ms / 1000:.3f} s"
+        blow = f"{_VICTIMS[self.victim]} {_BLOWS[self.blow]}{late}{write} for {self.down_ms / 1000:.3f} s"
         return f"when a server {cue}, {blow}{often}"
 
     def strike(self, arena: Arena) -> Mend:

@@ -9,8 +9,10 @@ import msgspec
 
 from refjs.types.units import MILLISECOND
 from sim.faults.targets import LEADER, Arena, FaultBase, Mend
+from sim.limits import SignedMillis
 
-Drift: TypeAlias = Annotated[int, msgspec.Meta(gt=-1_000_000, lt=1_000_000)]
+Drift: TypeAlias = Annotated[int, msgspec.Meta(ge=-999_998, le=999_999)]
+"""A clock must keep advancing, even while it runs a tenth slower after being set back."""
 
 
 @final
@@ -18,13 +20,14 @@ class ClockJump(FaultBase, tag="clock_jump", frozen=True):
     """The clock is set ``by_ms`` forward, or with a negative number back, and afterwards right again."""
 
     target: str = LEADER
-    by_ms: int = 10_000
+    by_ms: SignedMillis = 10_000
 
     def servers(self) -> tuple[str, ...]:
         return (self.target,)
 
     def words(self) -> str:
-        return f"the clock of {self.target} is {abs(self.by_ms) / 1000:.3f} s {'slow' if self.by_ms < 0 else 'fast'}"
+        direction = "back" if self.by_ms < 0 else "ahead"
+        return f"the clock of {self.target} jumps {direction} by {abs(self.by_ms) / 1000:.3f} s"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve([self.target])

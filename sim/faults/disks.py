@@ -6,13 +6,20 @@ from functools import partial
 from typing import Final, final
 
 from refjs.types.units import MILLISECOND, Nanos
-from sim.faults.targets import LEADER, Arena, Count, FaultBase, Held, Host, Mend, Millis
+from sim.faults.targets import LEADER, Arena, FaultBase, Held, Host, Mend
 from sim.histories.records import Mark
+from sim.limits import Count, Millis, Repeats
 from sim.wording import counted
 from sim.world.disk import Fate
 from sim.world.disk_corruption import FileClass, bring_back, cut_short, flip_bits, flip_last_bits, remember
 
 _STALE: Final = "an old piece came back"
+_FILES: Final = {
+    FileClass.LOGS: "log files",
+    FileClass.VOTES: "vote files",
+    FileClass.META: "metadata files",
+    FileClass.STREAMS: "stream files",
+}
 
 
 @final
@@ -56,7 +63,7 @@ class SlowDisk(FaultBase, tag="slow_disk", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"the disk of {self.target} needs {self.sync_ms} ms to sync"
+        return f"the disk of {self.target} takes {self.sync_ms} ms per fsync"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve([self.target])
@@ -88,7 +95,7 @@ class LostDisk(FaultBase, tag="lost_disk", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"{self.target} loses its disk, and comes back empty under the same name"
+        return f"{self.target} loses its disk and restarts empty under the same name"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve([self.target])
@@ -105,7 +112,7 @@ class BitFlips(FaultBase, tag="bit_flips", frozen=True):
 
     target: str = LEADER
     files: FileClass = FileClass.LOGS
-    bits: Count = 2
+    bits: Repeats = 2
     last: bool = False
     """Only one of the files is struck, in its last 64 bytes: such damage looks most like a write that was torn."""
 
@@ -114,9 +121,8 @@ class BitFlips(FaultBase, tag="bit_flips", frozen=True):
 
     def words(self) -> str:
         bits = f"{counted(self.bits, 'bit')} {'flips' if self.bits == 1 else 'flip'}"
-        return (
-            f"{self.target} is killed, and {bits} {'at the end of one' if self.last else 'in each'} of its {self.files}"
-        )
+        where = "at the end of one" if self.last else "in each"
+        return f"{self.target} is killed, and {bits} {where} of its {_FILES[self.files]}"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.running([self.target])
@@ -139,7 +145,7 @@ class Truncation(FaultBase, tag="truncation", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"{self.target} is killed, and each of its {self.files} loses up to {self.bytes_max} bytes at its end"
+        return f"{self.target} is killed, and its {_FILES[self.files]} are truncated by up to {self.bytes_max} bytes"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.running([self.target])
@@ -161,7 +167,7 @@ class StaleRestore(FaultBase, tag="stale_restore", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"{self.target} is restarted with an old piece of each of its {self.files}"
+        return f"{self.target} is restarted with a stale block in each of its {_FILES[self.files]}"
 
     def strike(self, arena: Arena) -> Mend:
         pieces = [(host, remember(host.disk, arena.rng, self.files)) for host in arena.running([self.target])]
@@ -187,8 +193,8 @@ class MisdirectedWrites(FaultBase, tag="misdirected_writes", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        writes = f"{counted(self.count, 'write')} of {self.target} {'lands' if self.count == 1 else 'land'}"
-        return f"{writes} in a wrong place, and at the end its power fails"
+        writes = f"{counted(self.count, 'write')} of {self.target} {'is' if self.count == 1 else 'are'}"
+        return f"{writes} misdirected, and then it loses power"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.running([self.target])

@@ -8,8 +8,9 @@ from typing import Final, final
 from refjs.cluster.roster import STATUS_INTERVAL
 from refjs.errors import table
 from refjs.types.units import MILLISECOND
-from sim.faults.targets import LEADER, Arena, FaultBase, Host, Mend, Millis, Operation, Reply, ignore, nothing
+from sim.faults.targets import LEADER, Arena, FaultBase, Host, Mend, Operation, Reply, ignore, nothing
 from sim.histories.records import Mark, Outcome
+from sim.limits import Millis
 from sim.world.disk import Fate
 from sim.world.server import Life
 
@@ -50,7 +51,7 @@ class Replace(Operation, tag="replace", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"{self.target} dies for good, is removed {self.remove_ms / 1000:.3f} s later, and a new server joins"
+        return f"{self.target} fails permanently, is removed {self.remove_ms / 1000:.3f} s later, and is replaced"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve([self.target])
@@ -80,7 +81,7 @@ class Decommission(Operation, tag="decommission", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"a new server joins, and {self.target} is emptied, stopped and removed"
+        return f"a new server joins, and {self.target} is evacuated, stopped and removed"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve([self.target])

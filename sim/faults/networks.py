@@ -7,8 +7,9 @@ from functools import partial
 from typing import final
 
 from refjs.types.units import MICROSECOND, MILLISECOND
-from sim.faults.targets import LEADER, Arena, FaultBase, Host, Mend, Millis, Targets
+from sim.faults.targets import LEADER, Arena, FaultBase, Host, Mend, Targets
 from sim.histories.records import Mark
+from sim.limits import Millis
 from sim.wording import listed
 from sim.world.network import Pair, between, both_ways
 from sim.world.setup import Ppm
@@ -30,10 +31,10 @@ class Partition(FaultBase, tag="partition", frozen=True):
         return self.isolated
 
     def words(self) -> str:
-        direction = "" if self.hears == self.heard else ", but hears" if self.hears else ", but is heard"
-        whom = "everybody" if self.clients else "the other servers"
+        direction = "" if self.hears == self.heard else " (outbound only)" if self.hears else " (inbound only)"
+        whom = "all servers and clients" if self.clients else "the other servers"
         is_cut = "is" if len(self.isolated) == 1 else "are"
-        return f"{listed(self.isolated)} {is_cut} cut off from {whom}{direction}"
+        return f"{listed(self.isolated)} {is_cut} partitioned from {whom}{direction}"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve(self.isolated)
@@ -54,7 +55,7 @@ class Bridge(FaultBase, tag="bridge", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"only {self.target} still sees both halves of the others"
+        return f"the cluster splits in two, and only {self.target} can reach both halves"
 
     def strike(self, arena: Arena) -> Mend:
         others = arena.others(arena.resolve([self.target]))
@@ -67,7 +68,7 @@ class Ring(FaultBase, tag="ring", frozen=True):
     """Every server sees only its two neighbours: each sees a majority of three, and no two see the same one."""
 
     def words(self) -> str:
-        return "every server sees only its two neighbours"
+        return "every server can reach only its two neighbours"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.deployment.hosts
@@ -87,7 +88,7 @@ class Clog(FaultBase, tag="clog", frozen=True):
         return self.targets
 
     def words(self) -> str:
-        return f"everything from and to {listed(self.targets)} is held up"
+        return f"traffic to and from {listed(self.targets)} is stalled"
 
     def strike(self, arena: Arena) -> Mend:
         return clog(arena, arena.resolve(self.targets))
@@ -104,7 +105,7 @@ class Swizzle(FaultBase, tag="swizzle", frozen=True):
         return self.order + self.back
 
     def words(self) -> str:
-        return f"{listed(self.order)} are held up one by one, and let go as {listed(self.back)}"
+        return f"traffic is stalled for {', then '.join(self.order)}, and released for {', then '.join(self.back)}"
 
     def strike(self, arena: Arena) -> Mend:
         mends: dict[str, Mend] = {}
@@ -141,7 +142,7 @@ class SlowLinks(FaultBase, tag="slow_links", frozen=True):
         return self.targets
 
     def words(self) -> str:
-        return f"everything from and to {listed(self.targets)} takes {self.delay_ms} ms longer"
+        return f"traffic to and from {listed(self.targets)} is delayed by {self.delay_ms} ms"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve(self.targets)
@@ -168,7 +169,7 @@ class SlowClient(FaultBase, tag="slow_client", frozen=True):
         return (self.client,)
 
     def words(self) -> str:
-        return f"everything from and to the client {self.client} takes {self.delay_ms} ms longer"
+        return f"traffic to and from client {self.client} is delayed by {self.delay_ms} ms"
 
     def strike(self, arena: Arena) -> Mend:
         pairs = both_ways([self.client], [host.name for host in arena.deployment.hosts])
@@ -191,7 +192,7 @@ class BadWeather(FaultBase, tag="bad_weather", frozen=True):
     jitter_us: Millis = 100
 
     def words(self) -> str:
-        return f"links lose {self.loss_ppm / 10_000:.1f} % and double {self.duplicate_ppm / 10_000:.1f} %"
+        return f"links drop {self.loss_ppm / 10_000:.1f} % of packets and duplicate {self.duplicate_ppm / 10_000:.1f} %"
 
     def strike(self, arena: Arena) -> Mend:
         return arena.impose("weather", partial(self._turn, arena), partial(_clear, arena))

@@ -8,6 +8,7 @@ from typing import Final, final
 from refjs.account.config import GLOBAL
 from sim.faults.targets import LEADER, Arena, FaultBase, Mend, Operation, Reply, Targets, ignore, nothing
 from sim.histories.records import Action, Mark, Requested
+from sim.limits import Millis, Token
 from sim.wording import listed
 
 _OPERATOR: Final = "operator"
@@ -18,10 +19,10 @@ _OPERATOR: Final = "operator"
 class StepDown(FaultBase, tag="step_down", frozen=True):
     """The leader is asked to hand over, again and again for as long as it lasts, ``every_ms``."""
 
-    every_ms: int = 5000
+    every_ms: Millis = 5000
 
     def words(self) -> str:
-        return f"the leader is asked to hand over, every {self.every_ms / 1000:.3f} s"
+        return f"the leader is asked to step down every {self.every_ms / 1000:.3f} s"
 
     def strike(self, arena: Arena) -> Mend:
         for at in range(0, max(1, self.lasting_ms), max(1, self.every_ms)):
@@ -43,7 +44,7 @@ class Reshape(FaultBase, tag="reshape", frozen=True):
         return self.members
 
     def words(self) -> str:
-        return f"the group is to be kept by {listed(self.members)} alone"
+        return f"the group's membership is changed to {listed(self.members)}"
 
     def strike(self, arena: Arena) -> Mend:
         everybody = tuple(host.name for host in arena.deployment.hosts)
@@ -61,8 +62,8 @@ class Reshape(FaultBase, tag="reshape", frozen=True):
 class HandOver(Operation, tag="hand_over", frozen=True):
     """The leader of a stream is asked once to step down, or of its ``consumer``; without a stream, of the metadata."""
 
-    stream: str = ""
-    consumer: str = ""
+    stream: Token = ""
+    consumer: Token = ""
     to: str = ""
     """The server that is to lead, where it matters."""
 
@@ -70,8 +71,12 @@ class HandOver(Operation, tag="hand_over", frozen=True):
         return (self.to,) if self.to else ()
 
     def words(self) -> str:
+        return f"the leader of {self._request_in_words()}"
+
+    def _request_in_words(self) -> str:
+        """Return text that is also recorded in the history, and so must not change."""
         led = f"{self.stream}/{self.consumer}".rstrip("/") if self.stream else "the metadata"
-        return f"whoever leads {led} is asked to hand over{self.to and ' to '}{self.to}"
+        return f"{led} is asked to hand over{self.to and ' to '}{self.to}"
 
     def strike(self, arena: Arena) -> Mend:
         request = "META.LEADER.STEPDOWN"
@@ -79,7 +84,7 @@ class HandOver(Operation, tag="hand_over", frozen=True):
             kind = "CONSUMER" if self.consumer else "STREAM"
             request = f"{kind}.LEADER.STEPDOWN.{self.stream}.{self.consumer}".rstrip(".")
         heirs = arena.resolve(self.servers())
-        arena.history.mark(Mark.STRUCK, detail=self.words())
+        arena.history.mark(Mark.STRUCK, detail=f"whoever leads {self._request_in_words()}")
         arena.cluster.ask(request, {"placement": {"preferred": heirs[0].name}} if heirs else {}, ignore)
         return nothing
 
@@ -88,7 +93,7 @@ class HandOver(Operation, tag="hand_over", frozen=True):
 class Move(Operation, tag="move", frozen=True):
     """A stream is to go from ``target`` to a server that does not keep it (``ACCOUNT.STREAM.MOVE``, asked once)."""
 
-    stream: str = "ORDERS"
+    stream: Token = "ORDERS"
     target: str = LEADER
     cancel: bool = False
     """Whether the operator takes it back in the end (``CANCEL_MOVE``), which comes too late for a move that is over."""
@@ -97,7 +102,7 @@ class Move(Operation, tag="move", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"{self.stream} is to move away from {self.target}{', which is cancelled' * self.cancel}"
+        return f"{self.stream} is moved off {self.target}{', and the move is then cancelled' * self.cancel}"
 
     def strike(self, arena: Arena) -> Mend:
         for host in arena.resolve([self.target]):

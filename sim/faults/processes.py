@@ -7,8 +7,9 @@ from functools import partial
 from typing import final
 
 from refjs.types.units import MICROSECOND, Nanos
-from sim.faults.targets import LEADER, Arena, Count, FaultBase, Held, Host, Mend, Millis, Targets
+from sim.faults.targets import LEADER, Arena, FaultBase, Held, Host, Mend, Targets
 from sim.histories.records import Mark
+from sim.limits import Millis, Number, PositiveMillis
 from sim.wording import counted, listed
 from sim.world.disk import Fate
 from sim.world.releases import Release
@@ -44,13 +45,13 @@ class PowerFailure(FaultBase, tag="power_failure", frozen=True):
 
     targets: Targets = (LEADER,)
     fate: Fate = Fate.LOST
-    writes: Millis = 0
+    writes: Number = 0
 
     def servers(self) -> tuple[str, ...]:
         return self.targets
 
     def words(self) -> str:
-        when = f" from write {self.writes} on" if self.writes else ""
+        when = f" during write {self.writes}" if self.writes else ""
         loses = "loses" if len(self.targets) == 1 else "lose"
         return f"{listed(self.targets)} {loses} power{when}, and unsynced writes are {self.fate.replace('_', ' ')}"
 
@@ -84,7 +85,7 @@ class Pause(FaultBase, tag="pause", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"{self.target} is paused" + (", and given up by the others" if self.deaf else "")
+        return f"{self.target} is paused" + (" and its connections are dropped" if self.deaf else "")
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve([self.target])
@@ -114,7 +115,7 @@ class SlowProcess(FaultBase, tag="slow_process", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"{self.target} needs {self.step_us} µs for each event"
+        return f"{self.target} takes {self.step_us} µs per event"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve([self.target])
@@ -141,15 +142,15 @@ class RollingRestart(FaultBase, tag="rolling_restart", frozen=True):
     """
 
     targets: Targets
-    down_ms: Count = 1000
+    down_ms: PositiveMillis = 1000
     power: bool = False
 
     def servers(self) -> tuple[str, ...]:
         return self.targets
 
     def words(self) -> str:
-        how = "loses power" if self.power else "is restarted"
-        return f"{listed(self.targets)}: one after the other {how}, for {self.down_ms / 1000:.3f} s each"
+        how = "power failure" if self.power else "restart"
+        return f"rolling {how} of {listed(self.targets)}, each down for {self.down_ms / 1000:.3f} s"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = [host for target in self.targets for host in arena.resolve([target])]
@@ -174,13 +175,13 @@ class Upgrade(FaultBase, tag="upgrade", frozen=True):
 
     targets: Targets
     profile: Release
-    down_ms: Count = 1000
+    down_ms: PositiveMillis = 1000
 
     def servers(self) -> tuple[str, ...]:
         return self.targets
 
     def words(self) -> str:
-        return f"{listed(self.targets)}: one after the other becomes {self.profile}"
+        return f"rolling upgrade of {listed(self.targets)} to {self.profile}"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = [host for target in self.targets for host in arena.resolve([target])]
@@ -203,9 +204,9 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
     """
 
     targets: Targets = (LEADER,)
-    max_storage: Millis = 100_000
-    down_ms: Count = 500
-    max_memory: Millis = 0
+    max_storage: Number = 100_000
+    down_ms: PositiveMillis = 500
+    max_memory: Number = 0
     """The same for streams in memory."""
     tags: tuple[str, ...] = ()
     """Those that they have beside their own, such as ``!jetstream``, which keeps new streams away."""
@@ -216,9 +217,10 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
         return self.targets
 
     def words(self) -> str:
-        return f"{listed(self.targets)}: restarted with {self._settings_in_words()}"
+        return f"restart of {listed(self.targets)} with {self._settings_in_words()}"
 
     def _settings_in_words(self) -> str:
+        """Return text that is also recorded in the history, and so must not change."""
         said = (
             (self.max_storage, f"room for {self.max_storage:,} bytes"),
             (self.max_memory, f"memory for {self.max_memory:,} bytes"),
@@ -254,14 +256,14 @@ class Rekey(FaultBase, tag="rekey", frozen=True):
     """
 
     targets: Targets = (LEADER,)
-    writes: Millis = 0
+    writes: Number = 0
 
     def servers(self) -> tuple[str, ...]:
         return self.targets
 
     def words(self) -> str:
-        cut = f", and the power fails in write {self.writes} of the start" if self.writes else ""
-        return f"{listed(self.targets)}: restarted with a new key{cut}"
+        cut = f", and a power failure during write {self.writes} of startup" if self.writes else ""
+        return f"restart of {listed(self.targets)} with a new encryption key{cut}"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve(self.targets)
@@ -286,10 +288,10 @@ class Quota(FaultBase, tag="quota", frozen=True):
     The servers reload their configuration; with ``restart`` they are killed for it, and start again at once.
     """
 
-    max_bytes: Millis = 10_000
+    max_bytes: Number = 10_000
     """What its streams may hold in files, and in memory."""
-    max_streams: Millis = 0
-    max_consumers: Millis = 0
+    max_streams: Number = 0
+    max_consumers: Number = 0
     restart: bool = False
     off: tuple[str, ...] = ()
     """The servers on which the account has no JetStream at all meanwhile: its streams sleep there."""
@@ -301,9 +303,10 @@ class Quota(FaultBase, tag="quota", frozen=True):
         return True
 
     def words(self) -> str:
-        return f"the account has {self._limits_in_words()}, by a {'restart' if self.restart else 'reload'}"
+        return f"the account has {self._limits_in_words()}, applied by a {'restart' if self.restart else 'reload'}"
 
     def _limits_in_words(self) -> str:
+        """Return text that is also recorded in the history, and so must not change."""
         limits = (self.max_bytes, "byte"), (self.max_streams, "stream"), (self.max_consumers, "consumer")
         said = [counted(most, what) for most, what in limits if most]
         room = f"room for {listed(said)}" if said else "no limits"
@@ -343,7 +346,7 @@ class LameDuck(FaultBase, tag="lame_duck", frozen=True):
         return (self.target,)
 
     def words(self) -> str:
-        return f"{self.target} retires as a lame duck, {self.grace_ms / 1000:.3f} s before it ends"
+        return f"{self.target} enters lame duck mode and stops {self.grace_ms / 1000:.3f} s later"
 
     def strike(self, arena: Arena) -> Mend:
         hosts = arena.resolve([self.target])

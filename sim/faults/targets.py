@@ -18,6 +18,7 @@ from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos
 from sim.histories.history import History
 from sim.histories.records import Mark, Outcome
+from sim.limits import Millis
 from sim.world.clock import Clock
 from sim.world.disk import Fate, SimDisk
 from sim.world.network import Network, Pair, both_ways
@@ -29,10 +30,7 @@ from sim.world.world import Action, World
 
 LEADER: Final = "leader"
 
-Millis: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=365 * 24 * 3_600_000)]
-"""Up to a year: what is longer is a slip, and would be computed without an end."""
 Targets: TypeAlias = Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
-Count: TypeAlias = Annotated[int, msgspec.Meta(ge=1)]
 Mend: TypeAlias = Callable[[], None]
 """Undoes a fault; it is called once."""
 

@@ -17,13 +17,26 @@ import msgspec
 from refjs.types.saved_text import as_utf8
 from refjs.types.units import Nanos, Seq
 from sim.bad_input import BadInputError
-from sim.histories.records import Began, Completed, Invoked, Mark, Marked, Outcome, Reading, Record, Requested
+from sim.histories.reader import BadRecordError, decode
+from sim.histories.records import (
+    Began,
+    Completed,
+    Ended,
+    Failed,
+    Invoked,
+    Mark,
+    Marked,
+    Outcome,
+    Reading,
+    Record,
+    Requested,
+)
 from sim.world.agenda import Agenda
 from sim.world.footage import Footage
 
 R = TypeVar("R", bound=Record)
 
-_DECODER: Final = msgspec.json.Decoder(Record)
+_FIRST_LINE: Final = "a history must start with a `began` record"
 
 
 class BadHistoryError(BadInputError):
@@ -104,48 +117,70 @@ class History:
         path.write_bytes(b"".join(line + b"\n" for line in self.lines()))
 
 
-def load(path: Path) -> History:
-    """Read a history back; raise ``BadHistoryError`` on the first line that is no record, or cannot stand there."""
+def load(path: Path, *, require_end: bool = False) -> History:
+    """Read a history; raise ``BadHistoryError`` at the first line that is invalid or out of place.
+
+    With ``require_end``, a history that was cut off before its last record is an error too.
+    """
     records: list[Record] = []
-    begun: dict[int, Nanos] = {}
+    begun: dict[int, Invoked | Reading | Requested] = {}
     ended: set[int] = set()
     for number, line in enumerate(as_utf8(path.read_bytes()).splitlines(), start=1):
         if not line.strip():
             continue  # editors leave such lines
         try:
-            record = _DECODER.decode(line)
-        except msgspec.MsgspecError as error:
+            record = decode(line)
+            _check_place(record, records, begun, ended)
+            if isinstance(record, Completed) and b'"seq"' not in line and not _is_simulated(records[0]):
+                _check_needs_no_seq(record, begun[record.operation])
+        except BadRecordError as error:
             raise BadHistoryError(f"{path}, line {number}: {error}") from error
-        except RecursionError as error:
-            raise BadHistoryError(f"{path}, line {number}: its values are too deep within each other") from error
-        problem = _misplaced(record, begun, ended, is_first=not records)
-        if problem:
-            raise BadHistoryError(f"{path}, line {number}: {problem}")
         records.append(record)
     if not records:
-        raise BadHistoryError(f"{path} is empty: a history begins with a line of the type `began`")
+        raise BadHistoryError(f"{path} is empty: {_FIRST_LINE}")
+    if require_end and not any(map(_is_end, reversed(records))):
+        raise BadHistoryError(f"{path} is cut off: it has no `ended` record (use --partial to check it anyway)")
     return History(records=records)
 
 
-def _misplaced(record: Record, begun: dict[int, Nanos], ended: set[int], *, is_first: bool) -> str:
-    """Return why a record cannot stand behind those before it, and note when its operation began or that it ended."""
+def _is_end(record: Record) -> bool:
+    """Return whether a history can end with this record; a simulated run that aborts writes no ``Ended``."""
+    return isinstance(record, Ended) or (isinstance(record, Failed) and record.what != "clients")
+
+
+def _check_place(
+    record: Record, before: list[Record], begun: dict[int, Invoked | Reading | Requested], ended: set[int]
+) -> None:
+    """Raise ``BadRecordError`` if a record cannot follow those ``before`` it; track operations in the other two."""
+    if not before and not isinstance(record, Began):
+        raise BadRecordError(_FIRST_LINE)
     match record:
-        case Began():
-            return "" if is_first else "`began` is the first line of a history, and no other"
-        case _ if is_first:
-            return "a history begins with a line of the type `began`"
+        case Began() if before:
+            raise BadRecordError("only the first line can be a `began` record")
         case Invoked() | Reading() | Requested():
             if record.operation in begun:
-                return f"there is an operation {record.operation} already"
-            begun[record.operation] = record.at
+                raise BadRecordError(f"the operation number {record.operation} is already in use")
+            begun[record.operation] = record
         case Completed():
-            if record.operation not in begun:
-                return f"operation {record.operation} is completed before it began"
             if record.operation in ended:
-                return f"operation {record.operation} is completed already"
-            if record.at < begun[record.operation]:
-                return f"operation {record.operation} is completed at {record.at}, before it began"
+                raise BadRecordError(f"operation {record.operation} is already completed")
+            _check_completion(record, begun.get(record.operation))
             ended.add(record.operation)
         case _:
             pass
-    return ""
+
+
+def _check_completion(record: Completed, start: Invoked | Reading | Requested | None) -> None:
+    if start is None:
+        raise BadRecordError(f"operation {record.operation} is completed before it began")
+    if record.at < start.at:
+        raise BadRecordError(f"operation {record.operation} is completed at {record.at}, before it began")
+
+
+def _is_simulated(first: Record) -> bool:
+    return isinstance(first, Began) and bool(first.plan)
+
+
+def _check_needs_no_seq(record: Completed, start: Invoked | Reading | Requested) -> None:
+    if isinstance(start, Invoked) and record.outcome is Outcome.OK:
+        raise BadRecordError("missing field `seq`: an acknowledged publish needs the sequence of its acknowledgement")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Final, final
+from typing import Annotated, Final, final
 
 import msgspec
 
@@ -32,7 +32,7 @@ class _Removal(msgspec.Struct, frozen=True):
 
     seq: int = 0
     filter: str = ""
-    keep: int = 0
+    keep: Annotated[int, msgspec.Meta(ge=0)] = 0
 
 
 @final
@@ -63,7 +63,8 @@ class _Placed(msgspec.Struct, frozen=True):
     placement: _Placement | None = None
 
 
-def _terms(body: bytes) -> StreamTerms:
+def stream_terms(body: bytes) -> StreamTerms:
+    """Return what a history records of a stream configuration; raise ``msgspec.ValidationError`` if it is invalid."""
     terms, placement = msgspec.json.decode(body, type=StreamTerms), msgspec.json.decode(body, type=_Placed).placement
     return terms if placement is None else msgspec.structs.replace(terms, tags=placement.tags)
 
@@ -77,7 +78,7 @@ def record_of(now: Nanos, client: str, operation: int, subject: str, body: bytes
         if action is Action.PURGE:
             purge = msgspec.json.decode(body or b"{}", type=_Removal)
             return Requested(*who, action, names[0], seq=purge.seq, subject=purge.filter, keep=purge.keep)
-        return Requested(*who, action, names[0], stream=_terms(body) if body else None)
+        return Requested(*who, action, names[0], stream=stream_terms(body) if body else None)
     if room == "STREAM" and verb == "MSG" and names[0] == "DELETE":
         return Requested(*who, Action.DELETE, names[1], seq=msgspec.json.decode(body, type=_Removal).seq)
     if room == "STREAM" and verb == "PEER":

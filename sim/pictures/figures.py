@@ -12,6 +12,7 @@ from typing import Final, Literal, TypeAlias
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
+from refjs.terminal import printable
 from refjs.types.units import SECOND
 from sim.analysis.disturbances import stretches, troubles
 from sim.analysis.lanes import groups
@@ -26,6 +27,17 @@ COLORS: Final = ("#2a6fbb", "#d9822b", "#3a9d5d", "#8e5bb5", "#c2477f", "#3aa3a8
 INK: Final = "#2b2f36"
 QUIET: Final = "#5c6670"
 FAULT: Final = "#e5533d"
+_LABEL_LENGTH: Final = 40
+
+
+def literal(text: str, length: int = _LABEL_LENGTH) -> str:
+    """Return text from a history so that matplotlib draws it as written, shortened to ``length`` characters.
+
+    matplotlib reads text between dollar signs as a formula, and a control character makes an SVG file invalid.
+    """
+    shown = printable(text)
+    shown = shown if len(shown) <= length else shown[: length - 1] + "\u2026"
+    return shown.replace("$", r"\$")
 
 
 def tidy(axes: Axes) -> None:
@@ -53,7 +65,8 @@ def panels(*titles: str, x: str = "", y: str = "", height: float = 3.0) -> tuple
 
 def legend(axes: Axes, place: Place = "best") -> None:
     """Explain the colours of a panel."""
-    axes.legend(loc=place, fontsize=8, frameon=True, framealpha=0.9, edgecolor="none")
+    if axes.get_legend_handles_labels()[0]:
+        axes.legend(loc=place, fontsize=8, frameon=True, framealpha=0.9, edgecolor="none")
 
 
 def shares(axes: Axes, samples: Mapping[str, Iterable[float]]) -> None:
@@ -71,7 +84,7 @@ def logs(history: History, group: str = "") -> Figure:
 
     ``group`` is the stream's where none is named.  Needs footage: ``run(..., film=True)``.
     """
-    assert history.footage is not None, "only a filmed run has logs: run(..., film=True)"
+    assert history.footage is not None, "drawing logs requires run(..., film=True)"
     evidence = collect(history)
     chosen = group or next(iter(groups(evidence)), "")
     figure, (axes,) = panels("log of each server", x="simulated time [s]", y="entries", height=3.6)
@@ -85,13 +98,15 @@ def logs(history: History, group: str = "") -> Figure:
 
 def holdings(history: History, stream: str) -> Figure:
     """Draw how many messages of a stream each server held in a filmed run."""
-    assert history.footage is not None, "only a filmed run has holdings: run(..., film=True)"
+    assert history.footage is not None, "drawing holdings requires run(..., film=True)"
     evidence = collect(history)
-    figure, (axes,) = panels(f"messages of {stream} on each server", x="simulated time [s]", height=3.6)
+    figure, (axes,) = panels(f"messages of {literal(stream)} on each server", x="simulated time [s]", height=3.6)
     for color, server in zip(cycle(COLORS), evidence.servers, strict=False):
         held = [one for one in history.footage.holdings if (one.server, one.stream) == (server, stream)]
         times = [one.at / SECOND for one in held]
-        axes.step(times, [one.messages for one in held], where="post", color=color, linewidth=1.6, label=server)
+        axes.step(
+            times, [one.messages for one in held], where="post", color=color, linewidth=1.6, label=literal(server)
+        )
     _shade(axes, evidence)
     legend(axes, "upper left")
     return figure
@@ -105,4 +120,4 @@ def _shade(axes: Axes, evidence: Evidence) -> None:
 def _log(axes: Axes, reached: Sequence[Reached], color: str, server: str) -> None:
     times = [one.at / SECOND for one in reached]
     axes.step(times, [one.last for one in reached], where="post", color=color, linestyle=":", linewidth=1.6)
-    axes.step(times, [one.commit for one in reached], where="post", color=color, linewidth=1.6, label=server)
+    axes.step(times, [one.commit for one in reached], where="post", color=color, linewidth=1.6, label=literal(server))

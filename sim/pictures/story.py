@@ -21,7 +21,7 @@ from sim.checkers.scope import summary
 from sim.checkers.verdict import Judgement, Kind
 from sim.histories.history import History
 from sim.histories.records import Began, Mark, Outcome
-from sim.wording import counted, listed
+from sim.wording import counted
 from sim.world.world import NEVER
 
 CHAPTERS_MAX: Final = 9
@@ -35,28 +35,35 @@ _TOLD: Final = (
 """What is told of publishes behind those that were kept."""
 _BROKEN_TOLD: Final = 3
 _PREDICATES: Final = (
-    (r"slow|clogged|emptied|asked to let .* go", r"is \g<0>"),
+    (r"slow|clogged", r"is \g<0>"),
+    (r"emptied", "is being evacuated"),
+    (r"asked to let (.*) go", r"is asked to give up \1"),
     (r"slow links", "has slow links"),
     (r"slow disk", "has a slow disk"),
     (r"disk full", "has a full disk"),
-    (r"(room for|memory for|the tags?|a sync every|the same configuration).*", r"has \g<0>"),
-    (r"all the room it had", r"has \g<0> again"),
-    (r"writes go astray", "has its writes go astray"),
-    (r"a new key", "is restarted with a new key"),
-    (r"lame duck", "retires as a lame duck"),
-    (r"becomes (.*)", r"is replaced by a server of the release \1"),
-    (r"clock set by (.*)", r"has its clock set by \1"),
-    (r"clock drifts by (.*)", r"has a clock that drifts by \1"),
+    (r"(room for|memory for|the tags?|a sync every|the same configuration).*", r"is reconfigured with \g<0>"),
+    (r"all the room it had", "gets its original configuration back"),
+    (r"writes go astray", "has misdirected writes"),
+    (r"a new key", "is restarted with a new encryption key"),
+    (r"lame duck", "enters lame duck mode"),
+    (r"becomes (.*)", r"is switched to the release \1"),
+    (r"clock set by (.*)", r"has its clock shifted by \1"),
+    (r"clock drifts by (.*)", r"has a clock drift of \1"),
     (r"bits flipped in .*|\d+ files? truncated", r"has \g<0>"),
-    (r"(an old piece) came (back in .*)", r"has \1 come \2"),
-    (r"slow client (.*)", r"the client \1 is slow"),
+    (r"an old piece came back (in .*)", r"has stale data restored \1"),
+    (r"slow client (.*)", r"client \1 is slow"),
     (r"asked to step down", r"the leader is \g<0>"),
-    (r"whoever leads .*", r"\g<0>"),
+    (r"whoever leads (.*)", r"the leader of \1"),
     (r"account with (.*)", r"the account has \1"),
     (r"rescued with .*", r"the cluster is \g<0>"),
-    (r"members (.*)", r"the group is to be kept by \1"),
+    (r"members (.*)", r"the group's membership is changed to \1"),
 )
-"""What a history says of a fault (``Marked.detail``), and how a sentence about its server goes on."""
+"""A pattern for a fault's ``Marked.detail``, and the words that follow the server's name in the story."""
+_EVENTS: Final = {
+    Mark.POWER_FAILED: "loses power",
+    Mark.CUT: "is partitioned",
+    Mark.WIPED: "loses its disk",
+}
 
 
 @final
@@ -76,9 +83,9 @@ def tell(history: History, judgement: Judgement) -> list[str]:
     told = sorted(sorted(chapters, key=lambda chapter: -chapter.cost)[:CHAPTERS_MAX], key=lambda one: one.begin)
     lines = [_opening(history, evidence), *(chapter.text for chapter in told)]
     if len(told) < len(chapters):
-        lines.append(f"{counted(len(chapters) - len(told), 'more time')} something broke, with less effect.")
+        lines.append(f"Not shown: {counted(len(chapters) - len(told), 'more fault period')} with less impact.")
     if evidence.quiet_at is not None:
-        lines.append(f"{_at(evidence.quiet_at)} everything is mended.")
+        lines.append(f"{_at(evidence.quiet_at)} all faults are healed.")
     return [*lines, _balance(evidence), _verdict(judgement)]
 
 
@@ -88,19 +95,19 @@ def _opening(history: History, evidence: Evidence) -> str:
     publishers = {publish.client for publishes in evidence.publishes.values() for publish in publishes}
     founders = len(evidence.servers) - sum(mark.mark is Mark.JOINED for mark in evidence.marks)
     cast = f"{counted(founders, 'server')} and {counted(len(publishers), 'publisher')}"
-    return f"{name}{cast}, for {_seconds(evidence.ended_at)}.{_led_first(history, evidence)}"
+    return f"{name}{cast} ran for {_seconds(evidence.ended_at)}.{_led_first(history, evidence)}"
 
 
 def _led_first(history: History, evidence: Evidence) -> str:
     """Say who led first; that no server did is known of a simulated cluster alone, and not where it took publishes."""
     first = next(iter(_leaders(evidence)), None)
     if first is not None:
-        return f" {first[1]} is the first to lead, from {_seconds(first[0].begin)} on."
+        return f" {first[1]} became the first leader at {_seconds(first[0].begin)}."
     if len(evidence.servers) == 1:
         return ""
     took = any(publish.outcome is Outcome.OK for publishes in evidence.publishes.values() for publish in publishes)
     is_simulated = any(began.plan for began in history.of(Began))
-    return " No server ever leads." if is_simulated and not took else " Which server leads was not recorded."
+    return " No leader was ever elected." if is_simulated and not took else " Leadership was not recorded."
 
 
 def _chapters(evidence: Evidence) -> list[Chapter]:
@@ -122,8 +129,8 @@ def _chapter(
     sentences = [f"{_at(begin)} {_befell(befell, leaders)}."]
     after = [(span, server) for span, server in leaders if begin < span.begin < until]
     if after:
-        names = [f"{server} (term {span.term}, from {_seconds(span.begin)})" for span, server in after]
-        sentences.append(f"Then {listed(names)} {'leads' if len(after) == 1 else 'lead'}.")
+        names = [f"{server} at {_seconds(span.begin)} (term {span.term})" for span, server in after]
+        sentences.append(f"Leadership passes to {', then '.join(names)}.")
     met = [
         publish
         for publishes in evidence.publishes.values()
@@ -134,9 +141,9 @@ def _chapter(
     unanswered = sum(publish.outcome is Outcome.UNKNOWN for publish in met)
     long = [wait for wait in waits if wait > _LONG_NS]
     if long:
-        sentences.append(f"{counted(len(long), 'publish')} waited longer than a second, up to {_seconds(max(long))}.")
+        sentences.append(f"{counted(len(long), 'publish')} took over 1 s (max {_seconds(max(long))}).")
     if unanswered:
-        sentences.append(f"{counted(unanswered, 'publish')} got no answer.")
+        sentences.append(f"{counted(unanswered, 'publish')} got no response.")
     return Chapter(begin, " ".join(sentences), max(waits, default=0) + unanswered * _AFTERMATH_NS)
 
 
@@ -148,23 +155,23 @@ def _befell(befell: list[Trouble], leaders: list[tuple[Span, str]]) -> str:
             server == trouble.server and span.begin < trouble.begin <= span.end for span, server in leaders
         )
         named.add(trouble.server)
-        whom = f"{trouble.server}, which leads" if leads else trouble.server
+        whom = f"{trouble.server} (leader)" if leads else trouble.server
         lasting = f" for {_seconds(trouble.end - trouble.begin)}" if trouble.end > trouble.begin else ""
-        if trouble.mark is Mark.STRUCK:
-            words.append(f"{whom}{',' * leads} {_predicate(trouble)}{lasting}".strip())
-        else:
-            whom = f"{whom}{',' * leads} is" if whom else "there is"
-            words.append(f"{whom} {trouble.what}{lasting}")
+        words.append(f"{whom} {_predicate(trouble)}{lasting}".strip())
     more = len(befell) - _TROUBLES_NAMED
-    return "; ".join([*words, *([f"and {counted(more, 'more fault')} before all is well"] if more > 0 else [])])
+    return "; ".join([*words, *([f"plus {counted(more, 'more fault')}"] if more > 0 else [])])
 
 
 def _predicate(trouble: Trouble) -> str:
     """Say what befell a server as the rest of its sentence, and what befell no single one as a whole sentence."""
+    if trouble.mark is Mark.WEATHER:
+        return "the network is unreliable"
+    if trouble.mark is not Mark.STRUCK:
+        return ("" if trouble.server else "the cluster ") + _EVENTS.get(trouble.mark, f"is {trouble.what}")
     for detail, said in _PREDICATES:
         if found := re.fullmatch(detail, trouble.what):
             return found.expand(said)
-    return f"is struck: {trouble.what}" if trouble.server else f"the cluster is struck: {trouble.what}"
+    return f"{'' if trouble.server else 'the cluster '}suffers a fault ({trouble.what})"
 
 
 def _balance(evidence: Evidence) -> str:
@@ -173,11 +180,15 @@ def _balance(evidence: Evidence) -> str:
     if not became:
         return f"Nothing was published.{_deliveries(evidence)}"
     stored = became[Became.ACKNOWLEDGED] + became[Became.RETRIED]
-    kept = "acknowledged and kept" if is_content_known(evidence) else "acknowledged (nothing says what was kept)"
+    kept = (
+        "acknowledged and stored"
+        if is_content_known(evidence)
+        else "acknowledged (the stored messages were not recorded)"
+    )
     parts = [f"{stored:,} {kept}"] if stored else []
     parts += [f"{became[fate]:,} {_of_many(fate, became[fate])}" for fate in _TOLD if became[fate]]
     times = [p.completed - p.invoked for ps in evidence.publishes.values() for p in ps if p.outcome is Outcome.OK]
-    slowest = f" The slowest answer took {_exactly(max(times))}." if times else ""
+    slowest = f" The slowest acknowledgement took {_exactly(max(times))}." if times else ""
     return f"{counted(became.total(), 'publish')}: {'; '.join(parts)}.{slowest}{_deliveries(evidence)}"
 
 
@@ -189,15 +200,17 @@ def _deliveries(evidence: Evidence) -> str:
     if not evidence.delivered:
         return ""
     again = sum(record.delivery > 1 for record in evidence.delivered)
-    return f" {counted(len(evidence.delivered), 'delivery')}, {f'{again:,}' if again else 'none'} repeated."
+    return f" {counted(len(evidence.delivered), 'delivery')}, {f'{again:,}' if again else 'none'} redelivered."
 
 
 def _verdict(judgement: Judgement) -> str:
     broken = [verdict for verdict in judgement.verdicts if not verdict.ok]
     said = summary(judgement)
-    sentences = [f"{verdict.property_id} does not hold: {verdict.findings[0]}." for verdict in broken[:_BROKEN_TOLD]]
+    sentences = [f"{verdict.property_id} is violated: {verdict.findings[0]}." for verdict in broken[:_BROKEN_TOLD]]
     if judgement.kind is Kind.ALLOWED_LOSS:
-        sentences.append(f"No cluster could prevent that: {next(verdict.note for verdict in broken if verdict.note)}.")
+        sentences.append(
+            f"No cluster could prevent this loss: {next(verdict.note for verdict in broken if verdict.note)}."
+        )
     return " ".join([*sentences, f"{said[0].upper()}{said[1:]}."])
 
 
@@ -225,4 +238,4 @@ def _exactly(duration: Nanos) -> str:
 
 
 def _at(when: Nanos) -> str:
-    return f"At {_seconds(when)}"
+    return f"{_seconds(when)}:"

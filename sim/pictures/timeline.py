@@ -8,6 +8,7 @@ Faults are shaded through all panels, and a line marks the heal.  Drawn from the
 
 from __future__ import annotations
 
+import warnings
 from pathlib import Path
 from typing import Final
 
@@ -24,7 +25,7 @@ from sim.checkers.scope import summary
 from sim.checkers.verdict import Judgement
 from sim.histories.history import History
 from sim.histories.records import Began, Outcome
-from sim.pictures.figures import COLORS, FAULT, INK, QUIET, legend, tidy
+from sim.pictures.figures import COLORS, FAULT, INK, QUIET, legend, literal, tidy
 from sim.wording import listed
 
 FOLLOWER: Final = "#dfe4ea"
@@ -64,7 +65,7 @@ def draw(history: History, judgement: Judgement | None = None) -> Figure:
     _draw_publishes(publishes, evidence)
     _draw_messages(messages, evidence)
     if evidence.quiet_at is not None:
-        healed = " everything is mended"
+        healed = " all faults healed"
         servers.annotate(
             healed, (evidence.quiet_at / SECOND, 1), xycoords=("data", "axes fraction"), fontsize=8, color=HEAL
         )
@@ -73,14 +74,16 @@ def draw(history: History, judgement: Judgement | None = None) -> Figure:
         tidy(axes)
     is_simulated = any(began.plan for began in history.of(Began))
     messages.set_xlabel("simulated time [s]" if is_simulated else "time [s]", color=QUIET)
-    messages.set_xlim(0, evidence.ended_at / SECOND)
+    messages.set_xlim(0, max(1, evidence.ended_at) / SECOND)
     _title(figure, history, judgement)
     return figure
 
 
 def save(history: History, path: Path, judgement: Judgement | None = None) -> None:
     """Write the picture to ``path``; its suffix chooses the format (.png, .svg, .pdf)."""
-    draw(history, judgement).savefig(path)
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Glyph .* missing from")  # a name in a script that the font lacks
+        draw(history, judgement).savefig(path)
 
 
 def _draw_lanes(axes: Axes, drawn: list[Lane]) -> None:
@@ -97,8 +100,8 @@ def _draw_lanes(axes: Axes, drawn: list[Lane]) -> None:
         for begin, end in lane.cuts:
             frame = [(begin / SECOND, (end - begin) / SECOND)]
             axes.broken_barh(frame, (row - 0.4, 0.8), facecolor="none", edgecolor=FAULT, linestyle="--", linewidth=1.4)
-    axes.set_yticks(range(len(drawn)), [lane.server for lane in reversed(drawn)])
-    axes.set_ylim(-0.6, len(drawn) - 0.4)
+    axes.set_yticks(range(len(drawn)), [literal(lane.server) for lane in reversed(drawn)])
+    axes.set_ylim(-0.6, max(1, len(drawn)) - 0.4)
 
 
 def _label(span: Span, share: float) -> str:
@@ -138,7 +141,7 @@ def _draw_publishes(axes: Axes, evidence: Evidence) -> None:
     axes.set_yscale("log")
     axes.yaxis.set_major_formatter(FuncFormatter(_duration))
     axes.yaxis.set_minor_formatter(NullFormatter())
-    axes.set_ylabel("took", color=QUIET)
+    axes.set_ylabel("latency", color=QUIET)
     axes.set_title("publishes", loc="left", fontsize=10, color=INK)
     legend(axes, "upper right")
 
@@ -163,7 +166,7 @@ def _draw_messages(axes: Axes, evidence: Evidence) -> None:
         for record in evidence.delivered:
             if record.consumer == consumer:
                 first.setdefault(record.seq, record.at)
-        _staircase(axes, sorted(first.values()), f"delivered to {consumer}", COLORS[2])
+        _staircase(axes, sorted(first.values()), f"delivered to {literal(consumer)}", COLORS[2])
     axes.set_title("messages", loc="left", fontsize=10, color=INK)
     legend(axes, "lower right")
 
@@ -183,7 +186,7 @@ def _shade(axes: Axes, evidence: Evidence) -> None:
 
 def _title(figure: Figure, history: History, judgement: Judgement | None) -> None:
     began = next(history.of(Began), None)
-    name = f"{began.scenario}, seed {began.seed}" if began is not None else "a run"
+    name = f"{literal(began.scenario)}, seed {began.seed}" if began is not None else "a run"
     if judgement is None:
         figure.suptitle(name, fontsize=13, color=INK, x=0.01, ha="left")
         return
@@ -191,6 +194,6 @@ def _title(figure: Figure, history: History, judgement: Judgement | None) -> Non
     said = summary(judgement)
     if failed:
         broken = listed(verdict.property_id for verdict in failed)
-        said = f"{broken} {'does' if len(failed) == 1 else 'do'} not hold. {failed[0].findings[0]}"
-    shown = said if len(said) <= _TITLE_LENGTH else said[: _TITLE_LENGTH - 1] + "\u2026"
+        said = f"{broken} {'is' if len(failed) == 1 else 'are'} violated: {failed[0].findings[0]}"
+    shown = literal(said, _TITLE_LENGTH)
     figure.suptitle(f"{name}: {shown}", fontsize=12, color=INK if not failed else BAD, x=0.01, ha="left")

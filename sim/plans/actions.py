@@ -11,7 +11,7 @@ from typing import Annotated, Final, TypeAlias, final
 
 import msgspec
 
-from sim.faults import Millis
+from sim.limits import Count, HeaderText, Millis, Name, Number, Padding, PositiveMillis, Repeats, Text, Token
 from sim.wording import counted
 
 STREAM: Final = "ORDERS"
@@ -20,9 +20,6 @@ ADMINISTRATOR: Final = "admin"
 """The endpoint of the client that adds and changes streams and consumers."""
 RECORDED_TRACES: Final = 1_000
 """Of so many random traces of each kind the answers are recorded (``refjs.conform.families.recorded``)."""
-
-Count: TypeAlias = Annotated[int, msgspec.Meta(ge=1)]
-Name: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_-]+$")]
 
 
 @unique
@@ -63,8 +60,8 @@ class AddStream(_Action, tag="add_stream", frozen=True):
 
     stream: Name = STREAM
     replicas: Count = 3
-    mirror: str = ""
-    sources: tuple[str, ...] = ()
+    mirror: Token = ""
+    sources: tuple[Token, ...] = ()
     config: dict[str, object] = {}
 
 
@@ -96,13 +93,13 @@ class Publish(_Action, tag="publish", frozen=True):
     count: Count
     every_ms: Millis = 200
     ids: Ids = Ids.OWN
-    again_one_in: Millis = 0
+    again_one_in: Number = 0
     again_after_ms: Millis = 0
     """How long after its acknowledgement a message comes again, where that is later than the next would."""
     stream: Name = STREAM
-    subject: str = ""
+    subject: Token = ""
     """Where to, if not to ``orders.new`` for the stream ``ORDERS``."""
-    padding: Millis = 0
+    padding: Padding = 0
     """How many bytes each message carries beside its value, in a header."""
 
 
@@ -132,7 +129,7 @@ class Ask(_Action, tag="ask", frozen=True):
     ``request`` is the subject behind ``$JS.API.``, as in ``STREAM.PURGE.ORDERS``; ``body`` what it is asked with.
     """
 
-    request: str
+    request: Token
     body: dict[str, object] = {}
 
 
@@ -168,12 +165,12 @@ class Burst(_Action, tag="burst", frozen=True):
     client: Name
     count: Count
     every_ms: Millis = 1_000
-    size: Count = 5
+    size: Repeats = 5
     atomic: bool = False
     stream: Name = STREAM
     together: bool = False
     """Whether they leave in one write, so that the server has them in one turn."""
-    headed_one_in: Annotated[int, msgspec.Meta(ge=0)] = 0
+    headed_one_in: Number = 0
     """One in so many has a header, and takes another way through the server than those around it."""
 
 
@@ -193,12 +190,12 @@ class Send(_Action, tag="send", frozen=True):
     replicas: Count = 3
     keys: Count = 2
     """On how many subjects in turn."""
-    text: str = ""
-    headers: dict[str, str] = {}
+    text: Text = ""
+    headers: dict[HeaderText, HeaderText] = {}
     config: dict[str, object] = {}
     fast: bool = False
     """Whether it sends fast batches (ADR-50) and waits for no answer; the stream needs ``allow_batched``."""
-    erase_one_in: Annotated[int, msgspec.Meta(ge=0)] = 0
+    erase_one_in: Number = 0
     """One in so many messages is a secret that it has erased a little later; in the end no file may have it."""
 
 
@@ -224,17 +221,17 @@ class Work(_Action, tag="work", frozen=True):
     work_ms: Millis = 0
     progress_ms: Millis = 0
     """How often it says of a message that it is still at work on it; 0 is never."""
-    nak_one_in: Millis = 0
+    nak_one_in: Number = 0
     nak_delay_ms: Millis = 0
     """After which time it wants a message again that it gives back; 0 is at once."""
-    term_one_in: Millis = 0
-    forget_one_in: Millis = 0
-    ignore_one_in: Millis = 0
+    term_one_in: Number = 0
+    forget_one_in: Number = 0
+    ignore_one_in: Number = 0
     is_deaf: bool = False
     """It takes no notice when a server ends its pull, and waits until that would have expired."""
     stream: Name = STREAM
     consumer: Name = CONSUMER
-    nak_again: Millis = 0
+    nak_again: Number = 0
     """How many more times it gives back what it has given back before."""
 
 
@@ -243,7 +240,7 @@ class Inspect(_Action, tag="inspect", frozen=True):
     """A client asks again and again, until the end, what the servers count and know of a stream and its consumers."""
 
     client: Name
-    every_ms: Count = 1_000
+    every_ms: PositiveMillis = 1_000
     stream: Name = STREAM
 
 
@@ -273,7 +270,7 @@ class Play(_Action, tag="play", frozen=True):
     client: Name
     scripts: tuple[str, ...]
     replicas: Count = 1
-    restarts: Millis = 0
+    restarts: Number = 0
     ending: Ending = Ending.KILL
 
 
@@ -301,23 +298,23 @@ class Meddle(_Action, tag="meddle", frozen=True):
     """
 
     client: Name
-    count: Count
+    count: Repeats
     try_ms: Millis
     every_ms: Millis = 100
-    wishes: Annotated[int, msgspec.Meta(ge=0)] = 0
+    wishes: Number = 0
 
 
 @final
 class Purge(_Action, tag="purge", frozen=True):
-    """An administrator removes the messages of a stream, or those of a subject, but for the last ``keep``.
+    """An administrator removes the messages of a stream, or those of a subject, keeping the last ``keep``.
 
     With ``seq`` those before that sequence are removed; it goes with ``subject``, and not with ``keep``.
     """
 
     stream: Name = STREAM
-    subject: str = ""
-    keep: Millis = 0
-    seq: Millis = 0
+    subject: Token = ""
+    keep: Number = 0
+    seq: Number = 0
 
 
 @final
@@ -351,7 +348,7 @@ class DeleteMessages(_Action, tag="delete_messages", frozen=True):
     """An administrator deletes ``count`` messages of a stream one by one, each ``step`` behind the one before."""
 
     first: Count
-    count: Count = 1
+    count: Repeats = 1
     step: Count = 1
     stream: Name = STREAM
 
@@ -361,7 +358,7 @@ class Delete(_Action, tag="delete", frozen=True):
     """An administrator deletes a consumer, or, where none is named, the whole stream."""
 
     stream: Name = STREAM
-    consumer: str = ""
+    consumer: Token = ""
 
 
 @final
@@ -418,9 +415,9 @@ Examination: TypeAlias = Converse | Play | Backup | Meddle
 
 
 _ENDINGS: Final = {
-    Ending.KILL: "in each the servers are killed",
-    Ending.POWER: "in each the power fails",
-    Ending.LOST_DISK: "in each the servers are killed and one loses its disk",
+    Ending.KILL: "the servers are killed",
+    Ending.POWER: "the power fails",
+    Ending.LOST_DISK: "the servers are killed and one loses its disk",
 }
 
 
@@ -452,17 +449,17 @@ def describe_action(action: Action) -> str:
             copied = f" of {action.mirror or ', '.join(action.sources)}" if action.mirror or action.sources else ""
             kind = "mirror" if action.mirror else "copy" if copied else "stream"
             more = _more(action.config)
-            return f"the {kind} {action.stream}{copied} is added, with {_replicas(action.replicas)}{more}"
+            return f"the {kind} {action.stream}{copied} is created with {_replicas(action.replicas)}{more}"
         case AddConsumer():
-            return f"the consumer {action.consumer} is added to {action.stream}{_more(action.config)}"
+            return f"the consumer {action.consumer} is created on {action.stream}{_more(action.config)}"
         case Scale():
             return f"{action.stream} is scaled to {_replicas(action.replicas)}"
         case Ask():
-            return f"the servers are asked for {action.request}{_more(action.body)}"
+            return f"the administrator sends {action.request}{_more(action.body)}"
         case Converse() | Play() | Backup() | Meddle():
             return f"{action.client} {_describe_examination(action)}"
         case Crash():
-            return f"{action.client} crashes, and is back {action.lasting_ms / 1000:g} s later"
+            return f"{action.client} crashes and restarts {action.lasting_ms / 1000:g} s later"
         case Step():
             return action.event
         case Purge() | Update() | UpdateConsumer() | PauseConsumer() | Delete() | DeleteMessages() | RemovePeer():
@@ -474,29 +471,35 @@ def describe_action(action: Action) -> str:
 def _describe_examination(action: Examination) -> str:
     match action:
         case Converse():
-            return f"holds {counted(len(action.vectors), 'conversation')} of the conformance corpus"
+            return f"runs {counted(len(action.vectors), 'conformance vector')}"
         case Play():
-            killing = f", and {_ENDINGS[action.ending]} {counted(action.restarts, 'time')}" if action.restarts else ""
+            killing = (
+                f", and {_ENDINGS[action.ending]} {counted(action.restarts, 'time')} per script"
+                if action.restarts
+                else ""
+            )
             scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
             return f"plays {scripts} with {_replicas(action.replicas)}{killing}"
         case Backup():
-            before = f" after {counted(action.damaged, 'damaged one')}" if action.damaged else ""
+            before = f" after {counted(action.damaged, 'corrupted attempt')}" if action.damaged else ""
             how = " compressed" if action.compressed else ""
-            return f"takes a backup of {action.stream}, and restores it{how} as {action.copy}{before}"
+            return f"backs up {action.stream} and restores it{how} as {action.copy}{before}"
         case Meddle():
-            return f"meddles {counted(action.count, 'time')} with streams of its own"
+            return f"makes {counted(action.count, 'random change')} to its own streams"
 
 
 def _describe_serving(action: Serving) -> str:
     match action:
         case Publish():
             pace = f", one every {action.every_ms / 1000:g} s" if action.count > 1 else ""
-            ids = {Ids.OWN: "", Ids.SHARED: ", with IDs that others use, too", Ids.NONE: ", without IDs"}[action.ids]
+            ids = {Ids.OWN: "", Ids.SHARED: ", with IDs shared between publishers", Ids.NONE: ", without IDs"}[
+                action.ids
+            ]
             messages = f"{action.count:,} messages" if action.count > 1 else "one message"
             return f"publishes {messages} to {action.stream}{pace}{ids}"
         case Contend():
             often, keys = counted(action.count, "time"), counted(action.keys, "key")
-            return f"contends {often} for {keys} of {action.stream}"
+            return f"attempts compare-and-set {often} on {keys} of {action.stream}"
         case KeyValue():
             often, keys = counted(action.count, "time"), counted(action.keys, "key")
             return f"writes {often} to {keys} of the bucket {action.stream}"
@@ -504,56 +507,56 @@ def _describe_serving(action: Serving) -> str:
             bursts = counted(action.count, "atomic batch" if action.atomic else "burst")
             return f"publishes {bursts} of {counted(action.size, 'message')} to {action.stream}"
         case Send():
-            asked = f" that ask for {', '.join(action.headers)}" if action.headers else ""
+            asked = f" with the headers {', '.join(action.headers)}" if action.headers else ""
             messages = f"{counted(action.count, 'message')}{' in fast batches' if action.fast else ''}"
-            erasing = f", and has one in {action.erase_one_in} erased" if action.erase_one_in else ""
+            erasing = f", and erases one in {action.erase_one_in}" if action.erase_one_in else ""
             return f"sends {messages} to its own stream {action.stream}{_more(action.config)}{asked}{erasing}"
         case Pull():
             slowly = f", working {action.work_ms / 1000:g} s on each message" if action.work_ms else ""
             return f"pulls from {action.stream}/{action.consumer}{slowly}"
         case Work():
-            return f"works on what {action.stream}/{action.consumer} gives it{_manner(action)}"
+            return f"processes messages from {action.stream}/{action.consumer}{_manner(action)}"
         case Follow():
-            return f"follows {action.stream} by an ordered consumer"
+            return f"reads {action.stream} with an ordered consumer"
         case Inspect():
-            return f"asks every {action.every_ms / 1000:g} s what there is of {action.stream}"
+            return f"requests stream and consumer info for {action.stream} every {action.every_ms / 1000:g} s"
 
 
 def _describe_administration(action: Administration) -> str:
     match action:
         case Purge():
             what = f"{action.subject} in {action.stream}" if action.subject else action.stream
-            kept = f", but for the last {counted(action.keep, 'message')}" if action.keep else ""
+            kept = f", keeping the last {counted(action.keep, 'message')}" if action.keep else ""
             before = f" before sequence {action.seq}" if action.seq else ""
             return f"{what} is purged{kept}{before}"
         case Update():
-            return f"{action.stream} is changed{_more(action.config)}"
+            return f"{action.stream} is updated{_more(action.config)}"
         case UpdateConsumer():
-            return f"{action.stream}/{action.consumer} is changed{_more(action.config)}"
+            return f"{action.stream}/{action.consumer} is updated{_more(action.config)}"
         case PauseConsumer():
             name = f"{action.stream}/{action.consumer}"
             return f"{name} is paused for {action.lasting_ms / 1000:g} s" if action.lasting_ms else f"{name} is resumed"
         case Delete():
             return f"{action.stream}{action.consumer and '/'}{action.consumer} is deleted"
         case RemovePeer():
-            return f"{action.stream} is taken from {action.server}"
+            return f"{action.server} is removed as a peer of {action.stream}"
         case DeleteMessages():
-            each = f", each {action.step} behind the one before" if action.count > 1 and action.step > 1 else ""
+            each = f", in steps of {action.step}" if action.count > 1 and action.step > 1 else ""
             messages = counted(action.count, "message")
             verb = "is" if action.count == 1 else "are"
-            return f"{messages} of {action.stream} {verb} deleted, from sequence {action.first} on{each}"
+            return f"{messages} of {action.stream} {verb} deleted, starting at sequence {action.first}{each}"
 
 
 def _manner(work: Work) -> str:
     """Return how a client treats what it is given."""
     slowly = f", {work.work_ms / 1000:g} s on each message" if work.work_ms else ""
-    delay = f" for {work.nak_delay_ms / 1000:g} s" if work.nak_delay_ms else ""
+    delay = f" with a delay of {work.nak_delay_ms / 1000:g} s" if work.nak_delay_ms else ""
     again = f" {work.nak_again + 1} times" if work.nak_again else ""
     manners = (
-        (work.nak_one_in, f"gives one in {work.nak_one_in} back{again}{delay}"),
+        (work.nak_one_in, f"naks one in {work.nak_one_in}{again}{delay}"),
         (work.term_one_in, f"terminates one in {work.term_one_in}"),
-        (work.forget_one_in, f"forgets one in {work.forget_one_in}"),
-        (work.ignore_one_in, f"never answers one in {work.ignore_one_in}"),
+        (work.forget_one_in, f"ignores the first delivery of one in {work.forget_one_in}"),
+        (work.ignore_one_in, f"never acknowledges one in {work.ignore_one_in}"),
     )
     return slowly + "".join(f", {words}" for often, words in manners if often)
 

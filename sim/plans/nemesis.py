@@ -37,7 +37,7 @@ class Nemesis:
         deployment = self._arena.deployment
         for fault in plan.faults:
             if isinstance(fault, Operation) and not isinstance(deployment, Operated):
-                raise BadPlanError(f"the fault at {fault.at_ms} ms needs a cluster of servers with JetStream")
+                raise BadPlanError(f"the fault at {fault.at_ms} ms needs a cluster of JetStream servers")
         if any(fault.needs_accounts() for fault in plan.faults):
             for host in deployment.hosts:
                 deployment.configure(host.name, AccountSettings())

@@ -13,20 +13,52 @@ import msgspec
 
 from refjs.types.saved_text import as_utf8
 from sim.bad_input import BadInputError
-from sim.faults import LEADER, Fault, Millis, Reconfigure, Reshape, describe, targets
+from sim.faults import (
+    LEADER,
+    Blow,
+    Cue,
+    Fate,
+    Fault,
+    FileClass,
+    Millis,
+    Reconfigure,
+    Reshape,
+    StepDown,
+    Victim,
+    describe,
+    targets,
+)
 from sim.faults.machines import newcomers
 from sim.histories.history import History
-from sim.histories.records import Began, ConsumerTerms, StreamTerms
-from sim.histories.requests import record_of
+from sim.histories.records import Began, ConsumerTerms
+from sim.histories.requests import record_of, stream_terms
+from sim.limits import INT64_MAX, REPEATS_MAX
 from sim.plans import yaml_file
-from sim.plans.actions import ADMINISTRATOR, Action, AddConsumer, AddStream, Ask, Crash, clients_of, describe_action
+from sim.plans.actions import (
+    ADMINISTRATOR,
+    Action,
+    AddConsumer,
+    AddStream,
+    Ask,
+    Converse,
+    Crash,
+    DeleteMessages,
+    Ending,
+    Ids,
+    Send,
+    Update,
+    UpdateConsumer,
+    clients_of,
+    describe_action,
+)
 from sim.plans.yaml_file import BadYamlError
+from sim.wording import explain_mismatch
 from sim.world.releases import Release
 from sim.world.setup import Setup, server_name
 from sim.world.topology import Shape
 
 _HEADER: Final = (
-    "# What happened in a simulated run. Again: refjs sim replay FILE; changed: refjs sim run --plan FILE\n"
+    "# The plan of a simulated run. To repeat it: refjs sim replay FILE. After editing it: refjs sim run --plan FILE\n"
 )
 _READING_ORDER: Final = ("scenario", "seed", "setup", "clients", "faults", "heal_ms", "end_ms", "came_to")
 
@@ -43,6 +75,13 @@ _CHOICES: Final = {
     "do": yaml_file.tags(Action),
     "profile": tuple(Release),
     "shape": tuple(Shape),
+    "fate": tuple(Fate),
+    "files": tuple(FileClass),
+    "cue": tuple(Cue),
+    "blow": tuple(Blow),
+    "victim": tuple(Victim),
+    "ids": tuple(Ids),
+    "ending": tuple(Ending),
 }
 
 
@@ -115,7 +154,7 @@ def load_plan(path: Path) -> Plan:
     except OSError as error:
         raise BadPlanError(f"cannot read the plan {path}: {error.strerror}") from error
     except BadPlanError as error:
-        raise BadPlanError(f"{path} is no plan: {error}") from error
+        raise BadPlanError(f"{path} is not a valid plan: {error}") from error
 
 
 def parse_plan(text: str) -> Plan:
@@ -125,7 +164,7 @@ def parse_plan(text: str) -> Plan:
     except BadYamlError as error:
         raise BadPlanError(str(error)) from error
     if plan.end_ms <= plan.heal_ms:
-        raise BadPlanError(f"the run ends at {plan.end_ms} ms, before it has healed at {plan.heal_ms} ms")
+        raise BadPlanError(f"end_ms ({plan.end_ms}) must be greater than heal_ms ({plan.heal_ms})")
     return plan
 
 
@@ -137,14 +176,15 @@ def plan_of(history: History) -> Plan | None:
     try:
         return msgspec.convert(began.plan, Plan)
     except msgspec.ValidationError as error:
-        raise BadPlanError(f"the plan in the history is none for this version of refjs: {error}") from error
+        problem = explain_mismatch(error)
+        raise BadPlanError(f"the plan in the history is not valid in this version of refjs: {problem}") from error
 
 
 def in_words(plan: Plan) -> list[str]:
     """Return everything that happens in a plan, in the order of time."""
     steps = [(action.at_ms, f"{action.at_ms / 1000:.3f} s: {describe_action(action)}") for action in plan.clients or ()]
     steps += [(fault.at_ms, describe(fault)) for fault in plan.faults]
-    steps.append((plan.heal_ms, f"{plan.heal_ms / 1000:.3f} s: everything is mended"))
+    steps.append((plan.heal_ms, f"{plan.heal_ms / 1000:.3f} s: all faults are healed"))
     return [text for _, text in sorted(steps, key=lambda step: step[0])]
 
 
@@ -152,8 +192,20 @@ def check(plan: Plan) -> None:
     """Raise ``BadPlanError`` where a plan names an unknown server or client, or asks for what cannot be asked."""
     _check_servers(plan)
     _check_clients(plan)
+    _check_products(plan)
     for action in plan.clients or ():
         _check_request(action)
+
+
+def _check_products(plan: Plan) -> None:
+    """Enforce the limits that depend on more than one field."""
+    for fault in plan.faults:
+        if isinstance(fault, StepDown) and fault.lasting_ms > REPEATS_MAX * max(1, fault.every_ms):
+            problem = f"repeats more than {REPEATS_MAX:,} times; raise every_ms or lower lasting_ms"
+            raise BadPlanError(f"`step_down` at {fault.at_ms} ms {problem}")
+    for action in plan.clients or ():
+        if isinstance(action, DeleteMessages) and action.first + (action.count - 1) * action.step > INT64_MAX:
+            raise BadPlanError(f"`delete_messages` at {action.at_ms} ms goes beyond sequence {INT64_MAX}")
 
 
 def _check_servers(plan: Plan) -> None:
@@ -165,7 +217,7 @@ def _check_servers(plan: Plan) -> None:
                 there = ", ".join(servers)
                 raise BadPlanError(f"the fault at {fault.at_ms} ms names the server {target!r}; there are {there}")
         if isinstance(fault, Reshape) and LEADER in fault.members:
-            raise BadPlanError(f"the fault at {fault.at_ms} ms needs its members by name, not {LEADER!r}")
+            raise BadPlanError(f"the fault at {fault.at_ms} ms must list its members by name, not as {LEADER!r}")
 
 
 def _check_clients(plan: Plan) -> None:
@@ -173,34 +225,41 @@ def _check_clients(plan: Plan) -> None:
     clients = clients_of(actions)
     taken = {ADMINISTRATOR, *plan.server_names} & {*clients}
     if taken:
-        raise BadPlanError(f"no client can be called {min(taken)!r}, for somebody else is")
+        raise BadPlanError(f"no client can be called {min(taken)!r}: a server or the administrator has that name")
     named = [("fault", fault.at_ms, client) for fault in plan.faults for client in fault.named_clients()]
     named += [("crash", action.at_ms, action.client) for action in actions if isinstance(action, Crash)]
     for what, at_ms, client in named:
         if client not in clients:
-            there = ", ".join(clients) or "none"
-            raise BadPlanError(f"the {what} at {at_ms} ms names the client {client!r}; there are {there}")
+            there = f"choose from {', '.join(clients)}" if clients else "the plan has no clients"
+            raise BadPlanError(f"the {what} at {at_ms} ms names the unknown client {client!r}; {there}")
 
 
 def _check_request(action: Action) -> None:
     """Raise ``BadPlanError`` where a history could not hold what the servers are asked for."""
     try:
         match action:
-            case AddStream():
-                msgspec.convert(action.config, StreamTerms)
-            case AddConsumer():
+            case AddStream() | Update() | Send() | Converse():
+                stream_terms(msgspec.json.encode(action.config))
+            case AddConsumer() | UpdateConsumer():
                 msgspec.convert(action.config, ConsumerTerms)
             case Ask():
                 subject, body = f"$JS.API.{action.request}", msgspec.json.encode(action.body)
                 if record_of(0, ADMINISTRATOR, 0, subject, body) is None:
-                    raise BadPlanError(f"{action.request!r}, asked for at {action.at_ms} ms, changes nothing")
+                    raise BadPlanError(
+                        f"`ask` at {action.at_ms} ms needs a request that changes something, not {action.request!r}"
+                    )
             case _:
                 pass
+    except msgspec.ValidationError as error:
+        raise BadPlanError(f"the request at {action.at_ms} ms is invalid: {explain_mismatch(error)}") from error
     except (ValueError, IndexError) as error:
-        raise BadPlanError(f"what is asked for at {action.at_ms} ms is no request: {error}") from error
+        example = "a complete API subject such as STREAM.PURGE.ORDERS"
+        raise BadPlanError(f"the request at {action.at_ms} ms is invalid: expected {example}") from error
 
 
 def _time_first(step: dict[str, object]) -> dict[str, object]:
     """Return a step with its time first and without what is empty."""
     said = {name: value for name, value in step.items() if value or name not in _SELDOM_DONE}
+    if step.get("do") in ("update", "update_consumer") and not said["config"]:
+        return {"at_ms": step["at_ms"]} | said  # `config` is required, even if it is empty
     return {"at_ms": step["at_ms"]} | {name: value for name, value in said.items() if value not in ("", [], (), {})}

@@ -1,55 +1,77 @@
-"""YAML that is read into typed records, and says in one sentence, with the line, where it does not fit."""
+"""Reads YAML into typed records, and reports a mismatch in one sentence with its line number.
+
+PyYAML implements YAML 1.1, which misreads some plain text.  This module corrects that: keys are always strings, a
+leading zero does not mean octal, ``1:30`` is not a number, and a field that expects a string gets the text as written.
+"""
 
 from __future__ import annotations
 
+import math
 import re
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, TypeVar, get_args
 
 import msgspec
 import yaml
+from msgspec import inspect
+
+from sim.wording import explain_mismatch
 
 T = TypeVar("T")
 
+DEPTH_MAX: Final = 100
+"""The deepest nesting of lists and mappings, after aliases are expanded."""
+EXPANSION_MAX: Final = 1_000_000
+"""The number of characters that expanding aliases may add to a file."""
+DIGITS_MAX: Final = 100
+
 _STEP: Final = re.compile(r"\.(\w+)|\[(\d+)\]")
+_DECIMAL: Final = re.compile(r"[-+]?[0-9][0-9_]*")
+_SURROGATE: Final = re.compile(r"[\ud800-\udfff]")
+_TAG: Final = "tag:yaml.org,2002:"
+_STR, _INT, _FLOAT, _NULL, _MERGE = (f"{_TAG}{name}" for name in ("str", "int", "float", "null", "merge"))
+_TAGS: Final = {_STR, _INT, _FLOAT, _NULL, _MERGE, *(f"{_TAG}{name}" for name in ("bool", "timestamp", "seq", "map"))}
+_TOO_DEEP: Final = f"the YAML is nested too deeply (the limit is {DEPTH_MAX} levels)"
 
 
 class BadYamlError(Exception):
-    """The text does not hold what was asked for; ``str(error)`` is one sentence that begins with the line."""
+    """The text does not hold the expected record; ``str(error)`` is one sentence."""
 
 
 def parse(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]] = MappingProxyType({})) -> T:
-    """Return the record that ``text`` holds; raise ``BadYamlError`` where it holds none.
+    """Return the record that ``text`` holds; raise ``BadYamlError`` if it holds none.
 
-    ``choices`` says, by the name of a field, what there is to choose from, for the message about any other value.
+    ``choices`` maps a field's name to its valid values, which the error message lists.
     """
     try:
         root = yaml.compose(text, Loader=yaml.SafeLoader)
-        value: object = yaml.safe_load(text)
+        if root is None:
+            raise BadYamlError("line 1: the file is empty")
+        _Inspection(len(text) + EXPANSION_MAX).measure(root)
+        _read_as(root, inspect.type_info(kind))
+        value = _Constructor().construct_document(root)
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        raise BadYamlError(f"line {mark.line + 1 if mark else 1}: {error.problem}") from error
+        problem = ", ".join(part for part in (error.context, error.problem) if part)
+        raise BadYamlError(f"line {mark.line + 1 if mark else 1}: {problem}") from error
     except yaml.YAMLError as error:
         raise BadYamlError(str(error).partition("\n")[0]) from error
-    except ValueError as error:  # such as a date that there is not
-        raise BadYamlError(f"a value in it is none: {error}") from error
+    except (ValueError, OverflowError) as error:  # an escape sequence beyond Unicode
+        raise BadYamlError(f"a value is invalid: {error}") from error
     except RecursionError as error:
-        raise BadYamlError("its lists are too deep within each other") from error
-    if root is None:
-        raise BadYamlError("line 1: there is nothing in it")
+        raise BadYamlError(_TOO_DEEP) from error
     try:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError as error:
-        problem, _, path = str(error).partition(" - at `")
-        path = path.rstrip("`")
-        there = choices.get(path.rpartition(".")[2], ())
-        raise BadYamlError(f"line {_line(root, path)}: {_in_words(problem, path, there)}") from error
+        path = str(error).partition(" - at `")[2].rstrip("`")
+        problem = explain_mismatch(error, choices.get(path.rpartition(".")[2], ()))
+        raise _refusal(_node_at(root, path), problem) from error
 
 
 def tags(union: object) -> tuple[str, ...]:
-    """Return the tags by which the members of a union of structs are told apart."""
+    """Return the tags that distinguish the members of a union of structs."""
     return tuple(str(member.__struct_config__.tag) for member in get_args(union))
 
 
@@ -69,27 +91,123 @@ def _on_one_line(value: object) -> str:
     return text.removesuffix("\n").removesuffix("\n...")
 
 
-def _line(root: yaml.Node, path: str) -> int:
-    """Return the line of the value at a path such as ``$.faults[3].at_ms``, or of what is there of it."""
+def _refusal(node: yaml.Node, problem: str) -> BadYamlError:
+    return BadYamlError(f"line {node.start_mark.line + 1}: {problem}")
+
+
+class _Inspection:
+    """Checks a document's structure before any value is built, visiting each node once however often it is aliased."""
+
+    def __init__(self, size_max: int) -> None:
+        self._size_max = size_max
+        self._measured: dict[yaml.Node, tuple[int, int] | None] = {}
+        """The size and depth of each node; None while its children are being visited."""
+
+    def measure(self, node: yaml.Node) -> tuple[int, int]:
+        """Return the size in characters and the depth of ``node`` with its aliases expanded."""
+        if node in self._measured:
+            known = self._measured[node]
+            if known is None:
+                raise _refusal(node, "an alias refers to the value that contains it")
+            return known
+        if node.tag not in _TAGS:
+            raise _refusal(node, f"the YAML type {node.tag.removeprefix(_TAG)!r} is not supported")
+        self._measured[node] = None
+        if isinstance(node, yaml.ScalarNode):
+            size, depth = 1 + len(node.value), 0
+        else:
+            children = [self.measure(child) for child in _children(node)]
+            size, depth = 1 + sum(size for size, _ in children), 1 + max((depth for _, depth in children), default=0)
+        if depth > DEPTH_MAX:
+            raise _refusal(node, _TOO_DEEP)
+        if size > self._size_max:
+            raise _refusal(node, f"aliases expand the YAML by more than {EXPANSION_MAX:,} characters")
+        self._measured[node] = size, depth
+        return size, depth
+
+
+def _children(node: yaml.Node) -> Iterator[yaml.Node]:
+    """Yield a list's elements, or a mapping's keys and values; keys are made strings and must be unique."""
+    if isinstance(node, yaml.SequenceNode):
+        yield from node.value
+        return
+    lines: dict[str, int] = {}
+    for key, value in node.value:
+        if not isinstance(key, yaml.ScalarNode):
+            raise _refusal(key, "a key must be a name, not a list or a mapping")
+        if key.tag != _MERGE:
+            if key.value in lines:
+                raise _refusal(key, f"duplicate key {key.value!r} (first used on line {lines[key.value]})")
+            lines[key.value] = key.start_mark.line + 1
+            key.tag = _STR
+        yield from (key, value)
+
+
+def _read_as(node: yaml.Node, expected: inspect.Type) -> None:
+    """Let the expected type decide whether unquoted text such as ``no`` or ``089`` is a string or a number."""
+    match node, expected:
+        case _, inspect.UnionType():
+            for option in expected.types:
+                _read_as(node, option)
+        case yaml.ScalarNode(style=None), inspect.StrType() if node.tag != _NULL:
+            node.tag = _STR
+        case yaml.ScalarNode(style=None), inspect.IntType() if _DECIMAL.fullmatch(node.value):
+            node.tag = _INT
+        case yaml.SequenceNode(), inspect.VarTupleType():
+            for item in node.value:
+                _read_as(item, expected.item_type)
+        case yaml.MappingNode(), inspect.DictType():
+            for _, value in node.value:
+                _read_as(value, expected.value_type)
+        case yaml.MappingNode(), inspect.StructType():
+            _read_fields(node, expected)
+        case _:
+            pass
+
+
+def _read_fields(node: yaml.MappingNode, expected: inspect.StructType) -> None:
+    values = {key.value: value for key, value in node.value}
+    tag = values.get(expected.tag_field)
+    if expected.tag_field is None or (tag is not None and tag.value == expected.tag):
+        for field in expected.fields:
+            if field.encode_name in values:
+                _read_as(values[field.encode_name], field.type)
+
+
+class _Constructor(yaml.constructor.SafeConstructor):
+    """Builds only values that JSON can hold, because a plan is copied into its history."""
+
+    def construct_object(self, node: yaml.Node, deep: bool = False) -> object:  # noqa: FBT001, FBT002 - PyYAML's
+        if not isinstance(node, yaml.ScalarNode):
+            return super().construct_object(node, deep)
+        text: str = node.value
+        if _SURROGATE.search(text):
+            raise _refusal(node, "a string contains a surrogate escape; write the character itself")
+        if node.tag in (_INT, _FLOAT) and ":" in text:
+            return text
+        if node.tag == _INT and len(text) > DIGITS_MAX:
+            raise _refusal(node, f"a number has more than {DIGITS_MAX} digits")
+        if node.tag == _INT and _DECIMAL.fullmatch(text):
+            return int(text.replace("_", ""))
+        try:
+            value = super().construct_object(node, deep)
+        except (ValueError, LookupError, AttributeError) as error:  # an impossible date, or a tag that does not fit
+            raise _refusal(node, f"{text!r} is not a valid {node.tag.removeprefix(_TAG)}") from error
+        if isinstance(value, float) and not math.isfinite(value):
+            raise _refusal(node, f"{text} is not a finite number")
+        return value
+
+
+def _node_at(root: yaml.Node, path: str) -> yaml.Node:
+    """Return the node at a path such as ``$.faults[3].at_ms``, or its closest ancestor that exists."""
     node = root
     for name, index in _STEP.findall(path):
         found: yaml.Node | None = None
         if isinstance(node, yaml.MappingNode) and name:
-            found = next((value for key, value in node.value if key.value == name), None)
+            found = next((value for key, value in reversed(node.value) if key.value == name), None)
         elif isinstance(node, yaml.SequenceNode) and index:
             found = node.value[int(index)]
         if found is None:
             break
         node = found
-    return int(node.start_mark.line) + 1
-
-
-def _in_words(problem: str, path: str, there: Sequence[str]) -> str:
-    place = path.removeprefix("$").removeprefix(".")
-    if there:
-        problem = problem.replace("Invalid enum value", "there is no").replace("Invalid value", "there is no")
-        problem += f"; there are {', '.join(there)}"
-    said = problem.replace("Object missing required field", "missing:").replace(
-        "Object contains unknown field", "there is no field"
-    )
-    return f"{place}: {said}" if place else said
+    return node

@@ -170,7 +170,7 @@ class Painter {
         const x = this.x(scene, run.quiet);
         this.pen.fillStyle = this.color("--heal");
         this.pen.fillRect(x, HEAD, 2, layout.height);
-        this.text("everything is mended", x + 6, layout.top - 14, "--heal");
+        this.text("all faults healed", x + 6, layout.top - 14, "--heal");
       }
     });
   }

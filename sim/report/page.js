@@ -77,7 +77,7 @@ class Page {
       row.cells[2].className = "number";
     }
     const details = document.createElement("details");
-    details.append(made("summary", "what was judged"), table);
+    details.append(made("summary", "all properties"), table);
     place.append(list, details);
   }
 
@@ -260,7 +260,7 @@ class Page {
     const [, , role, term] = lane.spans.find(([begin, end]) => begin <= at && at < end) ?? [0, 0, "", 0];
     const log = lane.log.findLast(([since]) => since <= at);
     return `${row.name} at ${when}: ${role}${term ? `, term ${term}` : ""}` +
-      (log ? `\nlog up to ${log[1]}, committed ${log[2]}, applied ${log[3]}` : "");
+      (log ? `\nlast index ${log[1]}, committed ${log[2]}, applied ${log[3]}` : "");
   }
 }
 
@@ -271,7 +271,7 @@ class Page {
 function describe(run, kind, place) {
   if (kind === "message") {
     const row = run.messages[place];
-    const end = row[ARRIVED] < 0 ? "never arrived" : `under way for ${duration(row[ARRIVED] - row[SENT])}`;
+    const end = row[ARRIVED] < 0 ? "never arrived" : `in flight for ${duration(row[ARRIVED] - row[SENT])}`;
     return `${run.names[row[SOURCE]]} → ${run.names[row[TARGET]]}: ${run.kinds[row[KIND]]}\n` +
       `sent at ${moment(row[SENT], 0)}, ${end}\n${run.texts[row[TEXT]]}`;
   }

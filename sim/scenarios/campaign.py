@@ -9,12 +9,14 @@ from __future__ import annotations
 import gc
 import signal
 from collections.abc import Generator, Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor, as_completed
+from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from contextlib import contextmanager
 from functools import partial
 from importlib import import_module
+from itertools import islice
 from multiprocessing import get_context
 from threading import current_thread, main_thread
+from typing import Final
 
 from sim.analysis.waits import waits
 from sim.bad_input import BadInputError
@@ -22,6 +24,9 @@ from sim.scenarios.registry import scenario_named
 from sim.scenarios.results import Row, code_of
 from sim.scenarios.scenario import COLLECTIONS, clear_away, draw_plan, run, seldom_collected
 from sim.world.releases import Release
+
+_QUEUED_MAX: Final = 4_096
+"""The number of runs that are submitted to the pool at a time, so that a large campaign starts at once."""
 
 
 class NoClusterError(BadInputError):
@@ -70,7 +75,9 @@ def campaign(
         try:
             cluster = import_module("sim.scenarios.dask_cluster")
         except ModuleNotFoundError as error:
-            raise NoClusterError("a Dask cluster needs the [campaign] extra: pip install 'refjs[campaign]'") from error
+            raise NoClusterError(
+                "a Dask cluster requires the [campaign] extra: pip install 'refjs[campaign]'"
+            ) from error
         try:
             yield from cluster.on_cluster(partial(play, name, profile=profile), seeds, scheduler)
         except ConnectionError as error:
@@ -86,10 +93,17 @@ def _on_this_machine(name: str, seeds: Sequence[int], profile: Release | None, j
     spawning = get_context("spawn")  # a fork would copy the threads that draw the progress
     pool = ProcessPoolExecutor(max_workers=jobs, mp_context=spawning, initializer=begin_process)
     try:
-        with interrupts_held():
-            futures = [pool.submit(play, name, seed, profile) for seed in seeds]
-        for future in as_completed(futures):
-            yield future.result()
+        remaining = iter(seeds)
+        pending: list[Future[Row]] = []
+        while True:
+            with interrupts_held():
+                batch = islice(remaining, _QUEUED_MAX - len(pending))
+                pending += [pool.submit(play, name, seed, profile) for seed in batch]
+            if not pending:
+                return
+            done = wait(pending, return_when=FIRST_COMPLETED).done
+            yield from (future.result() for future in pending if future in done)
+            pending = [future for future in pending if future not in done]
     finally:
         with interrupts_ignored():
             pool.shutdown(cancel_futures=True)  # once: as a context manager the pool would take the cancelling back

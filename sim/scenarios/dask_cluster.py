@@ -15,6 +15,8 @@ from distributed.comm.registry import backends
 from sim.scenarios.results import Row
 
 CONNECT_SECONDS: Final = 10
+_BATCH: Final = 50_000
+"""The number of runs that are submitted at a time; the scheduler keeps each one in memory."""
 _LOOK_SECONDS: Final = 5
 """How often it is asked whether there are workers, while nothing comes."""
 _LOOKS_IN_VAIN: Final = 12
@@ -28,6 +30,8 @@ def on_cluster(play: Callable[[int], Row], seeds: Sequence[int], address: str) -
 
     Raises ``ConnectionError`` where no scheduler answers, it has no workers that know refjs, or it goes away.
     """
+    if "@" in address:  # the messages below repeat the address
+        raise ConnectionError("a Dask scheduler address cannot contain a user name or password")
     if address.partition("://")[0] not in backends:
         raise ConnectionError(f"a Dask scheduler's address is one such as tcp://host:8786, not {address!r}")
     for part in _LOGGERS:  # what goes wrong is said in one sentence
@@ -40,21 +44,26 @@ def on_cluster(play: Callable[[int], Row], seeds: Sequence[int], address: str) -
         with suppress(TimeoutError):
             client.wait_for_workers(1, timeout=CONNECT_SECONDS)
         _ask_for_workers(client, address)
-        done: Queue[Future[Row]] = Queue()
-        futures = client.map(play, seeds, pure=False)
-        for future in futures:
-            future.add_done_callback(done.put)
-        try:
-            for _ in futures:
-                yield _result(client, done, address)
-        finally:
-            client.cancel(futures)
+        for start in range(0, len(seeds), _BATCH):
+            yield from _run_batch(client, play, seeds[start : start + _BATCH], address)
+
+
+def _run_batch(client: Client, play: Callable[[int], Row], seeds: Sequence[int], address: str) -> Iterator[Row]:
+    done: Queue[Future[Row]] = Queue()
+    futures = client.map(play, seeds, pure=False)
+    for future in futures:
+        future.add_done_callback(done.put)
+    try:
+        for _ in futures:
+            yield _result(client, done, address)
+    finally:
+        client.cancel(futures)
 
 
 def _ask_for_workers(client: Client, address: str) -> None:
     """Raise ``ConnectionError`` where nothing would ever be done: Dask waits for workers without a word."""
     if client.status != "running":
-        raise ConnectionError(f"the Dask cluster at {address} has gone away; --out keeps what was done")
+        raise ConnectionError(f"the Dask cluster at {address} is no longer reachable; --out saves completed runs")
     if not client.scheduler_info()["workers"]:
         raise ConnectionError(f"the Dask scheduler at {address} has no workers")
 
@@ -72,12 +81,14 @@ def _result(client: Client, done: Queue[Future[Row]], address: str) -> Row:
             if looks >= _LOOKS_IN_VAIN or client.status != "running":
                 _ask_for_workers(client, address)
         except KilledWorker as error:
-            ended = "a run has ended each worker that played it, as where memory is short"
-            raise ConnectionError(f"{ended}; --out keeps what was done") from error
+            ended = "a run killed every worker that tried it, possibly by running out of memory"
+            raise ConnectionError(f"{ended}; --out saves completed runs") from error
         except (CancelledError, OSError) as error:
-            raise ConnectionError(f"the Dask cluster at {address} has gone away; --out keeps what was done") from error
+            raise ConnectionError(
+                f"the Dask cluster at {address} is no longer reachable; --out saves completed runs"
+            ) from error
         except ModuleNotFoundError as error:
-            raise ConnectionError(f"the workers of {address} lack refjs[sim]: they have no {error.name}") from error
+            raise ConnectionError(f"the workers of {address} lack refjs[sim]: cannot import {error.name}") from error
         else:
             assert isinstance(row, Row), "a run gives a row"
             return row

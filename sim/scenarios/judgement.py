@@ -34,9 +34,9 @@ STANDS: Final = frozenset({"P4", "P5", "P8", "P10", "C5", "C8", "C9", "R2", "R9"
 """What no lost disk excuses; every property is in this table or in the other."""
 
 _RUNS: Final = {
-    "time": ("time goes on", Kind.STUCK),
-    "core": ("the core raises nothing, and its assertions hold", Kind.SAFETY),
-    "clients": ("what clients ask for is granted", Kind.STUCK),
+    "time": ("simulated time advances", Kind.STUCK),
+    "core": ("the core raises no exception and its assertions hold", Kind.SAFETY),
+    "clients": ("the clients' setup requests succeed", Kind.STUCK),
 }
 """What a run itself must come up to, by the names in ``Failed``."""
 

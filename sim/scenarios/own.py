@@ -25,7 +25,7 @@ from sim.wording import listed
 
 _NAME: Final = re.compile(r"(?P<file>.+\.py)(?::(?P<name>.*))?", re.DOTALL)
 
-_FINDINGS: Final = "a list of sentences, empty where the property holds"
+_FINDINGS: Final = "a list of violations (empty if the property holds)"
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -49,7 +49,7 @@ def load_scenario(name: str) -> Scenario:
     try:
         module = _load(path.resolve(), path.read_bytes())
     except OSError as error:
-        raise BadScenarioError(f"cannot read the scenario's file {path}: {error.strerror}") from error
+        raise BadScenarioError(f"cannot read the scenario file {path}: {error.strerror}") from error
     scenario = vars(module).get(found["name"] or "")
     if isinstance(scenario, Scenario):
         checkers = tuple(_guarded(_eager(checker), path, _is_judgement, _FINDINGS) for checker in scenario.checkers)
@@ -57,10 +57,10 @@ def load_scenario(name: str) -> Scenario:
         return replace(scenario, name=name, plan=plan, checkers=checkers)
     there = [f"{path}:{key}" for key, value in vars(module).items() if isinstance(value, Scenario)]
     if not there:
-        raise BadScenarioError(f"{path} has no scenario: a name in it must stand for a sim.Scenario")
+        raise BadScenarioError(f"{path} defines no scenario; assign a sim.Scenario to a top-level name")
     if not found["name"]:
-        raise BadScenarioError(f"{path} has to be named with a scenario in it; there is {listed(there)}")
-    raise BadScenarioError(f"{path} has no scenario {found['name']!r}; there is {listed(there)}")
+        raise BadScenarioError(f"specify a scenario in {path}; it defines {listed(there)}")
+    raise BadScenarioError(f"{path} has no scenario {found['name']!r}; it defines {listed(there)}")
 
 
 @cache
@@ -106,7 +106,7 @@ def _guarded(function: Callable[P, T], path: Path, is_right: Callable[[object], 
             raise _broken(path, error) from error
         if not is_right(returned):
             name = getattr(function, "__name__", "a function")
-            raise BadScenarioError(f"{path}: {name} has to return {what}, not {returned!r:.60}")
+            raise BadScenarioError(f"{path}: {name} must return {what}, not {returned!r:.60}")
         return returned
 
     return guarded
@@ -120,4 +120,4 @@ def _broken(path: Path, error: Exception) -> BadScenarioError:
     else:
         said = str(error).partition("\n")[0]
     where = f", line {lines[-1]}" if lines and lines[-1] else ""
-    return BadScenarioError(f"{path}{where} raises {type(error).__name__}: {said}")
+    return BadScenarioError(f"{path}{where} raised {type(error).__name__}: {said}")

@@ -22,6 +22,7 @@ import sim
 from refjs.types.units import Nanos
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
+from sim.limits import INT64_MAX
 from sim.scenarios.own import file_of
 from sim.world.releases import Release
 
@@ -94,7 +95,7 @@ class Results:
     def __init__(self, path: Path) -> None:
         """Read what is there; raise ``BadResultsError`` where it is no campaign's, or could not be written."""
         if path.suffix not in (PARQUET, LINES):
-            raise BadResultsError(f"results end in {LINES} or {PARQUET}, not {path.suffix!r}")
+            raise BadResultsError(f"the results file must end in {LINES} or {PARQUET}, not {path.suffix!r}")
         if path.suffix == PARQUET:
             _parquet()  # what cannot be written in the end is refused before the first run
         self._path = path
@@ -111,8 +112,15 @@ class Results:
     def done(self, scenario: str, seeds: range, profile: Release | None = None) -> dict[int, Row]:
         """Return, by seed, the runs that need not be repeated: those of this very code under the same release."""
         code = code_of(scenario)
-        found = {seed: self._rows.get((scenario, profile or "", seed)) for seed in seeds}
-        return {seed: row for seed, row in found.items() if row is not None and row.code == code}
+        found = (
+            row for row in self._rows.values() if (row.scenario, row.profile, row.code) == (scenario, profile, code)
+        )
+        return {row.seed: row for row in sorted(found, key=lambda row: row.seed) if row.seed in seeds}
+
+    def check_seeds(self, seeds: range) -> None:
+        """Raise ``BadResultsError`` if the file cannot store these seeds."""
+        if self._path.suffix == PARQUET and not -INT64_MAX - 1 <= seeds.start <= seeds.stop <= INT64_MAX + 1:
+            raise BadResultsError(f"Parquet stores seeds as signed 64-bit integers; change --first, or use {LINES}")
 
     def add(self, row: Row) -> None:
         """Keep a row, in the place of an older one of the same run."""
@@ -147,11 +155,11 @@ def _read_lines(path: Path) -> tuple[int, list[Row]]:
     data = path.read_bytes()
     whole = data[: data.rfind(b"\n") + 1]
     if not whole and not data.startswith(_ROW_BEGINS[: len(data)]):  # the only line of another program, without its end
-        raise BadResultsError(f"{path} does not hold results of a campaign")
+        raise BadResultsError(f"{path} does not contain campaign results")
     try:
         return len(whole), [msgspec.json.decode(line, type=Row) for line in whole.splitlines()]
     except msgspec.MsgspecError as error:
-        raise BadResultsError(f"{path} does not hold results of a campaign: {error}") from error
+        raise BadResultsError(f"{path} does not contain campaign results: {error}") from error
 
 
 def _read_parquet(path: Path) -> list[Row]:
@@ -159,7 +167,7 @@ def _read_parquet(path: Path) -> list[Row]:
         return msgspec.convert(_parquet().read(path), list[Row])
     except (ValueError, OSError, msgspec.MsgspecError) as error:
         what = str(error).partition("\n")[0]
-        raise BadResultsError(f"{path} does not hold results of a campaign: {what}") from error
+        raise BadResultsError(f"{path} does not contain campaign results: {what}") from error
 
 
 def _parquet() -> ModuleType:
@@ -167,5 +175,5 @@ def _parquet() -> ModuleType:
     try:
         module = import_module("sim.scenarios.parquet")
     except ModuleNotFoundError as error:
-        raise BadResultsError("Parquet needs the [campaign] extra: pip install 'refjs[campaign]'") from error
+        raise BadResultsError("Parquet requires the [campaign] extra: pip install 'refjs[campaign]'") from error
     return module

@@ -8,10 +8,11 @@ from typing import Annotated, TypeAlias, final
 import msgspec
 
 from refjs.types.units import MICROSECOND, MILLISECOND, Nanos
+from sim.limits import YEAR_MS, Millis, Number
 from sim.world.releases import Release
 from sim.world.topology import Shape
 
-Length: TypeAlias = Annotated[Nanos, msgspec.Meta(ge=0)]
+Length: TypeAlias = Annotated[Nanos, msgspec.Meta(ge=0, le=YEAR_MS * MILLISECOND)]
 Ppm: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
 
 
@@ -39,15 +40,15 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Others notice at once that a process ended, by the end of its routes, as they do with refjs; without, they wait
     for its heartbeats in vain, as nats-server's groups do."""
 
-    step_us: Annotated[int, msgspec.Meta(ge=0)] = 0
+    step_us: Millis = 0
     """How long a server's processor is busy with each event, in microseconds; others wait their turn."""
     profile: Release | None = None
     """Whose rules the servers follow in the beginning; None leaves it to the scenario: refjs's own, as a rule."""
     quicker: Annotated[int, msgspec.Meta(ge=0, le=50)] = 0
     """How many times quicker than usually elections and heartbeats come; 0 leaves it to the scenario."""
-    snapshot_entries: Annotated[int, msgspec.Meta(ge=0)] = 0
+    snapshot_entries: Number = 0
     """After how many entries a snapshot takes the place of a group's log; 0 leaves it to the scenario."""
-    snapshot_part: Annotated[int, msgspec.Meta(ge=0)] = 0
+    snapshot_part: Number = 0
     """In parts of how many bytes servers of a cluster send one another a snapshot; 0 for as many as always."""
     tags: dict[str, tuple[str, ...]] = {}
     """By the name of a server, what streams may ask for in their placement."""

@@ -34,7 +34,7 @@ def test_a_campaign_is_gone_on_with(tmp_path: Path, capsys: pytest.CaptureFixtur
     assert main(["sim", "campaign", "raft_group", "--seeds", "3", "--jobs", "1", "--out", str(out), "--json"]) == 0
     told = capsys.readouterr()
 
-    assert "2 of 3 runs are in" in told.err
+    assert "2 of 3 runs are already in" in told.err
     assert [json.loads(line)["seed"] for line in told.out.splitlines()[-3:]] == [0, 1, 2]
     assert len(out.read_text().splitlines()) == 3
 
@@ -131,10 +131,7 @@ def test_an_interrupt_keeps_what_is_done_and_says_how_to_go_on(tmp_path: Path) -
     kept = len(out.read_text().splitlines())
     assert code == 130
     assert kept >= 1
-    assert (
-        f"interrupted, with {counted(kept, 'run')} kept. Go on with: refjs sim campaign raft_group --seeds 100000"
-        in told
-    )
+    assert f"Interrupted; {counted(kept, 'run')} saved. To resume: refjs sim campaign raft_group --seeds 100000" in told
     assert "--profile nats-2.15" in told
 
 
@@ -185,7 +182,7 @@ def test_a_campaign_that_is_ended_keeps_what_is_done_and_leaves_nobody_behind(
     code, told = end(out, ["--seeds", "1000", "--jobs", "2"], *signals)
 
     assert code == 130
-    assert f"interrupted, with {counted(len(out.read_text().splitlines()), 'run')} kept" in told
+    assert f"Interrupted; {counted(len(out.read_text().splitlines()), 'run')} saved" in told
 
 
 @pytest.mark.parametrize("name", ["runs.jsonl", "runs.parquet"])
@@ -250,16 +247,16 @@ def test_parquet_that_cannot_be_written_is_refused_before_the_first_run(
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     assert main(["sim", "campaign", "raft_group", "--seeds", "1", "--out", str(tmp_path / "runs.parquet")]) == 2
     said = capsys.readouterr()
-    assert said.err == "refjs sim: Parquet needs the [campaign] extra: pip install 'refjs[campaign]'\n"
+    assert said.err == "refjs sim: Parquet requires the [campaign] extra: pip install 'refjs[campaign]'\n"
     assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize(
     ("name", "text", "says"),
     [
-        ("runs.txt", '{"a": 1}\n', "results end in .jsonl or .parquet, not '.txt'"),
-        ("bad.jsonl", '{"a": 1}\n', "does not hold results of a campaign"),
-        ("notes.jsonl", "a line without its end", "does not hold results of a campaign"),
+        ("runs.txt", '{"a": 1}\n', "must end in .jsonl or .parquet, not '.txt'"),
+        ("bad.jsonl", '{"a": 1}\n', "does not contain campaign results"),
+        ("notes.jsonl", "a line without its end", "does not contain campaign results"),
     ],
 )
 def test_a_file_that_cannot_hold_results_is_refused(tmp_path: Path, name: str, text: str, says: str) -> None:
@@ -281,7 +278,7 @@ def test_a_damaged_parquet_file_gets_one_sentence(tmp_path: Path, capsys: pytest
     out.write_bytes(data[:4] + bytes(200) + data[204:])
 
     assert main(["sim", "campaign", "raft_group", "--seeds", "1", "--out", str(out)]) == 2
-    assert f"refjs sim: {out} does not hold results of a campaign: " in capsys.readouterr().err
+    assert f"refjs sim: {out} does not contain campaign results: " in capsys.readouterr().err
 
 
 @pytest.mark.slow
@@ -304,7 +301,7 @@ def test_a_cluster_that_goes_away_gets_one_sentence() -> None:
         runs = campaign("raft_group", range(1, 500), scheduler=cluster.scheduler_address)
         next(runs)
         cluster.close()
-        with pytest.raises(NoClusterError, match="has gone away"):
+        with pytest.raises(NoClusterError, match="is no longer reachable"):
             list(runs)
 
 
@@ -317,7 +314,7 @@ def test_a_run_that_ends_its_worker_gets_one_sentence() -> None:
 
     once = pytest.importorskip("dask").config.set({"distributed.scheduler.allowed-failures": 0})
     cluster = distributed.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None)
-    with once, cluster, pytest.raises(ConnectionError, match="a run has ended each worker that played it"):
+    with once, cluster, pytest.raises(ConnectionError, match="a run killed every worker that tried it"):
         list(on_cluster(os._exit, [1], cluster.scheduler_address))
 
 
@@ -336,4 +333,4 @@ def test_a_cluster_that_is_not_there_gets_one_sentence(capsys: pytest.CaptureFix
     pytest.importorskip("distributed")
 
     assert main(["sim", "campaign", "raft_group", "--seeds", "2", "--scheduler", "tcp://127.0.0.1:9"]) == 2
-    assert capsys.readouterr().err.strip() == "refjs sim: no Dask scheduler answers at tcp://127.0.0.1:9"
+    assert capsys.readouterr().err.splitlines()[-1] == "refjs sim: no Dask scheduler answers at tcp://127.0.0.1:9"

@@ -112,8 +112,8 @@ def test_a_campaign_reports_each_seed(capsys: pytest.CaptureFixture[str]) -> Non
     [
         (["run", "nowhere"], "there is no scenario 'nowhere'; there are "),
         (["campaign", "nowhere"], "there is no scenario 'nowhere'; there are "),
-        (["run", "raft_group", "--report", "run.png"], "a report is a page (.html), not '.png'"),
-        (["run", "raft_group", "--picture", "run.txt"], "a picture ends in .png, .svg, .pdf, not '.txt'"),
+        (["run", "raft_group", "--report", "run.png"], "--report writes HTML; use --picture for a .png file"),
+        (["run", "raft_group", "--picture", "run.txt"], "must end in one of .png, .svg, .pdf, not '.txt'"),
         (["run", "raft_group", "--plan", "/nowhere.json"], "cannot read the plan /nowhere.json: No such file"),
         (["judge", "/nowhere.jsonl"], "/nowhere.jsonl: No such file"),
         (
@@ -141,11 +141,11 @@ def test_a_full_disk_gets_one_sentence(quick: Path, capsys: pytest.CaptureFixtur
 
 def test_a_plan_is_not_judged_as_a_history(quick: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Whoever confuses the two files is told which one this is."""
-    assert f"{quick} is a plan, not a history: refjs sim replay runs" in refusal(capsys, "judge", str(quick))
+    assert f"{quick} is a plan, not a history; use `refjs sim replay`" in refusal(capsys, "judge", str(quick))
 
 
 def test_a_bad_number_of_seeds_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     """A campaign of no runs, or of a word, is a wrong usage."""
     assert main(["sim", "campaign", "raft_group", "--seeds", "0"]) == 2
     assert main(["sim", "run", "raft_group", "--seed", "many"]) == 2
-    assert "0 is not positive" in capsys.readouterr().err
+    assert "expected a whole number from 1 to 10,000,000, not '0'" in capsys.readouterr().err

@@ -131,7 +131,7 @@ def test_the_command_lists_what_was_expected_and_found(capsys: pytest.CaptureFix
 def test_an_unknown_finding_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
     """A finding that there is not costs one sentence, which lists what there is."""
     assert main(["sim", "gallery", "nonsense"]) == 2
-    assert "there is no finding 'nonsense'; there are power_failure, " in capsys.readouterr().err
+    assert "unknown finding 'nonsense'; choose from power_failure, " in capsys.readouterr().err
 
 
 def test_a_plan_of_the_gallery_can_be_run_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -140,4 +140,4 @@ def test_a_plan_of_the_gallery_can_be_run_again(tmp_path: Path, capsys: pytest.C
     (tmp_path / "plan.yaml").write_text(capsys.readouterr().out)
 
     main(["sim", "replay", str(tmp_path / "plan.yaml")])
-    assert "the same history, byte for byte" in capsys.readouterr().out
+    assert "The history is identical" in capsys.readouterr().out

@@ -63,13 +63,13 @@ COMPLETED = '{"type":"completed","at":7,"client":"p1","operation":1,"outcome":"u
 @pytest.mark.parametrize(
     ("lines", "says"),
     [
-        ([], " is empty: a history begins with a line of the type `began`"),
-        ([INVOKED, COMPLETED], ", line 1: a history begins with a line of the type `began`"),
-        ([BEGAN, BEGAN], ", line 2: `began` is the first line of a history, and no other"),
-        ([BEGAN, INVOKED, INVOKED], ", line 3: there is an operation 1 already"),
-        ([BEGAN, INVOKED, COMPLETED, INVOKED], ", line 4: there is an operation 1 already"),
+        ([], " is empty: a history must start with a `began` record"),
+        ([INVOKED, COMPLETED], ", line 1: a history must start with a `began` record"),
+        ([BEGAN, BEGAN], ", line 2: only the first line can be a `began` record"),
+        ([BEGAN, INVOKED, INVOKED], ", line 3: the operation number 1 is already in use"),
+        ([BEGAN, INVOKED, COMPLETED, INVOKED], ", line 4: the operation number 1 is already in use"),
         ([BEGAN, COMPLETED, INVOKED], ", line 2: operation 1 is completed before it began"),
-        ([BEGAN, INVOKED, COMPLETED, COMPLETED], ", line 4: operation 1 is completed already"),
+        ([BEGAN, INVOKED, COMPLETED, COMPLETED], ", line 4: operation 1 is already completed"),
         (
             [BEGAN, INVOKED, COMPLETED.replace("7", "4")],
             ", line 3: operation 1 is completed at 4, before it began",

@@ -67,26 +67,26 @@ def test_a_campaign_takes_it_to_its_processes(mine: Path, capsys: pytest.Capture
 @pytest.mark.parametrize(
     ("name", "text", "says"),
     [
-        ("nowhere.py:it", None, "cannot read the scenario's file nowhere.py: No such file or directory"),
-        ("mine.py:it", None, "mine.py has no scenario 'it'; there is mine.py:crash"),
-        ("mine.py", None, "mine.py has to be named with a scenario in it; there is mine.py:crash"),
-        ("mine.py:it", "it = 3", "mine.py has no scenario: a name in it must stand for a sim.Scenario"),
-        ("mine.py:it", "it = ", "mine.py, line 1 raises SyntaxError: invalid syntax"),
-        ("mine.py:it", "\nit = 1 / 0", "mine.py, line 2 raises ZeroDivisionError: division by zero"),
+        ("nowhere.py:it", None, "cannot read the scenario file nowhere.py: No such file or directory"),
+        ("mine.py:it", None, "mine.py has no scenario 'it'; it defines mine.py:crash"),
+        ("mine.py", None, "specify a scenario in mine.py; it defines mine.py:crash"),
+        ("mine.py:it", "it = 3", "mine.py defines no scenario; assign a sim.Scenario to a top-level name"),
+        ("mine.py:it", "it = ", "mine.py, line 1 raised SyntaxError: invalid syntax"),
+        ("mine.py:it", "\nit = 1 / 0", "mine.py, line 2 raised ZeroDivisionError: division by zero"),
         (
             "mine.py:it",
             ODD.replace("evidence.nothing", "None"),
-            "mine.py: odd has to return a list of sentences, empty where the property holds, not None",
+            "mine.py: odd must return a list of violations (empty if the property holds), not None",
         ),
         (
             "mine.py:it",
             ODD.replace("checkers=(odd,)", "plan=lambda rng, servers: 3"),
-            "mine.py: <lambda> has to return a sim.Plan, not 3",
+            "mine.py: <lambda> must return a sim.Plan, not 3",
         ),
         (
             "mine.py:it",
             ODD,
-            "mine.py, line 4 raises AttributeError: 'Evidence' object has no attribute 'nothing'",
+            "mine.py, line 4 raised AttributeError: 'Evidence' object has no attribute 'nothing'",
         ),
     ],
 )

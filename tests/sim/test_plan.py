@@ -76,40 +76,46 @@ def test_what_a_plan_leaves_out_is_the_scenarios() -> None:
 @pytest.mark.parametrize(
     ("text", "says"),
     [
-        ("", "line 1: there is nothing in it"),
-        ("heal_ms: [", "line 1: expected the node content"),
-        ("heal_ms: 5", "line 1: missing: `end_ms`"),
-        ("heal_ms: 9\nend_ms: 5", "the run ends at 5 ms, before it has healed at 9 ms"),
-        (BRIEF + "seed: many", "line 3: seed: Expected `int | null`, got `str`"),
-        (BRIEF + "faults:\n- {fault: flood, at_ms: 1, lasting_ms: 1}", "line 4: faults[0].fault: there is no 'flood'"),
-        (BRIEF + "faults:\n- {fault: kill, at_ms: -1, lasting_ms: 1}", "line 4: faults[0].at_ms: Expected `int` >= 0"),
+        ("", "line 1: the file is empty"),
+        ("heal_ms: [", "line 1: while parsing a flow node, expected the node content"),
+        ("heal_ms: 5", "line 1: missing field `end_ms`"),
+        ("heal_ms: 9\nend_ms: 5", "end_ms (5) must be greater than heal_ms (9)"),
+        (BRIEF + "seed: many", "line 3: seed: expected `int | null`, got `str`"),
+        (
+            BRIEF + "faults:\n- {fault: flood, at_ms: 1, lasting_ms: 1}",
+            "line 4: faults[0].fault: unknown value 'flood'",
+        ),
+        (BRIEF + "faults:\n- {fault: kill, at_ms: -1, lasting_ms: 1}", "line 4: faults[0].at_ms: must be at least 0"),
         (
             BRIEF + "faults:\n- fault: kill\n  at_ms: 1\n  lasting_ms: 1\n  x: 1",
-            "line 4: faults[0]: there is no field `x`",
+            "line 4: faults[0]: unknown field `x`",
         ),
-        (BRIEF + "clients:\n- {do: publish, at_ms: 1, client: p1}", "line 4: clients[0]: missing: `count`"),
-        (BRIEF + "clients:\n- {do: sing, at_ms: 1}", "there is no 'sing'; there are add_stream, "),
-        (BRIEF + "setup: {servers: 0}", "line 3: setup.servers: Expected `int` >= 1"),
-        (BRIEF + "setup: {servers: 100000}", "line 3: setup.servers: Expected `int` <= 1000"),
-        (f"heal_ms: 1\nend_ms: {'9' * 26}", "line 2: end_ms: Expected `int` <= 31536000000"),
-        (BRIEF + "setup: {latency_ns: -1}", "line 3: setup.latency_ns: Expected `int` >= 0"),
-        (BRIEF + "setup: {weather: {loss_ppm: 1000001}}", "line 3: setup.weather.loss_ppm: Expected `int` <= 1000000"),
-        (BRIEF + "setup: {shape: star}", "line 3: setup.shape: there is no 'star'; there are lan, zones, regions, hub"),
+        (BRIEF + "clients:\n- {do: publish, at_ms: 1, client: p1}", "line 4: clients[0]: missing field `count`"),
+        (BRIEF + "clients:\n- {do: sing, at_ms: 1}", "unknown value 'sing'; choose from add_stream, "),
+        (BRIEF + "setup: {servers: 0}", "line 3: setup.servers: must be at least 1"),
+        (BRIEF + "setup: {servers: 100000}", "line 3: setup.servers: must be at most 1000"),
+        (f"heal_ms: 1\nend_ms: {'9' * 26}", "line 2: end_ms: must be at most 31536000000"),
+        (BRIEF + "setup: {latency_ns: -1}", "line 3: setup.latency_ns: must be at least 0"),
+        (BRIEF + "setup: {weather: {loss_ppm: 1000001}}", "line 3: setup.weather.loss_ppm: must be at most 1000000"),
+        (
+            BRIEF + "setup: {shape: star}",
+            "line 3: setup.shape: unknown value 'star'; choose from lan, zones, regions, hub",
+        ),
         (BRIEF + "setup: {profile: 3.0}", "line 3: setup.profile: "),
         (
             BRIEF + "faults:\n- {fault: clog, at_ms: 1, lasting_ms: 1, targets: []}",
-            "line 4: faults[0].targets: Expected",
+            "line 4: faults[0].targets: must not be empty",
         ),
-        (BRIEF + "setup: {weather: {rain: 1}}", "line 3: setup.weather: there is no field `rain`"),
-        ("heal_ms: 2024-13-45\nend_ms: 2", "a value in it is none: month must be in 1..12"),
-        ("faults: " + "[" * 3_000, "its lists are too deep within each other"),
+        (BRIEF + "setup: {weather: {rain: 1}}", "line 3: setup.weather: unknown field `rain`"),
+        ("heal_ms: 2024-13-45\nend_ms: 2", "line 1: '2024-13-45' is not a valid timestamp"),
+        ("faults: " + "[" * 3_000, "the YAML is nested too deeply"),
         (
             BRIEF + "faults:\n- {fault: reshape, at_ms: 1, lasting_ms: 1, members: []}",
-            "line 4: faults[0].members: Expected",
+            "line 4: faults[0].members: must not be empty",
         ),
         (
             BRIEF + "faults:\n- {fault: swizzle, at_ms: 1, lasting_ms: 1, order: [], back: []}",
-            "line 4: faults[0].order: Expected",
+            "line 4: faults[0].order: must not be empty",
         ),
     ],
 )
@@ -120,7 +126,7 @@ def test_a_bad_plan_is_refused_with_its_place(tmp_path: Path, text: str, says: s
 
     with pytest.raises(BadPlanError) as caught:
         load_plan(path)
-    assert str(caught.value).startswith(f"{path} is no plan: ")
+    assert str(caught.value).startswith(f"{path} is not a valid plan: ")
     assert says in str(caught.value)
     assert "\n" not in str(caught.value)
 
@@ -137,21 +143,21 @@ def test_unknown_names_are_refused() -> None:
     """A fault names a server that there is, and a crash a client."""
     with pytest.raises(BadPlanError, match="the fault at 3 ms names the server 'n9'; there are n1, n2, n3"):
         check(Plan(5, 6, (Partition(3, 1, ("n9",)),)))
-    with pytest.raises(BadPlanError, match="the crash at 4 ms names the client 'p9'; there are p1, p2, c1"):
+    with pytest.raises(BadPlanError, match="the crash at 4 ms names the unknown client 'p9'; choose from p1, p2, c1"):
         check(Plan(5, 6, clients=(*usual(), Crash(4, "p9", 1))))
 
 
 @pytest.mark.parametrize(
     ("plan", "says"),
     [
-        (Plan(5, 6, (SlowClient(3, 1, "p9"),), usual()), "the fault at 3 ms names the client 'p9'; there are p1, p2, "),
-        (Plan(5, 6, (Reshape(3, 1, ("leader",)),)), "the fault at 3 ms needs its members by name, not 'leader'"),
-        (Plan(5, 6, clients=(Publish(0, "n1", 1),)), "no client can be called 'n1', for somebody else is"),
-        (Plan(5, 6, clients=(Publish(0, "admin", 1),)), "no client can be called 'admin', for somebody else is"),
-        (Plan(5, 6, clients=(AddStream(4, config={"max_msgs": "many"}),)), "at 4 ms is no request: Expected `int`"),
-        (Plan(5, 6, clients=(AddConsumer(4, config={"ack_wait": "1s"}),)), "at 4 ms is no request: Expected `int`"),
-        (Plan(5, 6, clients=(Ask(4, "STREAM.INFO.ORDERS"),)), "'STREAM.INFO.ORDERS', asked for at 4 ms, changes nothi"),
-        (Plan(5, 6, clients=(Ask(4, "STREAM"),)), "what is asked for at 4 ms is no request: "),
+        (Plan(5, 6, (SlowClient(3, 1, "p9"),), usual()), "at 3 ms names the unknown client 'p9'; choose from p1, p2, "),
+        (Plan(5, 6, (Reshape(3, 1, ("leader",)),)), "at 3 ms must list its members by name, not as 'leader'"),
+        (Plan(5, 6, clients=(Publish(0, "n1", 1),)), "no client can be called 'n1'"),
+        (Plan(5, 6, clients=(Publish(0, "admin", 1),)), "no client can be called 'admin'"),
+        (Plan(5, 6, clients=(AddStream(4, config={"max_msgs": "many"}),)), "at 4 ms is invalid: max_msgs: expected"),
+        (Plan(5, 6, clients=(AddConsumer(4, config={"ack_wait": "1s"}),)), "at 4 ms is invalid: ack_wait: expected"),
+        (Plan(5, 6, clients=(Ask(4, "STREAM.INFO.ORDERS"),)), "at 4 ms needs a request that changes something"),
+        (Plan(5, 6, clients=(Ask(4, "STREAM"),)), "at 4 ms is invalid: expected a complete API subject"),
     ],
 )
 def test_slips_in_a_plan_are_no_findings(plan: Plan, says: str) -> None:
@@ -184,11 +190,11 @@ def test_actions_are_told_in_words() -> None:
     )  # fmt: skip
 
     assert [describe_action(action) for action in actions] == [
-        "the stream ORDERS is added, with 3 replicas (max_msgs 5)",
-        "the mirror TWIN of ORDERS is added, with 3 replicas",
+        "the stream ORDERS is created with 3 replicas (max_msgs 5)",
+        "the mirror TWIN of ORDERS is created with 3 replicas",
         "ORDERS is scaled to one replica",
         "p1 publishes one message to ORDERS",
         "p1 publishes 5 messages to ORDERS, one every 1.5 s",
         "c1 pulls from ORDERS/worker, working 0.5 s on each message",
-        "c1 crashes, and is back 0.25 s later",
+        "c1 crashes and restarts 0.25 s later",
     ]

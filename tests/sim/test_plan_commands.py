@@ -111,7 +111,7 @@ def test_what_was_kept_is_repeated(lost: Path, tmp_path: Path, capsys: pytest.Ca
 
     plan.write_text(plan.read_text().replace("at_ms: 45000", "at_ms: 44000"))
     assert main(["sim", "replay", str(plan)]) == 1
-    assert "another history: " in capsys.readouterr().out
+    assert "The history differs: " in capsys.readouterr().out
 
 
 def test_what_fails_under_a_release_is_made_small_under_it(capsys: pytest.CaptureFixture[str]) -> None:
@@ -130,14 +130,14 @@ def test_a_difference_is_shown_with_what_led_to_it(
     other.write_text(LOST.replace("at_ms: 45000", "at_ms: 44000"))
 
     assert main(["sim", "diff", str(lost), str(lost)]) == 0
-    assert "the same history" in capsys.readouterr().out
+    assert "The histories are identical" in capsys.readouterr().out
     assert main(["sim", "diff", str(lost), str(other), "--json"]) == 1
     said = json.loads(capsys.readouterr().out)
     assert (said["same"], said["parting"]["one"]["mark"]) == (False, "paused")
     assert main(["sim", "diff", str(lost), str(other)]) == 1
     told = capsys.readouterr().out
     assert "plan, faults: only in the first: {'at_ms': 45000, 'fault': 'pause'" in told
-    assert "then they part:" in told
+    assert "The histories first differ at line " in told
     assert '"mark":"paused"' in told
 
 
@@ -187,7 +187,7 @@ def test_the_shrunk_plan_is_told_and_written(lost: Path, tmp_path: Path, capsys:
     assert main(["sim", "shrink", str(lost), "--out", str(small)]) == 6
     told = capsys.readouterr().out
     assert "n1 loses its disk" in told
-    assert "P3 does not hold" in told
+    assert "P3 is violated" in told
     plan = load_plan(small)
     assert [type(fault) for fault in plan.faults] == [Kill, LostDisk, LostDisk]  # the pause had no part in it
     assert sum(action.count for action in plan.clients or () if isinstance(action, Publish)) == 1
@@ -213,10 +213,12 @@ def test_a_history_of_another_version_gets_one_sentence(
 ) -> None:
     """Where the plan in a history does not fit, nothing is run."""
     path = tmp_path / "old.jsonl"
-    History(records=[Began("raft_group", 1, ("n1",), (), (), plan={"heal_ms": 1, "storms": 2})]).save(path)
+    History(records=[Began("raft_group", 1, ("n1",), (), (), plan={"heal_ms": 1, "storms": 2}), Ended(0, 0, 0)]).save(
+        path
+    )
 
     assert main(["sim", command, *[str(path)] * (1 + (command == "diff"))]) == 2
-    assert "the plan in the history is none for this version of refjs: " in capsys.readouterr().err
+    assert "the plan in the history is not valid in this version of refjs: " in capsys.readouterr().err
 
 
 def test_what_holds_is_not_shrunk() -> None:
@@ -228,10 +230,10 @@ def test_what_holds_is_not_shrunk() -> None:
 @pytest.mark.parametrize(
     ("words", "says"),
     [
-        (["run"], "name a scenario, or a plan that names one"),
+        (["run"], "specify a scenario, or a plan that names one"),
         (["replay", "/nowhere"], "/nowhere: No such file or directory"),
         (["shrink", "power_failure", "--out", "/nowhere/small.yaml"], "/nowhere: No such file or directory"),
-        (["shrink", "nowhere"], "there is neither a file nor a scenario 'nowhere'; scenarios are "),
+        (["shrink", "nowhere"], "'nowhere' is neither a file nor a scenario; the scenarios are "),
         (["shrink", "raft_group"], "every property that was judged holds in this run"),
     ],
 )

@@ -103,15 +103,17 @@ def test_each_action_is_told_in_words() -> None:
     """A plan says what administrators and clients do in sentences."""
     told = [describe_action(action) for action in CLIENTS[5:]]
 
-    assert describe_action(CLIENTS[4]).endswith("gives one in 3 back for 0.5 s, terminates one in 4, forgets one in 5")
+    assert describe_action(CLIENTS[4]).endswith(
+        "naks one in 3 with a delay of 0.5 s, terminates one in 4, ignores the first delivery of one in 5"
+    )
     assert told == [
-        "c2 works on what ORDERS/pushed gives it",
-        "i1 asks every 0.5 s what there is of ORDERS",
-        "2 messages of ORDERS are deleted, from sequence 2 on",
-        "1 message of ORDERS is deleted, from sequence 1000 on",
+        "c2 processes messages from ORDERS/pushed",
+        "i1 requests stream and consumer info for ORDERS every 0.5 s",
+        "2 messages of ORDERS are deleted, starting at sequence 2",
+        "1 message of ORDERS is deleted, starting at sequence 1000",
         "ORDERS/worker is paused for 1 s",
-        "ORDERS is changed (max_msgs 30)",
-        "ORDERS is purged, but for the last 10 messages",
+        "ORDERS is updated (max_msgs 30)",
+        "ORDERS is purged, keeping the last 10 messages",
     ]
 
 

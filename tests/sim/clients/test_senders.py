@@ -37,7 +37,7 @@ def test_messages_go_by_themselves_are_counted_and_come_by_a_schedule() -> None:
 def test_senders_are_told_in_words() -> None:
     """A plan says what such a client has and what it asks for."""
     assert describe_action(CLIENTS[1]) == (
-        "s2 sends 10 messages to its own stream SUMS (allow_msg_counter True) that ask for Nats-Incr"
+        "s2 sends 10 messages to its own stream SUMS (allow_msg_counter True) with the headers Nats-Incr"
     )
 
 

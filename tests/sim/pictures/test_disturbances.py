@@ -33,7 +33,7 @@ def test_a_fault_lasts_until_its_end() -> None:
         (30, 35, "n1 slow disk"),
         (31, 33, "n1 clock set by 5 ms"),
         (32, 32, "n1 votes lost"),
-        (40, 50, "bad weather"),
+        (40, 50, "unreliable network"),
     ]
     assert stretches(found) == [(10, 25), (30, 35), (40, 50)]
 

@@ -44,13 +44,13 @@ def test_a_crash_is_told_with_its_consequences() -> None:
     )
 
     assert lines == [
-        "by hand, seed 1: 2 servers and 1 publisher, for 30.0 s. n1 is the first to lead, from 1.0 s on.",
+        "by hand, seed 1: 2 servers and 1 publisher ran for 30.0 s. n1 became the first leader at 1.0 s.",
         (
-            "At 5.0 s n1, which leads, is killed for 3.0 s. Then n2 (term 2, from 9.0 s) leads. "
-            "1 publish waited longer than a second, up to 4.0 s. 1 publish got no answer."
+            "5.0 s: n1 (leader) is killed for 3.0 s. Leadership passes to n2 at 9.0 s (term 2). "
+            "1 publish took over 1 s (max 4.0 s). 1 publish got no response."
         ),
-        "At 20.0 s everything is mended.",
-        "3 publishes: 2 acknowledged and kept; 1 unanswered. The slowest answer took 4.0 s.",
+        "20.0 s: all faults are healed.",
+        "3 publishes: 2 acknowledged and stored; 1 unanswered. The slowest acknowledgement took 4.0 s.",
         f"The one property that was judged holds; {len(PROPERTY_IDS) - 1} were not judged.",
     ]
 
@@ -60,7 +60,7 @@ def test_what_was_lost_is_said() -> None:
     lines = told(history(acked(1, 1, 1, 2), acked(2, 2, 3, 4), holds("n1", (1, "v1"), (3, "x")), quiet(5, 6)))
 
     assert "1 acknowledged and lost" in lines[-2]
-    assert lines[-1].startswith("P3 does not hold: 1 acknowledged publish of p1 is lost")
+    assert lines[-1].startswith("P3 is violated: 1 acknowledged publish of p1 is lost")
 
 
 def test_what_got_no_answer_is_told_once() -> None:
@@ -77,16 +77,19 @@ def test_what_got_no_answer_is_told_once() -> None:
         )
     )
 
-    assert ["no answer" in line for line in lines[1:3]] == [True, False]
+    assert ["no response" in line for line in lines[1:3]] == [True, False]
 
 
 def test_what_was_not_recorded_is_not_claimed() -> None:
     """Without marks no server is said to lead or not, and without the servers' content nothing is said to be kept."""
     lines = told(history(acked(1, 1, 1, 2), quiet(5, 6)))
 
-    assert lines[0].endswith("Which server leads was not recorded.")
+    assert lines[0].endswith("Leadership was not recorded.")
     assert lines[-2:] == [
-        "1 publish: 1 acknowledged (nothing says what was kept). The slowest answer took less than 1 ms.",
+        (
+            "1 publish: 1 acknowledged (the stored messages were not recorded). "
+            "The slowest acknowledgement took less than 1 ms."
+        ),
         "No property was judged.",
     ]
 
@@ -96,7 +99,7 @@ def test_a_finished_work_queue_is_told_as_such() -> None:
     terms = Requested(0, "admin", 9, Action.CREATE_STREAM, "S", stream=StreamTerms(retention="workqueue"))
     lines = told(history(terms, acked(1, 1, 1, 2), holds("n1"), quiet(5, 6)))
 
-    assert lines[-2].startswith("1 publish: 1 acknowledged, and not stored any more.")
+    assert lines[-2].startswith("1 publish: 1 acknowledged and later removed.")
 
 
 def test_each_fault_is_told_in_a_sentence() -> None:
@@ -114,7 +117,7 @@ def test_each_fault_is_told_in_a_sentence() -> None:
         alone = text.startswith(("members", "slow client", "asked"))
         mark = Marked(5, Mark.STRUCK, "" if alone else "n1", detail=text)
         chapter = told(history(mark, quiet(10, 20)))[1]
-        assert "struck" not in chapter, chapter
+        assert "suffers a fault" not in chapter, chapter
 
 
 def test_a_story_fits_a_screen() -> None:
@@ -127,4 +130,4 @@ def test_a_story_fits_a_screen() -> None:
     lines = told(history(kills, quiet(9000, 9999)))
 
     assert len(lines) == CHAPTERS_MAX + 5
-    assert "21 more times something broke, with less effect." in lines
+    assert "Not shown: 21 more fault periods with less impact." in lines
