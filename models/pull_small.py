@@ -1,11 +1,12 @@
-"""Pull requests in a small scope, every order of what may happen: the shipped plan beside the rules of ``PullModel``.
+"""Exhaustive comparison of the core's pull planner with the reference, in small scopes.
 
-Asks: can any order of requests, publishes, acks, naks, expiries, unpins and pauses make a request get another message,
-or another status, than the model says?  A decision is carried out at once, as on a lone server.  Leaves out:
-``max_bytes``, ``max_waiting``, heartbeats, and clients that left; random tests of whole servers have them.
+The model explores every order of requests, publishes, acks, naks, expiries, unpins and pauses. Each request must
+receive the same messages and the same status from both implementations. Decisions take effect at once, as they do on a
+standalone server. The property tests of whole servers cover ``max_bytes``, ``max_waiting``, heartbeats and
+disconnected clients.
 
-What waits cannot be copied, so a state is known by the events that first led there, and they happen again for each step
-from it.  Two histories lead to one state where the same requests wait in the same order, and nothing else differs.
+The core's request queue cannot be copied. A state is therefore stored as the events that first led to it, and those
+events are replayed for each step from that state.
 """
 
 from __future__ import annotations
@@ -13,16 +14,15 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias, final
 
+from refjs import reference
 from refjs.consumer.consumer import Applied, Consumer
 from refjs.consumer.entries import Acknowledge, ConsumerEntry, Deliver, GiveUp, PassTime, PutBack, Refuse
 from refjs.consumer.request_queue import PullRequest, Wish
 from refjs.jetstream.consumers.delivery import Changes, Decision, Status
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.jetstream.consumers.pull_plan import Waiting, plan, status
-from refjs.models.consumer_model import ConsumerModel, ConsumerRules, Delivered
 from refjs.models.explorer import Model
-from refjs.models.pull_model import EXPIRED, NONE, OVERFLOW, PINNED, PRIORITIZED, Asking, PullModel, Said
-from refjs.models.stream_model import Message
+from refjs.reference import config as reference_config
 from refjs.replica.entries import CreateConsumer, ForConsumer
 from refjs.replica.replica import Replica
 from refjs.stream.entries import Publish
@@ -34,8 +34,8 @@ from refjs.types.rng import Rng
 from refjs.types.units import SECOND, Nanos, Seq
 
 PROPERTY_IDS: Final = {
-    "C1": "first deliveries come in stream order and leave no message out (every delivery)",
-    "C5": "each request gets the messages and the status that the model names, and so never too much (every step)",
+    "C1": "first deliveries are in stream order and skip no message (every delivery)",
+    "C5": "each request receives the same messages and status as in the reference (every step)",
     "C9": "a paused consumer delivers nothing (every delivery)",
 }
 
@@ -47,28 +47,53 @@ TICK: Final = 2 * SECOND
 _STREAM: Final = StreamConfig(name="S", subjects=["s"], duplicate_window=SECOND)
 
 Event: TypeAlias = tuple[str, int]
-"""What happens, and to which of those to which it may happen."""
+"""The kind of an event, and the request, sequence or time that it concerns."""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Asking:
+    """A named pull request. ``pin`` is a pin ID as the reference issues it."""
+
+    name: str
+    batch: int
+    expires: Nanos = 0
+    no_wait: bool = False
+    min_pending: int = 0
+    min_ack_pending: int = 0
+    priority: int = 0
+    pin: str = ""
 
 
 @final
 class Pulls:
-    """One stream, one consumer, requests that wait, and the model of all that; whatever is decided is carried out."""
+    """One stream, one consumer and its waiting requests, in both the core and the reference."""
 
-    def __init__(self, policy: str, *, room: int = -1, most: int = -1, obeys: str = "") -> None:
-        """Leave room for so many open acks, and deliver so often at most; a faulty one ``obeys`` another policy."""
+    def __init__(
+        self, policy: reference_config.PriorityPolicy, *, room: int = -1, most: int = -1, obeys: str = ""
+    ) -> None:
+        """``room`` is ``max_ack_pending``, ``most`` is ``max_deliver``, and ``obeys`` overrides the core's policy."""
         self.now: Nanos = T0
         self.replica = Replica(_STREAM, T0, DEFAULT)
         self.changes = Changes()
-        self.stored: list[Message] = []
-        self.heard: dict[str, list[Delivered | str]] = {}
-        self.expected: dict[str, list[Delivered | str]] = {}
+        self.heard: dict[str, list[reference.Delivery | str]] = {}
+        self.requests: dict[str, reference.PullRequest] = {}
         self.pins: dict[str, str] = {}
-        """The name that a client was pinned under, by the request that it was pinned for."""
+        """The core's pin IDs, by the corresponding pin ID of the reference."""
         self.first: list[Seq] = []
         """What was delivered for the first time."""
         self.fault = ""
-        rules = ConsumerRules(ack_wait=ACK_WAIT, max_deliver=most, max_ack_pending=room)
-        self.model = PullModel(ConsumerModel(rules, [], 0, 0, 0), policy, PIN_TIMEOUT)
+        self.model = reference.JetStream(now=T0)
+        rules = reference.ConsumerConfig(
+            ack_policy="explicit",
+            ack_wait=ACK_WAIT,
+            max_deliver=most,
+            max_ack_pending=room,
+            priority_policy=policy,
+            priority_timeout=PIN_TIMEOUT,
+        )
+        self.model.add_consumer("c", rules)
+        self.queue = self.model.queues["c"]
         obeyed = obeys or policy
         self.config = ConsumerConfig(
             ack_policy=AckPolicy.EXPLICIT,
@@ -77,8 +102,8 @@ class Pulls:
             max_ack_pending=room,
             max_waiting=512,
             priority_policy=PriorityPolicy(obeyed),
-            priority_groups=[] if obeyed == NONE else ["g"],
-            priority_timeout=PIN_TIMEOUT if obeyed == PINNED else 0,
+            priority_groups=[] if obeyed == "none" else ["g"],
+            priority_timeout=PIN_TIMEOUT if obeyed == "pinned_client" else 0,
         )
         self.replica.apply(CreateConsumer("c", encode_config(self.config), T0))
         self.waiting = Waiting(self.consumer, lambda _: True, Rng(0))
@@ -98,7 +123,7 @@ class Pulls:
             self.changes.retry = True
         for request in self.waiting.take_due(self.now):
             self.changes.request_due = True
-            self._hear((request.reply, status(EXPIRED.encode(), request)))
+            self._hear((request.reply, status(b"408 Request Timeout", request)))
         pin = self.waiting.pin
         if pin.name and pin.until <= self.now:
             self.waiting.unpin()
@@ -114,7 +139,7 @@ class Pulls:
         self.changes.forget(self.replica.stream.store.last_seq)
         for said in decision.before:
             if isinstance(said, PinnedClient):
-                self.pins[decision.targets[decision.pins.index(said.pin)].decode()] = said.pin
+                self.pins[f"pin-{len(self.pins) + 1}"] = said.pin
             else:
                 self._hear(said)
         entries: list[ConsumerEntry] = [GiveUp(seq, self.now) for seq in decision.order.exhausted]
@@ -124,7 +149,8 @@ class Pulls:
             entries.append(PutBack(decision.put_back, self.now))
         delivered = [each for entry in entries for each in self._apply(entry).deliveries]
         for target, each in zip(decision.targets, delivered, strict=True):
-            self.heard[target.decode()].append(Delivered(each.seq, each.consumer_seq, each.deliveries, each.pending))
+            delivery = reference.Delivery("c", each.seq, each.consumer_seq, each.deliveries, each.pending)
+            self.heard[target.decode()].append(delivery)
         self.first += [each.seq for each in delivered if each.deliveries == 1]
         if delivered and self.config.pause_until:
             self.fault = "C9"
@@ -144,10 +170,13 @@ class Pulls:
         text = said[1].partition(b"\r\n")[0].decode().removeprefix("NATS/1.0 ")
         self.heard[said[0].decode()].append(text)
 
-    def _expect(self, said: list[Said]) -> None:
-        """Note what the model says, then plan, and compare."""
-        for name, what in said:
-            self.expected[name].append(what)
+    @property
+    def expected(self) -> dict[str, list[reference.Delivery | str]]:
+        """The messages and the status that each request has received from the reference."""
+        return {name: [*each.messages, *filter(None, [each.status])] for name, each in self.requests.items()}
+
+    def _compare(self) -> None:
+        """Let the core serve its requests, and compare the result with the reference."""
         self._look()
         if self.first != list(range(1, len(self.first) + 1)):
             self.fault = "C1"
@@ -159,18 +188,20 @@ class Pulls:
     def publish(self) -> None:
         """Store a message."""
         self.replica.apply(Publish(b"s", 0, b"", self.now))
-        self.stored.append(Message(len(self.stored) + 1, "s", self.now, b"", 0))
-        self._expect(self.model.serve(self.stored, self.now))
+        self.model.publish("s")
+        self._compare()
 
     def ask(self, asking: Asking) -> None:
-        """Let a request join those that wait; what it names as its pin is the request whose client was pinned."""
-        if asking.pin and asking.pin == self.model.pinned:
-            self.model.pinned_until = self.waiting.pin.until = self.now + PIN_TIMEOUT
-        self.expected[asking.name], self.heard[asking.name] = [], []
+        """Add a request to both queues. The planner does not see rejected requests, so no check is applied."""
+        if asking.pin and asking.pin == self.queue.pin_id:
+            self.queue.pin_deadline = self.waiting.pin.until = self.now + PIN_TIMEOUT
+        self.heard[asking.name] = []
         self.waiting.queue.add(self._request(asking))
         self.changes.request_joined = True
-        self.model.asking.append(asking)
-        self._expect(self.model.serve(self.stored, self.now))
+        groups = asking.min_pending, asking.min_ack_pending, asking.priority, asking.pin
+        self.requests[asking.name] = reference.PullRequest(asking.batch, asking.expires, asking.no_wait, *groups)
+        self.queue.join(self.requests[asking.name], self.now)
+        self._compare()
 
     def _request(self, asking: Asking) -> PullRequest:
         """Return the same request for the queue."""
@@ -184,7 +215,7 @@ class Pulls:
         return PullRequest(
             asking.name.encode(),
             asking.batch,
-            expires=asking.expires_at,
+            expires=asking.expires and self.now + asking.expires,
             no_wait=asking.no_wait,
             bytes_left=-1,
             heartbeat=0,
@@ -195,52 +226,55 @@ class Pulls:
 
     def answer(self, seq: Seq, *, acks: bool) -> None:
         """Acknowledge a pending message, or want it again."""
-        consumer = self.model.consumer
-        retry = not acks or consumer.room() == 0
+        delivery = reference.Delivery("c", seq, self.queue.consumer.ack_pending[seq].consumer_seq, 0, 0)
         if acks:
-            consumer.ack(seq, 0)
+            self.model.ack(delivery)
             self._apply(Acknowledge(seq, 0, self.now))
         else:
-            consumer.nak(seq, 0, self.now)
+            self.model.nak(delivery)
             self._apply(Refuse(seq, 0, self.now))
-        self._expect(self.model.serve(self.stored, self.now, retry=retry))
+        self._compare()
 
     def unpin(self) -> None:
         """Let another client be pinned."""
         self.waiting.unpin()
         self.changes.retry = True
-        self._expect(self.model.unpin(self.stored, self.now))
+        self.queue.unpin(self.now)
+        self._compare()
 
     def pause(self, seconds: int) -> None:
         """Pause the consumer for so long, or let it go on."""
         self.config.pause_until = self.now + seconds * SECOND if seconds else None
         self.replica.apply(CreateConsumer("c", encode_config(self.config), self.now))
-        self._expect(self.model.pause(self.config.pause_until or 0, self.stored, self.now))
+        self.queue.pause(self.config.pause_until or 0, self.now)
+        self._compare()
 
     def let_time_pass(self, passing: Nanos) -> None:
         """Time passes, from one deadline to the next."""
         end = self.now + passing
         while self.now < end:
-            deadlines = [self.model.next_deadline(), self.model.consumer.next_deadline()]
-            self.now = min([end, *(due for due in deadlines if due and due > self.now)])
-            due = len(self.model.consumer.due)
-            self.model.consumer.pass_time(self.now)
+            self.now = min(time for time in [end, *self.queue.deadlines()] if time > self.now)
+            self.model.advance(self.now - self.model.now)
             if self.consumer.next_deadline() is not None:
                 self._apply(PassTime(self.now))
-            retry = len(self.model.consumer.due) > due
-            self._expect(self.model.serve(self.stored, self.now, retry=retry))
+            self._compare()
 
     def fingerprint(self) -> tuple[object, ...]:
         """Return what tells this state from others."""
-        changes, pin, names = self.changes, self.waiting.pin, {pin: name for name, pin in self.pins.items()}
+        changes, pin, model = self.changes, self.waiting.pin, self.queue
+        # A pin is identified by the request that it was issued to, which is the first request with that ID.
+        owners = {each.id: name for name, each in reversed(self.requests.items()) if each.id}
+        names = {core_id: owners.get(model_id, "") for model_id, core_id in self.pins.items()}
         queue = [
             (request.reply, request.batch, request.delivered, names.get(request.wish.pin, ""))
             for request in self.waiting.queue.all()
         ]
         flags = (changes.request_joined, changes.request_due, changes.retry, changes.pin_over, changes.last_seq)
-        model = (repr(self.model.asking), self.model.pinned, self.model.pinned_until, self.model.paused_until)
-        pinned, last = (names.get(pin.name, ""), pin.until), tuple(self.pins)[-1:]
-        return (self.replica.snapshot(), self.now, tuple(queue), pinned, flags, *model, last, self.fault)
+        by_request = {request: name for name, request in self.requests.items()}
+        waiting = [(by_request[each], each.remaining(), each.deadline, owners.get(each.id)) for each in model.requests]
+        expected = (tuple(waiting), owners.get(model.pin_id), model.pin_deadline, model.paused_until)
+        pinned, last = (names.get(pin.name, ""), pin.until), tuple(names.values())[-1:]
+        return (self.replica.snapshot(), self.now, tuple(queue), pinned, flags, *expected, last, self.fault)
 
 
 @final
@@ -249,7 +283,7 @@ class Scope:
     """How much may happen: which requests may come, each once and at any time; one that ``obeys`` must be found out."""
 
     name: str
-    policy: str
+    policy: reference_config.PriorityPolicy
     requests: tuple[Asking, ...]
     messages: int = 2
     time_max: int = 2
@@ -288,16 +322,16 @@ class PullsModel(Model[int]):
     def _possible(self, pulls: Pulls) -> list[Event]:
         """Return what may happen next."""
         scope = self.scope
-        events = [("asks", at) for at, request in enumerate(scope.requests) if request.name not in pulls.expected]
-        if len(pulls.stored) < scope.messages:
-            events.append(("is published", len(pulls.stored) + 1))
-        answers = ("is acknowledged", "is refused") if scope.refuses else ("is acknowledged",)
-        events += [(answer, seq) for seq in pulls.model.consumer.pending for answer in answers]
+        events = [("asks", at) for at, request in enumerate(scope.requests) if request.name not in pulls.requests]
+        if pulls.model.stream.last_seq < scope.messages:
+            events.append(("is published", pulls.model.stream.last_seq + 1))
+        answers = ("is acknowledged", "is nakked") if scope.refuses else ("is acknowledged",)
+        events += [(answer, seq) for seq in pulls.queue.consumer.ack_pending for answer in answers]
         if pulls.now < T0 + scope.time_max * TICK:
             events.append(("passes", pulls.now + TICK))
-        if pulls.model.pinned:
+        if pulls.queue.pin_id:
             events.append(("is unpinned", 0))
-        if scope.pauses and not pulls.model.paused_until:
+        if scope.pauses and not pulls.queue.paused_until:
             events.append(("is paused", 0))
         return events
 
@@ -315,7 +349,7 @@ class PullsModel(Model[int]):
                 pulls.ask(self._asking(pulls, which))
             case "is published":
                 pulls.publish()
-            case "is acknowledged" | "is refused":
+            case "is acknowledged" | "is nakked":
                 pulls.answer(which, acks=what == "is acknowledged")
             case "passes":
                 pulls.let_time_pass(TICK)
@@ -328,7 +362,7 @@ class PullsModel(Model[int]):
         """Return a request as it is when it comes: with a pin, where it has one, that of the last client to get one."""
         request = self.scope.requests[which]
         pin = list(pulls.pins)[-1] if request.pin and pulls.pins else ""
-        return replace(request, expires_at=request.expires_at and pulls.now + request.expires_at, pin=pin)
+        return replace(request, pin=pin)
 
     def _number(self, way: tuple[Event, ...], pulls: Pulls) -> int:
         number = self._numbers.setdefault(pulls.fingerprint(), len(self._ways))
@@ -358,41 +392,41 @@ class PullsModel(Model[int]):
 
 
 _ONE: Final = Asking("one", 1)
-_TWO: Final = Asking("two", 2, expires_at=TICK)
+_TWO: Final = Asking("two", 2, expires=TICK)
 _IMPATIENT: Final = Asking("impatient", 1, no_wait=True)
 
 SCOPES: Final = (
-    Scope("turns: one, two with a time, one that does not wait", NONE, (_ONE, _TWO, _IMPATIENT)),
-    Scope("room: for one open ack; naks", NONE, (_ONE, _TWO), room=1, refuses=True),
-    Scope("pauses: two with a time", NONE, (_TWO,), pauses=True),
+    Scope("turns: one, two with a time, one that does not wait", "none", (_ONE, _TWO, _IMPATIENT)),
+    Scope("room: for one open ack; naks", "none", (_ONE, _TWO), room=1, refuses=True),
+    Scope("pauses: two with a time", "none", (_TWO,), pauses=True),
     Scope(
         "overflow: one without a wish, two with one",
-        OVERFLOW,
-        (_ONE, Asking("backlog", 1, min_pending=2), Asking("late", 2, min_ack_pending=1, expires_at=TICK)),
+        "overflow",
+        (_ONE, Asking("backlog", 1, min_pending=2), Asking("late", 2, min_ack_pending=1, expires=TICK)),
     ),
     Scope(
         "prioritized: one of each of three ranks",
-        PRIORITIZED,
-        (Asking("first", 2), Asking("second", 2, priority=1), Asking("third", 2, priority=2, expires_at=TICK)),
+        "prioritized",
+        (Asking("first", 2), Asking("second", 2, priority=1), Asking("third", 2, priority=2, expires=TICK)),
     ),
     Scope(
         "pinned: one, and one of the client that was pinned",
-        PINNED,
+        "pinned_client",
         (_TWO, Asking("again", 1, pin="pinned")),
     ),
 )
 LARGE_SCOPES: Final = (
     replace(SCOPES[0], name="turns, and naks", refuses=True),
-    Scope("pauses: one, two with a time", NONE, (_ONE, _TWO), pauses=True),
+    Scope("pauses: one, two with a time", "none", (_ONE, _TWO), pauses=True),
     Scope(
         "pinned: two, and one of the client that was pinned",
-        PINNED,
-        (Asking("two", 2), Asking("other", 1, expires_at=TICK), Asking("again", 1, pin="pinned")),
+        "pinned_client",
+        (Asking("two", 2), Asking("other", 1, expires=TICK), Asking("again", 1, pin="pinned")),
     ),
 )
 MUTANTS: Final = (
-    replace(SCOPES[3], name="overflow is served by turns", obeys=NONE),
-    replace(SCOPES[4], name="priorities are served by turns", obeys=NONE),
-    replace(SCOPES[5], name="a pin does not count", obeys=PRIORITIZED),
+    replace(SCOPES[3], name="overflow is served by turns", obeys="none"),
+    replace(SCOPES[4], name="priorities are served by turns", obeys="none"),
+    replace(SCOPES[5], name="a pin does not count", obeys="prioritized"),
 )
 """Consumers that obey another policy than they should: a request gets what another one had to (C5)."""

@@ -1,14 +1,16 @@
-"""``pull_plan.plan`` decides as ``refjs.models.pull_model``, given the same requests, messages and times; no server."""
+"""``pull_plan.plan`` decides as ``refjs.reference.pull``, given the same requests, messages and times; no server."""
 
 from __future__ import annotations
+
+from dataclasses import replace
 
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
-from refjs.models.pull_model import NONE, OVERFLOW, PINNED, PRIORITIZED, Asking
-from refjs.models.pull_small import Pulls
+from refjs.models.pull_small import Asking, Pulls
+from refjs.reference.config import PriorityPolicy
 from refjs.types.units import SECOND
 
 
@@ -16,11 +18,11 @@ class PlansAreTheirModel(RuleBasedStateMachine):
     """One stream, one consumer, requests that wait; each decision is carried out at once."""
 
     @initialize(
-        policy=st.sampled_from([OVERFLOW, OVERFLOW, NONE, PINNED, PRIORITIZED]),
+        policy=st.sampled_from(["overflow", "overflow", "none", "pinned_client", "prioritized"]),
         room=st.sampled_from([-1, -1, 1, 2]),
         most=st.sampled_from([-1, 2]),
     )
-    def begin(self, policy: str, room: int, most: int) -> None:
+    def begin(self, policy: PriorityPolicy, room: int, most: int) -> None:
         """Create the consumer."""
         self.pulls = Pulls(policy, room=room, most=most)
 
@@ -40,19 +42,22 @@ class PlansAreTheirModel(RuleBasedStateMachine):
     def ask(self, batch: int, expires: int, wish: int, *, no_wait: bool, other: bool) -> None:
         """Let a request join those that wait, with what the policy lets it say of itself."""
         pulls = self.pulls
-        asking = Asking(f"r{len(pulls.expected)}", batch, pulls.now + expires if expires else 0, no_wait)
-        if pulls.model.policy == OVERFLOW:
-            asking.min_pending, asking.min_ack_pending = (0, wish) if other else (wish, 0)
-        elif pulls.model.policy == PRIORITIZED:
-            asking.priority = min(wish, 3)
-        elif pulls.model.policy == PINNED and pulls.pins and wish:
-            asking.pin = pulls.model.pinned or list(pulls.pins)[-1 if wish > 1 else 0]
+        asking, policy = (
+            Asking(f"r{len(pulls.requests)}", batch, expires, no_wait),
+            pulls.queue.consumer.config.priority_policy,
+        )
+        if policy == "overflow":
+            asking = replace(asking, min_ack_pending=wish) if other else replace(asking, min_pending=wish)
+        elif policy == "prioritized":
+            asking = replace(asking, priority=min(wish, 3))
+        elif policy == "pinned_client" and pulls.pins and wish:
+            asking = replace(asking, pin=pulls.queue.pin_id or list(pulls.pins)[-1 if wish > 1 else 0])
         pulls.ask(asking)
 
     @rule(by=st.integers(0, 9), acks=st.sampled_from([True, True, False]))
     def answer(self, by: int, *, acks: bool) -> None:
         """Acknowledge a pending message, or want it again."""
-        pending = sorted(self.pulls.model.consumer.pending)
+        pending = sorted(self.pulls.queue.consumer.ack_pending)
         if pending:
             self.pulls.answer(pending[by % len(pending)], acks=acks)
 
@@ -69,7 +74,7 @@ class PlansAreTheirModel(RuleBasedStateMachine):
     @rule()
     def unpin(self) -> None:
         """Let another client be pinned."""
-        if self.pulls.model.pinned:
+        if self.pulls.queue.pin_id:
             self.pulls.unpin()
 
     @invariant()

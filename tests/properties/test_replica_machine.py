@@ -1,7 +1,8 @@
-"""A replica, the stream with its consumers, is the lists of ``refjs.models.group_model``, only faster."""
+"""A replica, the stream with its consumers, is ``refjs.reference``, only faster."""
 
 from __future__ import annotations
 
+from copy import copy, deepcopy
 from dataclasses import replace
 from typing import Final
 
@@ -10,6 +11,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
+from refjs import reference
 from refjs.consumer.consumer import Applied, Consumer
 from refjs.consumer.entries import (
     Acknowledge,
@@ -24,26 +26,27 @@ from refjs.consumer.entries import (
     Terminate,
 )
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.models.consumer_model import ALL, EXPLICIT, NONE, ConsumerModel, ConsumerRules, Delivered
-from refjs.models.group_model import INTEREST, LIMITS, WORK_QUEUE, GroupModel
-from refjs.models.stream_model import Offer, Rules, Verdict
-from refjs.models.stream_small import config_of, entry_of, verdict_of
+from refjs.models.reference_bridge import Reply, config_of, entry_of, reply_of
+from refjs.reference import retention
+from refjs.reference.config import Retention
+from refjs.reference.consumer import Consumer as ConsumerModel
+from refjs.reference.message import Message
 from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupCodec, GroupEntry
 from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, Judged
 from refjs.replica.replica import Replica
 from refjs.stream.copied import Unexpected
 from refjs.stream.entries import Configure, DeleteMessage, Expire, Purge
-from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, Retention, StreamConfig
+from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy
 from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
 from refjs.types.units import MILLISECOND, SECOND
-from tests.properties.stream_offers import SUBJECTS, with_headers
+from tests.properties.stream_offers import SUBJECTS
 
 T0: Final = 1_000 * SECOND
 NAMES: Final = ("c1", "c2")
 STARTS: Final = ("all", "all", "all", "new", "last", "last_per_subject", "by_start_sequence", "by_start_time")
 FILTERS: Final = ((), (), (), ("a",), ("b.>",), ("b.x",), ("a", "b.y"), (">",))
-RULES: Final = Rules(window=60 * SECOND, allow_rollup=True)
+RULES: Final = reference.StreamConfig(storage="memory", allow_rollup_hdrs=True)
 
 stream_rules = st.builds(
     replace,
@@ -53,11 +56,11 @@ stream_rules = st.builds(
     max_age=st.sampled_from([0, 0, 4 * SECOND]),
 )
 consumer_rules = st.builds(
-    ConsumerRules,
-    filters=st.sampled_from(FILTERS),
-    policy=st.sampled_from(STARTS),
-    start_seq=st.integers(1, 6),
-    acks=st.sampled_from([EXPLICIT, EXPLICIT, ALL, NONE]),
+    reference.ConsumerConfig,
+    filter_subjects=st.sampled_from(FILTERS),
+    deliver_policy=st.sampled_from(STARTS),
+    opt_start_seq=st.integers(1, 6),
+    ack_policy=st.sampled_from(["explicit", "explicit", "all", "none"]),
     ack_wait=st.sampled_from([SECOND, 3 * SECOND]),
     backoff=st.sampled_from([(), (), (SECOND, 2 * SECOND)]),
     max_deliver=st.sampled_from([-1, -1, 1, 2, 3]),
@@ -66,31 +69,24 @@ consumer_rules = st.builds(
 choices = st.integers(0, 100)
 
 
-def consumer_config_of(given: ConsumerRules) -> ConsumerConfig:
+def consumer_config_of(given: reference.ConsumerConfig) -> ConsumerConfig:
     """Return the configuration that says ``given``."""
     config = ConsumerConfig(
-        deliver_policy=DeliverPolicy(given.policy),
-        ack_policy=AckPolicy(given.acks),
+        deliver_policy=DeliverPolicy(given.deliver_policy),
+        ack_policy=AckPolicy(given.ack_policy),
         ack_wait=given.ack_wait,
         backoff=list(given.backoff),
         max_deliver=given.max_deliver,
         max_ack_pending=given.max_ack_pending,
     )
-    if len(given.filters) == 1:
-        config.filter_subject = given.filters[0]
+    if len(given.filter_subjects) == 1:
+        config.filter_subject = given.filter_subjects[0]
     else:
-        config.filter_subjects = list(given.filters)
-    if given.policy == "by_start_sequence":
-        config.opt_start_seq = given.start_seq
-    if given.policy == "by_start_time":
-        config.opt_start_time = given.start_time
-    return config
-
-
-def group_config_of(given: Rules, retention: str) -> StreamConfig:
-    """Return the configuration of the stream."""
-    config = config_of(given)
-    config.retention = Retention(retention)
+        config.filter_subjects = list(given.filter_subjects)
+    if given.deliver_policy == "by_start_sequence":
+        config.opt_start_seq = given.opt_start_seq
+    if given.deliver_policy == "by_start_time":
+        config.opt_start_time = given.opt_start_time
     return config
 
 
@@ -99,25 +95,30 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.now = T0
-        self.model = GroupModel(RULES, LIMITS)
-        self.replica = Replica(group_config_of(RULES, LIMITS), T0, DEFAULT)
+        self.model = reference.JetStream(RULES, T0)
+        self.replica = Replica(config_of(RULES), T0, DEFAULT)
         self.twin = self.replica
         self.watched: dict[str, Watch] = {}
 
     @initialize(
         drawn=stream_rules,
-        retention=st.sampled_from([LIMITS, INTEREST, WORK_QUEUE]),
+        policy=st.sampled_from(["limits", "interest", "workqueue"]),
         consumers=st.lists(consumer_rules, min_size=1, max_size=2),
         subjects=st.lists(st.sampled_from(SUBJECTS), max_size=6),
         early=st.booleans(),
     )
     def begin(
-        self, drawn: Rules, retention: str, consumers: list[ConsumerRules], subjects: list[str], *, early: bool
+        self,
+        drawn: reference.StreamConfig,
+        policy: Retention,
+        consumers: list[reference.ConsumerConfig],
+        subjects: list[str],
+        *,
+        early: bool,
     ) -> None:
         """Begin with some stream, in which something happened already."""
-        self.model = GroupModel(drawn, retention)
-        self.replica = Replica(group_config_of(drawn, retention), T0, DEFAULT)
+        self.model = reference.JetStream(replace(drawn, retention=policy), T0)
+        self.replica = Replica(config_of(self.model.stream.config), T0, DEFAULT)
         self.twin = self.replica.fork()
         for subject in subjects[: 0 if early else 3]:
             self.publish(subject, 1)
@@ -125,6 +126,11 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
             self.create(name, given, len(subjects))
         for subject in subjects:
             self.publish(subject, 1)
+
+    @property
+    def consumers(self) -> dict[str, ConsumerModel]:
+        """The consumers of the reference, by name."""
+        return {consumer.name: consumer for consumer in self.model.consumers()}
 
     def apply(self, entry: GroupEntry) -> GroupOutcome:
         """Apply ``entry`` to the replica and, from its bytes, to the twin."""
@@ -134,11 +140,11 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         self.twin.apply(codec.decode(data))
         return self.replica.apply(entry)
 
-    def answer(self, entry: GroupEntry) -> Verdict:
+    def answer(self, entry: GroupEntry) -> Reply:
         """Apply an entry of the stream, and return what it answered."""
         outcome = self.apply(entry)
         assert not isinstance(outcome, Applied | BatchStored | ConsumerMade | ConsumerGone | Unexpected | Judged)
-        return verdict_of(outcome)
+        return reply_of(outcome)
 
     def apply_to(self, name: str, entry: ConsumerEntry) -> Applied:
         """Apply an entry of one consumer."""
@@ -154,10 +160,10 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
     def publish(self, subject: str, count: int, rollup: str = "") -> None:
         """Publish some messages on one subject."""
         for _ in range(count):
-            self.now += 1
-            offer = Offer(subject, self.now, b"", rollup=rollup, wanted=self.model.is_wanted(subject))
-            offer = with_headers(offer, b"x")
-            assert self.answer(entry_of(offer)) == self.model.publish(offer)
+            self.model.now += 1
+            headers = {"Nats-Rollup": rollup} if rollup else {}
+            message = Message(0, self.model.now, subject, b"x", tuple(headers.items()))
+            assert self.answer(entry_of(message)) == self.model.publish(subject, b"x", headers)
 
     @rule(subject=st.sampled_from([None, None, "", ">", "a", "b.>"]), by=choices, keep=st.integers(0, 2))
     def take_away(self, subject: str | None, by: int, keep: int) -> None:
@@ -172,7 +178,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         stored = self.model.stream.messages
         if stored:
             seq = stored[by % len(stored)].seq
-            assert self.answer(DeleteMessage(seq)) == self.model.delete(seq)
+            assert self.answer(DeleteMessage(seq)) == (self.model.delete_message(seq) or 1)
 
     def purge(self, subject: str, by: int, keep: int) -> None:
         """Purge all, below some sequence, or all but some; beyond the last one too."""
@@ -181,84 +187,100 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         assert self.answer(Purge(subject.encode(), *wanted)) == self.model.purge(subject, *wanted)
 
     @rule(drawn=stream_rules, turn=st.booleans())
-    def configure(self, drawn: Rules, *, turn: bool) -> None:
+    def configure(self, drawn: reference.StreamConfig, *, turn: bool) -> None:
         """Configure the stream anew; a work queue stays one (STR-CFG-006)."""
-        retention = self.model.retention
-        if turn and retention != WORK_QUEUE:
-            retention = INTEREST if retention == LIMITS else LIMITS
-        entry = Configure(encode_config(group_config_of(drawn, retention)), self.now)
-        assert self.answer(entry) == self.model.configure(drawn, retention, self.now)
+        policy, before = self.model.stream.config.retention, len(self.model.stored())
+        if turn and policy != "workqueue":
+            policy = "interest" if policy == "limits" else "limits"
+        config = replace(drawn, retention=policy)
+        removed = self.answer(Configure(encode_config(config_of(config)), self.model.now))
+        limited = copy(self.model.stream)
+        assert removed == limited.update(config, self.model.now) <= before
+        assert self.model.update_stream(config) is None
 
     # -- consumers ----------------------------------------------------------------------------------------------
 
     @rule(name=st.sampled_from(NAMES), drawn=consumer_rules, by=choices, removes=st.sampled_from([False, False, True]))
-    def change(self, name: str, drawn: ConsumerRules, by: int, *, removes: bool) -> None:
+    def change(self, name: str, drawn: reference.ConsumerConfig, by: int, *, removes: bool) -> None:
         """Create a consumer, update it, or delete it."""
         if removes:
             self.remove(name)
         else:
             self.create(name, drawn, by)
 
-    def create(self, name: str, drawn: ConsumerRules, by: int) -> None:
+    def create(self, name: str, drawn: reference.ConsumerConfig, by: int) -> None:
         """Create a consumer, or update it in what an update may change (CON-CFG-033)."""
-        known = self.model.consumers.get(name)
-        stamps = [message.stamp for message in self.model.stream.messages]
-        given = replace(drawn, start_time=[*stamps, self.now, self.now + 1][by % (len(stamps) + 2)])
-        if given.policy == "last_per_subject" and not given.filters:
-            given = replace(given, filters=(">",))
-        if self.model.retention == WORK_QUEUE:
-            given = replace(given, filters=("a",) if name == "c1" else ("b.>",), policy="all", acks=EXPLICIT)
+        known, now = self.consumers.get(name), self.model.now
+        stamps = [message.timestamp for message in self.model.stream.messages]
+        given = replace(drawn, opt_start_time=[*stamps, now, now + 1][by % (len(stamps) + 2)])
+        if self.model.stream.config.retention == "workqueue":
+            filters = ("a",) if name == "c1" else ("b.>",)
+            given = replace(given, filter_subjects=filters, deliver_policy="all", ack_policy="explicit")
         if known is not None:
-            fixed = known.rules
-            given = replace(given, acks=fixed.acks, policy=fixed.policy)
-            given = replace(given, start_seq=fixed.start_seq, start_time=fixed.start_time)
-        self.apply(CreateConsumer(name, encode_config(consumer_config_of(given)), self.now))
-        self.model.create(name, given, self.now)
+            fixed = known.config
+            given = replace(given, ack_policy=fixed.ack_policy, deliver_policy=fixed.deliver_policy)
+            given = replace(given, opt_start_seq=fixed.opt_start_seq, opt_start_time=fixed.opt_start_time)
+        given = replace(
+            given,
+            opt_start_seq=given.opt_start_seq if given.deliver_policy == "by_start_sequence" else 0,
+            opt_start_time=given.opt_start_time if given.deliver_policy == "by_start_time" else None,
+            filter_subjects=given.filter_subjects or ((">",) if given.deliver_policy == "last_per_subject" else ()),
+            backoff=given.backoff[:1] if given.max_deliver == 1 else given.backoff,
+        )
+        self.apply(CreateConsumer(name, encode_config(consumer_config_of(given)), now))
+        assert self.model.add_consumer(name, given) is None
         if known is None:
-            self.watched[name] = Watch(self.model.consumers[name])
+            self.watched[name] = Watch(self.consumers[name])
 
     def remove(self, name: str) -> None:
         """Delete a consumer."""
-        if name in self.model.consumers:
+        if name in self.consumers:
             self.apply(DeleteConsumer(name))
-            self.model.remove(name)
+            self.model.delete_consumer(name)
             del self.watched[name]
 
     @rule(name=st.sampled_from(NAMES), by=choices)
     def reset(self, name: str, by: int) -> None:
         """Let a consumer begin anew, from where it stands or from any sequence up to the next."""
-        if name in self.model.consumers:
+        if name in self.consumers:
             seq = by % (self.model.stream.last_seq + 2)
-            self.apply_to(name, Reset(seq, self.now))
-            self.model.reset(name, seq)
-            self.watched[name] = Watch(self.model.consumers[name])
+            self.apply_to(name, Reset(seq, self.model.now))
+            self.model.reset_consumer(name, seq)
+            self.watched[name] = Watch(self.consumers[name])
 
     @rule(name=st.sampled_from(NAMES), most=st.integers(1, 4))
     def deliver(self, name: str, most: int) -> None:
         """Deliver what comes first, unless it picked for another configuration; give up what is spent."""
-        if name not in self.model.consumers:
+        if name not in self.consumers:
             return
-        model, consumer = self.model.consumers[name], self.replica.consumers[name]
-        order, seqs = DeliveryOrder(consumer, self.replica.stream.store, self.now), list[int]()
+        model, consumer = self.consumers[name], self.replica.consumers[name]
+        order, seqs = DeliveryOrder(consumer, self.replica.stream.store, self.model.now), list[int]()
         message = order.peek()
         while message is not None and len(seqs) < most:
             order.take()
             seqs.append(message.seq)
             message = order.peek()
-        if not seqs and not model.waiting(self.model.stream.messages):
-            self.apply_to(name, Skip(self.model.stream.last_seq + 1, self.now, self.replica.consumers[name].revision))
-            model.skip(self.model.stream.last_seq + 1)
-        picked, spent = model.pick(self.model.stream.messages, most)
-        assert (seqs, order.exhausted) == (picked, spent)
+        if not seqs and not model.undelivered():
+            self.apply_to(name, Skip(self.model.stream.last_seq + 1, self.model.now, consumer.revision))
+            model.skip_unmatched()
         self.watched[name].about_to_deliver(model, seqs)
-        for seq in spent:
-            assert self.apply_to(name, GiveUp(seq, self.now)).exhausted == [seq]
-            model.give_up(seq)
-        assert self.apply_to(name, Deliver(seqs, self.now, consumer.revision + 1)).deliveries == []
-        applied = self.apply_to(name, Deliver(seqs, self.now, consumer.revision))
-        deliveries = self.model.deliver(name, seqs, self.now)
-        found = [Delivered(d.seq, d.consumer_seq, d.deliveries, d.pending) for d in applied.deliveries]
-        assert found == deliveries
+        exhausted, deliveries = set(model.exhausted), list[reference.Delivery]()
+        for _ in seqs:  # The core picks a batch before exhausted messages make room, so its batch can be shorter.
+            seq = model.next_to_deliver(self.model.now)
+            assert seq is not None
+            deliveries.append(model.deliver(seq, self.model.now))
+        if len(seqs) < most:
+            assert model.next_to_deliver(self.model.now) is None or order.exhausted
+        else:
+            model.next_to_deliver(self.model.now)
+        assert set(order.exhausted) == model.exhausted - exhausted
+        if model.config.ack_policy == "none":
+            retention.after_ack(self.model.stream, self.model.consumers(), seqs)
+        for seq in order.exhausted:
+            assert self.apply_to(name, GiveUp(seq, self.model.now)).exhausted == [seq]
+        assert self.apply_to(name, Deliver(seqs, self.model.now, consumer.revision + 1)).deliveries == []
+        applied = self.apply_to(name, Deliver(seqs, self.model.now, consumer.revision))
+        assert [(name, d.seq, d.consumer_seq, d.deliveries, d.pending) for d in applied.deliveries] == deliveries
         self.watched[name].note(deliveries)
 
     @rule(name=st.sampled_from(NAMES), most=st.integers(1, 3), rounds=st.integers(1, 3))
@@ -275,13 +297,13 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         """Acknowledge or terminate a delivery, perhaps again, perhaps late."""
         delivered = self.handle(name, by)
         if delivered is not None:
-            self.settle(name, kind(delivered.seq, delivered.consumer_seq, self.now))
+            self.settle(name, kind(delivered.stream_seq, delivered.consumer_seq, self.model.now))
 
-    def handle(self, name: str, by: int) -> Delivered | None:
+    def handle(self, name: str, by: int) -> reference.Delivery | None:
         """Return a delivery of the consumer, mostly one of the newest; deliver first where there is none."""
-        if name not in self.model.consumers:
+        if name not in self.consumers:
             return None
-        if not self.model.consumers[name].pending:
+        if not self.consumers[name].ack_pending:
             self.deliver(name, 2)
         handles = self.watched[name].deliveries
         return handles[-1 - min(by % 4 if by % 5 else by, len(handles) - 1)] if handles else None
@@ -289,16 +311,18 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
     @rule(name=st.sampled_from(NAMES), ahead=st.integers(-2, 2), consumer_ahead=st.integers(-2, 2))
     def forge_ack(self, name: str, ahead: int, consumer_ahead: int) -> None:
         """Acknowledge what perhaps never was delivered."""
-        if name in self.model.consumers:
+        if name in self.consumers:
             self.deliver(name, 1)
-            delivered = self.model.consumers[name].delivered
+            delivered = self.consumers[name].delivered
             consumer_seq, seq = max(delivered[0] + consumer_ahead, 0), max(delivered[1] + ahead, 0)
-            self.settle(name, Acknowledge(seq, consumer_seq, self.now))
+            self.settle(name, Acknowledge(seq, consumer_seq, self.model.now))
 
     def settle(self, name: str, entry: Acknowledge | Terminate) -> None:
         """Apply an ack."""
         applied = self.apply_to(name, entry)
-        assert sorted(applied.settled) == self.model.ack(name, entry.seq, entry.consumer_seq)
+        expected = deepcopy(self.consumers[name]).ack(entry.seq, entry.consumer_seq)
+        assert sorted(applied.settled) == expected
+        self.model.ack(reference.Delivery(name, entry.seq, entry.consumer_seq, 0, 0))
 
     @rule(name=st.sampled_from(NAMES), by=choices, delay=st.sampled_from([None, 0, 0, 1, 2 * SECOND]))
     def refuse_or_extend(self, name: str, by: int, delay: int | None) -> None:
@@ -306,41 +330,43 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         delivered = self.handle(name, by)
         if delivered is None:
             return
-        model = self.model.consumers[name]
+        model = self.consumers[name]
         if delay is None:
-            self.apply_to(name, Extend(delivered.seq, self.now))
-            model.extend(delivered.seq, self.now)
+            self.apply_to(name, Extend(delivered.stream_seq, self.model.now))
+            model.in_progress(delivered.stream_seq, self.model.now)
         else:
-            self.apply_to(name, Refuse(delivered.seq, delay, self.now))
-            model.nak(delivered.seq, delay, self.now)
+            self.apply_to(name, Refuse(delivered.stream_seq, delay, self.model.now))
+            model.nak(delivered.stream_seq, delay, self.model.now)
 
     # -- time ---------------------------------------------------------------------------------------------------
 
     @rule(passing=st.sampled_from([1, 500 * MILLISECOND, SECOND, 3 * SECOND]))
     def let_time_pass(self, passing: int) -> None:
         """Time passes, for the stream and for every consumer."""
-        self.now += passing
+        self.model.now += passing
         self.tell_time()
 
     @rule(name=st.sampled_from(NAMES))
     def wait_for_a_deadline(self, name: str) -> None:
         """Wait for the next ack wait to be over: nothing is due a nanosecond earlier."""
         self.deliver(name, 1)
-        deadlines = [due for c in self.model.consumers.values() if (due := c.next_deadline()) is not None]
-        if deadlines and min(deadlines) > self.now:
-            self.now = min(deadlines) - 1
-            before = {name: list(consumer.due) for name, consumer in self.model.consumers.items()}
+        deadlines = [due for c in self.consumers.values() for due in c.timers().values()]
+        if deadlines and min(deadlines) > self.model.now:
+            self.model.now = min(deadlines) - 1
+            before = {name: list(consumer.redelivery_queue) for name, consumer in self.consumers.items()}
             self.tell_time()
-            assert all(set(c.due) <= set(before[name]) for name, c in self.model.consumers.items())
-            self.now += 1
+            assert all(set(c.redelivery_queue) <= set(before[name]) for name, c in self.consumers.items())
+            self.model.now += 1
             self.tell_time()
 
     def tell_time(self) -> None:
         """Tell everybody how late it is."""
-        assert self.answer(Expire(self.now)) == self.model.expire(self.now)
-        for name in self.model.consumers:
-            applied = self.apply_to(name, PassTime(self.now))
-            assert applied.exhausted == self.model.consumers[name].pass_time(self.now)
+        now = self.model.now
+        assert self.answer(Expire(now)) == copy(self.model.stream).expire(now)
+        before = {name: set(consumer.exhausted) for name, consumer in self.consumers.items()}
+        self.model.fire_timers()
+        for name, consumer in self.consumers.items():
+            assert self.apply_to(name, PassTime(now)).exhausted == sorted(consumer.exhausted - before[name])
 
     @rule(which=st.booleans())
     def restore(self, *, which: bool) -> None:
@@ -362,15 +388,15 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
     @invariant()
     def consumers_agree(self) -> None:
         """Every consumer stands where its model stands."""
-        assert sorted(self.replica.consumers) == sorted(self.model.consumers)
-        for name, model in self.model.consumers.items():
-            assert image_of(self.replica.consumers[name]) == image_of_model(model, self.model)
+        assert sorted(self.replica.consumers) == sorted(self.consumers)
+        for name, model in self.consumers.items():
+            assert image_of(self.replica.consumers[name]) == image_of_model(model)
 
     @invariant()
     def promises_are_kept(self) -> None:
         """What was seen from outside keeps C2, C3 and C5."""
         for name, watch in self.watched.items():
-            watch.check(self.model.consumers[name])
+            watch.check(self.consumers[name])
 
     @invariant()
     def copies_agree(self) -> None:
@@ -383,36 +409,36 @@ class Watch:
     """What somebody sees who only reads deliveries and infos of one consumer."""
 
     def __init__(self, model: ConsumerModel) -> None:
-        self.deliveries: list[Delivered] = []
+        self.deliveries: list[reference.Delivery] = []
         self.newest = 0
         self.counts: dict[int, int] = {}
-        self.floor = model.floor
+        self.floor = model.ack_floor
         self.delivered = model.delivered
 
     def about_to_deliver(self, model: ConsumerModel, seqs: list[int]) -> None:
         """New messages leave room for max_ack_pending (C5)."""
-        new = [seq for seq in seqs if seq not in model.pending]
-        limited = model.rules.acks != NONE and model.rules.max_ack_pending > 0
-        assert not new or not limited or len(model.pending) + len(new) <= model.rules.max_ack_pending
+        new = [seq for seq in seqs if seq not in model.ack_pending]
+        limited = model.config.ack_policy != "none" and model.config.max_ack_pending > 0
+        assert not new or not limited or len(model.ack_pending) + len(new) <= model.config.max_ack_pending
 
-    def note(self, deliveries: list[Delivered]) -> None:
+    def note(self, deliveries: list[reference.Delivery]) -> None:
         """Deliveries count on without a gap (C2), and new messages come in stream order (C1)."""
         for delivered in deliveries:
             self.deliveries.append(delivered)
             assert delivered.consumer_seq == len(self.deliveries)
-            self.counts[delivered.seq] = self.counts.get(delivered.seq, 0) + 1
-            assert delivered.count == self.counts[delivered.seq]
-            if delivered.count == 1:
-                assert delivered.seq > self.newest
-                self.newest = delivered.seq
+            self.counts[delivered.stream_seq] = self.counts.get(delivered.stream_seq, 0) + 1
+            assert delivered.num_delivered == self.counts[delivered.stream_seq]
+            if delivered.num_delivered == 1:
+                assert delivered.stream_seq > self.newest
+                self.newest = delivered.stream_seq
 
     def check(self, model: ConsumerModel) -> None:
         """The floor and the place never move back, and the floor is below what is pending (C3)."""
-        assert model.floor[0] >= self.floor[0]
-        assert model.floor[1] >= self.floor[1]
+        assert model.ack_floor[0] >= self.floor[0]
+        assert model.ack_floor[1] >= self.floor[1]
         assert model.delivered >= self.delivered
-        assert all(seq > model.floor[1] for seq in model.pending)
-        self.floor, self.delivered = model.floor, model.delivered
+        assert all(seq > model.ack_floor[1] for seq in model.ack_pending)
+        self.floor, self.delivered = model.ack_floor, model.delivered
 
 
 def image_of(consumer: Consumer) -> dict[str, object]:
@@ -431,19 +457,19 @@ def image_of(consumer: Consumer) -> dict[str, object]:
     }
 
 
-def image_of_model(model: ConsumerModel, group: GroupModel) -> dict[str, object]:
+def image_of_model(model: ConsumerModel) -> dict[str, object]:
     """Return the same of a model."""
     return {
         "next": model.next_seq,
-        "first": model.first,
+        "first": model.initial,
         "delivered": model.delivered,
-        "floor": model.floor,
-        "waiting": len(model.waiting(group.stream.messages)),
-        "pending": {seq: (held.consumer_seq, held.deadline) for seq, held in sorted(model.pending.items())},
-        "due": model.due,
+        "floor": model.ack_floor,
+        "waiting": len(model.undelivered()),
+        "pending": {seq: (held.consumer_seq, held.deadline) for seq, held in sorted(model.ack_pending.items())},
+        "due": model.redelivery_queue,
         "redelivered": model.num_redelivered(),
-        "given up": sorted(model.given_up),
-        "deadline": model.next_deadline(),
+        "given up": sorted(model.exhausted),
+        "deadline": min(model.timers().values(), default=None),
     }
 
 

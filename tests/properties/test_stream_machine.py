@@ -1,4 +1,4 @@
-"""The stream is the list of messages of ``refjs.models.stream_model``, only faster."""
+"""The stream is the list of messages of ``refjs.reference.stream``, only faster."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
-from refjs.models.stream_model import Offer, Rules, StreamModel, Verdict
-from refjs.models.stream_small import config_of, entry_of, verdict_of
+from refjs import reference
+from refjs.models.reference_bridge import Reply, config_of, entry_of, reply_of, state_of
+from refjs.reference import StreamConfig
 from refjs.replica.entries import GroupCodec
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.codec import Reader, Writer, digest
@@ -57,22 +58,23 @@ class StreamIsAList(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.now = CREATED
-        self.model = StreamModel(Rules())
-        self.stream = Stream(config_of(Rules()), CREATED, DEFAULT)
+        self.model = reference.Stream(StreamConfig())
+        self.stream = Stream(config_of(StreamConfig()), CREATED, DEFAULT)
         self.twin = self.stream
         self.digests: dict[tuple[object, ...], bytes] = {}
         self.read: dict[int, bytes] = {}
+        self.last_accepted = 0
 
     @initialize(drawn=rules, first_seq=st.sampled_from([0, 0, 1, 7]))
-    def create(self, drawn: Rules, first_seq: int) -> None:
+    def create(self, drawn: StreamConfig, first_seq: int) -> None:
         """Begin with some configuration."""
-        self.model = StreamModel(drawn, first_seq)
-        self.stream = Stream(config_of(drawn, first_seq), CREATED, DEFAULT)
+        self.model = reference.Stream(replace(drawn, first_seq=first_seq))
+        self.stream = Stream(config_of(self.model.config), CREATED, DEFAULT)
         self.twin = shelved(self.stream)
 
     # -- entries ------------------------------------------------------------------------------------------------
 
-    def apply(self, entry: StreamEntry, *, wanted: bool = True) -> Verdict:
+    def apply(self, entry: StreamEntry, *, wanted: bool = True) -> Reply:
         """Apply ``entry`` to the stream and, from its bytes, to the twin; return what both answer."""
         codec = GroupCodec()
         data = codec.encode(entry)
@@ -80,12 +82,12 @@ class StreamIsAList(RuleBasedStateMachine):
         assert codec.encode(copy) == data
         if isinstance(entry, Publish):
             assert isinstance(copy, Publish)
-            verdict = verdict_of(self.stream.publish(entry, wanted=wanted))
-            assert verdict_of(self.twin.publish(copy, wanted=wanted)) == verdict
+            verdict = reply_of(self.stream.publish(entry, wanted=wanted))
+            assert reply_of(self.twin.publish(copy, wanted=wanted)) == verdict
         else:
             assert isinstance(copy, Expire | Purge | PurgeRange | DeleteMessage | Configure)
-            verdict = verdict_of(self.stream.apply(entry))
-            assert verdict_of(self.twin.apply(copy)) == verdict
+            verdict = reply_of(self.stream.apply(entry))
+            assert reply_of(self.twin.apply(copy)) == verdict
         return verdict
 
     @rule(keep=st.integers(0, 3))
@@ -93,16 +95,18 @@ class StreamIsAList(RuleBasedStateMachine):
         """Put messages of the twin on its shelf: nobody can tell."""
         paging.spill_to_disk(self.twin.store, keep)
 
-    @rule(data=st.data())
-    def publish(self, data: st.DataObject) -> None:
+    @rule(data=st.data(), wanted=st.sampled_from([True, True, True, False]))
+    def publish(self, data: st.DataObject, *, wanted: bool) -> None:
         """Offer a message; ask first what would become of it, which changes nothing."""
-        offer: Offer = data.draw(offers(self.model, self.now))
+        offer = data.draw(offers(self.model, self.now))
         before = digest_of(self.stream)
         foreseen = self.stream.check(entry_of(offer))
         assert digest_of(self.stream) == before
-        verdict = self.apply(entry_of(offer), wanted=offer.wanted)
-        assert verdict == self.model.publish(offer), offer
-        assert foreseen is None or verdict_of(foreseen) == verdict or not offer.wanted
+        verdict = self.apply(entry_of(offer), wanted=wanted)
+        assert verdict == self.model.publish(offer, has_interest=wanted), offer
+        if verdict == reference.PubAck(offer.seq):
+            self.last_accepted = self.now
+        assert foreseen is None or reply_of(foreseen) == verdict or not wanted
 
     @rule(passing=st.sampled_from([1, 1 * MILLISECOND, 500 * MILLISECOND, SECOND, 2 * SECOND, 7 * SECOND]))
     def let_time_pass(self, passing: int) -> None:
@@ -120,11 +124,11 @@ class StreamIsAList(RuleBasedStateMachine):
         """Wake up exactly when something grows too old, and not a nanosecond earlier."""
         deadline = self.model.next_deadline()
         if deadline is not None and deadline > self.now:
-            assert self.apply(Expire(deadline - 1)) == self.model.expire(deadline - 1) == Verdict("removed", 0)
+            assert self.apply(Expire(deadline - 1)) == self.model.expire(deadline - 1) == 0
             self.now = deadline
             verdict = self.apply(Expire(self.now))
             assert verdict == self.model.expire(self.now)
-            assert verdict.value > 0
+            assert verdict != 0
 
     @rule(subject=st.sampled_from(PATTERNS), seq=st.integers(0, 4), keep=st.integers(1, 3), by=st.integers(0, 2))
     def purge(self, subject: str, seq: int, keep: int, by: int) -> None:
@@ -137,8 +141,9 @@ class StreamIsAList(RuleBasedStateMachine):
     def purge_a_part(self, subject: str, start: int, size: int) -> None:
         """Purge what matches between two sequences."""
         first = max(self.model.first_seq, 1) + start - 2 or 1
+        part = [each for each in self.model.matching(subject or ">") if first <= each.seq < first + size]
         verdict = self.apply(PurgeRange(subject.encode(), first, first + size, 0))
-        assert verdict == self.model.purge(subject, first + size, 0, first)
+        assert verdict == (self.model.purge("none") or self.model.remove(part))
 
     @rule(beyond=st.integers(1, 3))
     def purge_beyond(self, beyond: int) -> None:
@@ -151,21 +156,22 @@ class StreamIsAList(RuleBasedStateMachine):
         """Delete a message, or try to delete one that is not there."""
         seqs = [*range(self.model.first_seq, self.model.last_seq + 1), 0, self.model.last_seq + 1]
         seq = seqs[choice % len(seqs)]
-        assert self.apply(DeleteMessage(seq)) == self.model.delete(seq)
+        assert self.apply(DeleteMessage(seq)) == (self.model.delete(seq) or 1)
 
     @rule(drawn=rules, sealed=st.sampled_from([False] * 9 + [True]))
-    def configure(self, drawn: Rules, *, sealed: bool) -> None:
+    def configure(self, drawn: StreamConfig, *, sealed: bool) -> None:
         """Put another configuration in force; what an update may not change stays (STR-UPD-003)."""
-        old = self.model.rules
+        old = self.model.config
         given = replace(
             drawn,
-            in_file=old.in_file,
-            allow_ttl=old.allow_ttl or drawn.allow_ttl,
+            storage=old.storage,
+            first_seq=old.first_seq,
+            allow_msg_ttl=old.allow_msg_ttl or drawn.allow_msg_ttl,
             sealed=old.sealed or sealed,
         )
-        config = config_of(given, self.stream.config.first_seq)
+        config = config_of(given)
         verdict = self.apply(Configure(encode_config(config), self.now))
-        assert verdict == self.model.configure(given, self.now)
+        assert verdict == self.model.update(given, self.now)
 
     @rule(which=st.booleans())
     def restore(self, *, which: bool) -> None:
@@ -182,10 +188,12 @@ class StreamIsAList(RuleBasedStateMachine):
         """Messages, sequences, bytes and deadlines are the model's (P2, P9, P11)."""
         model, store = self.model, self.stream.store
         found = [(m.seq, m.subject.decode(), m.ts, m.body, m.header_size) for m in store.messages()]
-        assert found == [(m.seq, m.subject, m.stamp, m.body, m.header_size) for m in model.messages]
+        assert found == [
+            (m.seq, m.subject, m.timestamp, m.header_block() + m.payload, len(m.header_block())) for m in model.messages
+        ]
         state = self.stream.state()
         assert (state.first_seq, state.last_seq) == (model.first_seq, model.last_seq)
-        assert (state.messages, state.bytes) == (len(model.messages), model.bytes)
+        assert (state.messages, state.bytes) == (len(model.messages), model.total_bytes())
         held = {message.seq for message in model.messages}
         deleted = [seq for seq in range(model.first_seq, model.last_seq + 1) if seq not in held] if held else []
         assert ([*chain.from_iterable(MissingSeqs(store).parts())], state.num_deleted) == (deleted, len(deleted))
@@ -197,11 +205,11 @@ class StreamIsAList(RuleBasedStateMachine):
         """Every way to look messages up agrees with a search through the list (P11)."""
         model, store = self.model, self.stream.store
         for pattern in PATTERNS[1:]:
-            name, found = pattern.encode(), model.of_subject(pattern)
-            counts = {m.subject.encode(): len(model.of_subject(m.subject)) for m in found}
+            name, found = pattern.encode(), model.matching(pattern)
+            counts = {m.subject.encode(): len(model.matching(m.subject)) for m in found}
             assert self.stream.subject_counts(name) == counts
             newest = last_matching(store, name)
-            assert (0 if newest is None else newest.seq) == model._last_seq_of(pattern)
+            assert (0 if newest is None else newest.seq) == model.last_seq_on(pattern)
             for seq in range(model.first_seq, model.last_seq + 2):
                 following = next_matching(store, [name], seq)
                 expected = [m.seq for m in found if m.seq >= seq]
@@ -212,7 +220,7 @@ class StreamIsAList(RuleBasedStateMachine):
     def duplicates_are_known(self) -> None:
         """Every ID in the window is known at its sequence, and no other (P6)."""
         for msg_id in MSG_IDS:
-            assert self.stream.window.find(msg_id.encode(), self.now) == self.model.knows(msg_id, self.now)
+            assert self.stream.window.find(msg_id.encode(), self.now) == self.model.find_duplicate(msg_id, self.now)
 
     @invariant()
     def sequences_stand_for_one_message(self) -> None:
@@ -225,7 +233,7 @@ class StreamIsAList(RuleBasedStateMachine):
         """The twin has the same digest; the same state always has it, and another state never does."""
         found = digest_of(self.stream)
         assert digest_of(self.twin) == found
-        key = (*self.model.state(), self.stream.stamp)
+        key = (*state_of(self.model), self.last_accepted, self.stream.stamp)
         assert self.digests.setdefault(key, found) == found
         assert len(set(self.digests.values())) == len(self.digests)
 

@@ -1,0 +1,64 @@
+"""Conversions between ``refjs.reference`` and the core, for the models and tests that compare them."""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+from refjs import reference
+from refjs.reference.message import Message
+from refjs.stream.entries import Duplicate, Outcome, Publish, Refused, Removed, Skipped, Stored
+from refjs.types.config import Discard, Retention, StorageKind, StreamConfig
+
+Reply: TypeAlias = reference.PubAck | reference.ApiError | int
+"""A reply of the reference: an acknowledgement, an error, or the number of messages removed."""
+
+
+def config_of(config: reference.StreamConfig) -> StreamConfig:
+    """Return the core's form of a stream configuration."""
+    return StreamConfig(
+        name=config.name,
+        subjects=[">"],
+        retention=Retention(config.retention),
+        max_msgs=config.max_msgs,
+        max_bytes=config.max_bytes,
+        max_age=config.max_age,
+        max_msgs_per_subject=config.max_msgs_per_subject,
+        max_msg_size=config.max_msg_size,
+        discard=Discard(config.discard),
+        discard_new_per_subject=config.discard_new_per_subject,
+        storage=StorageKind(config.storage),
+        duplicate_window=config.window(),
+        first_seq=config.first_seq,
+        allow_rollup_hdrs=config.allow_rollup_hdrs,
+        allow_msg_ttl=config.allow_msg_ttl,
+        deny_delete=config.deny_delete,
+        deny_purge=config.deny_purge,
+        sealed=config.sealed,
+    )
+
+
+def entry_of(message: Message) -> Publish:
+    """Return the log entry that publishes ``message`` in the core."""
+    block = message.header_block()
+    return Publish(message.subject.encode(), len(block), block + message.payload, message.timestamp)
+
+
+def reply_of(outcome: Outcome) -> Reply:
+    """Return the core's result in the form that the reference uses."""
+    match outcome:
+        case Stored():
+            return reference.PubAck(outcome.message.seq)
+        case Skipped():
+            return reference.PubAck(outcome.seq)
+        case Duplicate():
+            return reference.PubAck(outcome.seq, duplicate=True)
+        case Removed():
+            return outcome.count
+        case Refused():
+            return reference.ApiError(outcome.error.code, outcome.error.text)
+
+
+def state_of(stream: reference.Stream) -> tuple[object, ...]:
+    """Return a hashable value that is equal for two reference streams only if they behave alike."""
+    ids = tuple((message.header("Nats-Msg-Id"), message.seq, message.timestamp) for message in stream.recent)
+    return (stream.config, tuple(stream.messages), stream.first_seq, stream.last_seq, ids, stream.last_msg_id)

@@ -1,0 +1,63 @@
+"""The rules of JetStream as short, unoptimised Python.
+
+This package models one stream and its pull consumers on a standalone server. It keeps messages in a list and
+recomputes every count when it is asked. It imports nothing else from refjs, and it has no clock and no I/O. The rest
+of refjs is an optimised implementation of the same rules, and property tests compare the two.
+
+>>> js = JetStream(StreamConfig(retention="workqueue"))
+>>> js.publish("orders.new", b"book")
+PubAck(seq=1, duplicate=False)
+>>> js.add_consumer("worker", ConsumerConfig(ack_policy="explicit"))
+>>> [delivery] = js.pull("worker").messages
+>>> js.ack(delivery)
+>>> js.stored()
+[]
+
+Read the modules in this order, next to docs/how-jetstream-works.md:
+
+1. ``subjects``, ``errors`` and ``message`` define the vocabulary.
+2. ``config`` lists the settings, their defaults, and the combinations that the server rejects.
+3. ``stream`` covers publishing, deduplication, limits, purging and deleting.
+4. ``consumer`` covers start positions, delivery, acknowledgement, redelivery and replay.
+5. ``retention`` decides when an acknowledgement removes a message from the stream.
+6. ``pull`` decides which pull request receives each message.
+7. ``jetstream`` connects these parts and moves the clock.
+
+Field names are those of the JetStream API. Durations and timestamps are integer nanoseconds, as they are in that API.
+An operation that the server rejects returns an ``ApiError`` and changes nothing. IDs such as STR-DUP-001 refer to the
+rule catalogue in docs/spec.
+
+The package leaves out:
+
+- the wire protocol, accounts, account limits, advisories, persistence, restarts and clustering;
+- a stream's ``subjects`` (this stream captures every publish), mirrors, sources, subject transforms, republishing,
+  atomic batches, counters, schedules, delete markers and direct get;
+- push consumers, flow control, heartbeats, ``inactive_threshold``, and ``max_bytes`` in pull requests;
+- timer slack: the server can remove an expired message about 250 ms later than this package does;
+- the validation of names, of subject syntax and of negative values;
+- the nats-server defects that docs/spec marks as "Defect to avoid".
+"""
+
+from refjs.reference.config import MILLISECOND, MINUTE, SECOND, ConsumerConfig, StreamConfig
+from refjs.reference.consumer import ConsumerInfo, Delivery, SequencePair
+from refjs.reference.errors import ApiError
+from refjs.reference.jetstream import JetStream
+from refjs.reference.pull import PullRequest
+from refjs.reference.stream import PubAck, Stream, StreamState
+
+__all__ = [
+    "MILLISECOND",
+    "MINUTE",
+    "SECOND",
+    "ApiError",
+    "ConsumerConfig",
+    "ConsumerInfo",
+    "Delivery",
+    "JetStream",
+    "PubAck",
+    "PullRequest",
+    "SequencePair",
+    "Stream",
+    "StreamConfig",
+    "StreamState",
+]
