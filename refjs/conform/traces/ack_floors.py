@@ -12,7 +12,7 @@ from collections.abc import Container, Iterator, Sequence
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations
+from refjs.conform.traces.compare import Observations, body_of
 
 _ACK: Final = "$JS.ACK."
 _FILTERS: Final = ("filter_subject", "filter_subjects")
@@ -27,16 +27,9 @@ def without_gaps(observations: Observations) -> Observations:
     for consumer, seq in _deliveries(observations):
         delivered.setdefault(consumer, []).append(seq)
     known = {consumer: sorted(seqs) for consumer, seqs in delivered.items()}
-    reset = {_name_of(value) for value in _answers(observations) if _RESET in value}
+    bodies = (body_of(each) for heard in observations.values() for each in heard)
+    reset = {_name_of(body) for body in bodies if _RESET in body}
     return {lane: [_lowered(each, known, reset) for each in heard] for lane, heard in observations.items()}
-
-
-def _answers(observations: Observations) -> Iterator[dict[str, Json]]:
-    for heard in observations.values():
-        for each in heard:
-            value = each.get("json") if isinstance(each, dict) else None
-            if isinstance(value, dict):
-                yield value
 
 
 def _name_of(value: dict[str, Json]) -> str:
@@ -53,11 +46,9 @@ def _deliveries(observations: Observations) -> Iterator[tuple[str, int]]:
 
 
 def _lowered(described: Json, delivered: dict[str, list[int]], reset: Container[str]) -> Json:
-    value = described.get("json") if isinstance(described, dict) else None
-    if not isinstance(described, dict) or not isinstance(value, dict):
-        return described
+    value = body_of(described)
     config, floor = value.get("config"), value.get("ack_floor")
-    if not isinstance(floor, dict) or not isinstance(config, dict):
+    if not isinstance(described, dict) or not isinstance(floor, dict) or not isinstance(config, dict):
         return described
     name = _name_of(value)
     if name not in reset and not any(key in config for key in _FILTERS):

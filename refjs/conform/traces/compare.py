@@ -83,6 +83,12 @@ def agrees(recording: Recording, lane: str, expected: Sequence[Json]) -> bool:
     return _compare(list(expected), heard, "", ANY_TIME) is None
 
 
+def body_of(described: Json) -> dict[str, Json]:
+    """Return the JSON object in an observed message, or an empty one if the message has none."""
+    value = described.get("json") if isinstance(described, dict) else None
+    return value if isinstance(value, dict) else {}
+
+
 def without_times(described: Json) -> str:
     """Return what was heard as text, without when."""
     return _MOMENT.sub("@", json.dumps(described))

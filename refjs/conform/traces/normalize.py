@@ -8,7 +8,7 @@ from typing import Final
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.ack_floors import without_gaps
-from refjs.conform.traces.compare import Observations
+from refjs.conform.traces.compare import Observations, body_of
 
 _HEARTBEAT: Final = "100 Idle Heartbeat"
 _LOOKED: Final = re.compile(r"Nats-Last-Stream: \d+\r\n")
@@ -47,8 +47,8 @@ def _once(heard: Sequence[Json]) -> list[Json]:
     told: set[tuple[str, str]] = set()
     left: list[Json] = []
     for each in heard:
-        value = each.get("json") if isinstance(each, dict) else None
-        if isinstance(value, dict) and value.get("reason") == _DELETED:
+        value = body_of(each)
+        if value.get("reason") == _DELETED:
             message = str(value.get("consumer")), str(value.get("stream_seq"))
             if message in told:
                 continue
@@ -58,8 +58,8 @@ def _once(heard: Sequence[Json]) -> list[Json]:
 
 
 def _is_never_pinned(described: Json) -> bool:
-    value = described.get("json") if isinstance(described, dict) else None
-    return isinstance(value, dict) and value.get("type") == _PINNED and not str(value.get("pinned_id")).startswith("{")
+    value = body_of(described)
+    return value.get("type") == _PINNED and not str(value.get("pinned_id")).startswith("{")
 
 
 def _without_echoes(heard: Sequence[Json]) -> list[Json]:

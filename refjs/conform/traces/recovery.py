@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations
+from refjs.conform.traces.compare import Observations, body_of
 
 _CREATED: Final = "io.nats.jetstream.api.v1.consumer_create_response"
 _NEVER: Final = "0001-01-01T00:00:00Z"
@@ -36,7 +36,7 @@ def _corrected(mine: Json, described: Json, tolerance: int, *, killed: bool) -> 
 
 
 def _created(described: Json) -> int | None:
-    value = _value_of(described)
+    value = body_of(described)
     return int(str(value["created"])[1:]) if value.get("type") == _CREATED and "created" in value else None
 
 
@@ -46,8 +46,8 @@ def _recovered(mine: Json, described: Json) -> Json:
     It calls messages lost that were consumed or deleted; it forgets that an empty stream was purged, and when the last
     message was stored if that one was deleted.
     """
-    value = _value_of(described)
-    known, state = _value_of(mine).get("state"), value.get("state")
+    value = body_of(described)
+    known, state = body_of(mine).get("state"), value.get("state")
     if not isinstance(described, dict) or not isinstance(known, dict) or not isinstance(state, dict):
         return described
     state = {key: part for key, part in state.items() if key != "lost"}
@@ -55,8 +55,3 @@ def _recovered(mine: Json, described: Json) -> Json:
     if state[forgotten] in {_NEVER, 0}:
         state[forgotten] = known[forgotten]
     return {**described, "json": {**value, "state": state}}
-
-
-def _value_of(described: Json) -> dict[str, Json]:
-    value = described.get("json") if isinstance(described, dict) else None
-    return value if isinstance(value, dict) else {}

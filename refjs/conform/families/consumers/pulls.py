@@ -62,8 +62,6 @@ _BODIES: Final = (
     '{"batch":99999999999999999999}',
 )
 
-_BODY_RULES: Final = ("CON-PUL-002", "CON-PUL-014")
-
 
 def cases() -> Iterator[Case]:
     """Yield what is asked on streams with and without messages, then what waits."""

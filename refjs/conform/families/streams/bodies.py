@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.labels import label
 from refjs.conform.families.streams.shapes import SHAPES, STORAGES
 from refjs.conform.matching import Json
@@ -60,8 +61,7 @@ def cases() -> Iterator[Case]:
 def _begin(*, direct: bool = True) -> TraceBuilder:
     trace = TraceBuilder()
     trace.create(allow_direct=direct)
-    config: Object = {"durable_name": "C", "ack_policy": "explicit"}
-    trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    create_consumer(trace)
     trace.publish("%.a", "x")
     return trace
 

@@ -9,8 +9,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product
 from typing import Final
 
+from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.labels import label
-from refjs.conform.families.streams.retention import consumer, fetch
+from refjs.conform.families.streams.retention import fetch
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import MILLISECOND, SECOND
@@ -77,7 +78,7 @@ def _publish(trace: TraceBuilder, headers: Mapping[str, str] | None = None) -> N
 def _aged(retention: str, name: str) -> Case:
     trace = TraceBuilder()
     trace.create(retention=retention, max_age=_AGE)
-    consumer(trace, "C")
+    create_consumer(trace)
     _publish(trace)
     trace.ask(*_REMOVALS[name])
     trace.wait(_SOON)

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import combinations, product
 from typing import Final
 
+from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.labels import label
 from refjs.conform.families.streams.shapes import MESSAGES, STORAGES
 from refjs.conform.matching import Json
@@ -143,8 +144,7 @@ def _pair(config: Object) -> Case:
         config = {"discard": "new", "max_msgs_per_subject": 1, **config}
     trace.create(**config)
     if config.get("retention") == "interest":
-        consumer: Json = {"stream_name": "%S", "config": {"durable_name": "C", "ack_policy": "explicit"}}
-        trace.ask("CONSUMER.CREATE.%S.C", consumer)
+        create_consumer(trace)
     for subject, text in MESSAGES:
         trace.publish(subject, text)
     _bounds(trace)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _REQUESTS: Final[Mapping[str, Object]] = {
@@ -27,8 +28,7 @@ def cases() -> Iterator[Case]:
 def _page(endpoint: str, body: Object) -> Case:
     trace = TraceBuilder()
     trace.create()
-    config: Object = {"durable_name": "C", "ack_policy": "explicit"}
-    trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    create_consumer(trace)
     trace.publish("%.a")
     trace.publish("%.b")
     trace.ask(endpoint, body)

@@ -6,7 +6,8 @@ from collections.abc import Iterator, Mapping
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.streams.retention import consumer, fetch
+from refjs.conform.families.consumers.requests import create_consumer
+from refjs.conform.families.streams.retention import fetch
 from refjs.conform.families.streams.shapes import SHAPES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -60,7 +61,7 @@ def _used(name: str, end: str) -> Case:
     headers = {"counting": {"Nats-Incr": "5"}, "ttl": {"Nats-TTL": "1h"}}.get(name, {})
     trace.create(storage="file", **config)
     if "retention" in config:
-        consumer(trace, "C")
+        create_consumer(trace)
     for subject in ("%.a", "%.b", "%.a"):
         trace.publish(subject, "" if name == "counting" else "x", headers=headers)
     if "retention" in config:

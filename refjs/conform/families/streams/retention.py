@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import product
 from typing import Final, TypeAlias
 
+from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
@@ -15,12 +16,6 @@ Leaving: TypeAlias = Callable[[TraceBuilder, Object], object]
 
 _RETENTIONS: Final = ("limits", "interest", "workqueue")
 _MESSAGES: Final = ("%.a", "%.b", "%.a", "%.x.c")
-
-
-def consumer(trace: TraceBuilder, name: str, **config: Json) -> None:
-    """Create the durable consumer ``name``, or change it."""
-    whole: Object = {"durable_name": name, "ack_policy": "explicit", **config}
-    trace.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": whole})
 
 
 def fetch(trace: TraceBuilder, name: str, count: int) -> None:
@@ -78,7 +73,7 @@ LEAVING: Final[Mapping[str, Leaving]] = {
     "rollup-all": lambda trace, _: trace.publish("%.a", "r", headers={"Nats-Rollup": "all"}),
     "delete-consumer": _asked("CONSUMER.DELETE.%S.C"),
     "delete-consumer-pending": _both(_fetched((0, "+ACK")), _asked("CONSUMER.DELETE.%S.C")),
-    "narrow-filter": lambda trace, _: consumer(trace, "C", filter_subject="%.b"),
+    "narrow-filter": lambda trace, _: create_consumer(trace, {"filter_subject": "%.b"}),
     "max_msgs": _updated(max_msgs=2),
     "max_msgs_per_subject": _updated(max_msgs_per_subject=1),
     "other-subjects": _updated(subjects=["%.b"]),
@@ -107,9 +102,9 @@ def _filters(trace: TraceBuilder, consumers: str) -> None:
     if filters is None:
         return
     if not filters:
-        consumer(trace, "C")
+        create_consumer(trace)
     for name, subject in zip("CD", filters, strict=False):
-        consumer(trace, name, filter_subject=subject)
+        create_consumer(trace, {"filter_subject": subject}, name)
 
 
 def _publish(trace: TraceBuilder) -> None:
@@ -145,8 +140,8 @@ def _acked_by_both(retention: str, storage: str) -> Case:
     """Two consumers want the same messages, where the policy lets them; the second ack lets a message go."""
     trace = TraceBuilder()
     trace.create(storage=storage, retention=retention)
-    consumer(trace, "C")
-    consumer(trace, "D")
+    create_consumer(trace)
+    create_consumer(trace, None, "D")
     _publish(trace)
     for name in "CD":
         fetch(trace, name, 3)
@@ -165,12 +160,12 @@ def _late_consumer(retention: str, storage: str) -> Case:
     trace.create(storage=storage, retention=retention)
     _publish(trace)
     trace.look()
-    consumer(trace, "C", filter_subject="%.b")
+    create_consumer(trace, {"filter_subject": "%.b"})
     _publish(trace)
     fetch(trace, "C", 3)
     trace.ack("%S.C", -1)
     trace.look()
-    consumer(trace, "D", filter_subject="%.a")
+    create_consumer(trace, {"filter_subject": "%.a"}, "D")
     fetch(trace, "D", 3)
     trace.look()
     path = f"streams/retention/{retention}/late-consumer/{storage}"
@@ -181,7 +176,7 @@ def _sampled(retention: str, storage: str, policy: str) -> Case:
     """One ack stands for all before it, or the delivery is one."""
     trace = TraceBuilder()
     trace.create(storage=storage, retention=retention)
-    consumer(trace, "C", ack_policy=policy)
+    create_consumer(trace, {"ack_policy": policy})
     _publish(trace)
     fetch(trace, "C", 3)
     trace.look()
