@@ -94,7 +94,10 @@ def test_a_server_that_does_not_end_is_killed_and_named(command: str, monkeypatc
         ("nats-server -js", "address of `nats-server -js` is unknown"),
         ("/no/such/server {port}", "Cannot run .*: No such file"),
         (f"{sys.executable} -c pass {{port}}", r"exited with code 0 .*\. Its log is empty\.$"),
-        (f"{sys.executable} -c 'raise SystemExit(\"no luck\")' {{port}}", "exited with code 1 .* Its log ends with: no luck$"),
+        (
+            f"{sys.executable} -c 'raise SystemExit(\"no luck\")' {{port}}",
+            "exited with code 1 .* Its log ends with: no luck$",
+        ),
     ],
 )
 def test_what_does_not_serve_is_refused(words: str, complaint: str) -> None:
