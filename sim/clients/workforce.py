@@ -21,11 +21,10 @@ from sim.clients.archivist import Archivist
 from sim.clients.follower import Follower
 from sim.clients.handler import Handler, Pushed
 from sim.clients.inspector import Inspector
-from sim.clients.key_value import KeyValueUser
 from sim.clients.meddler import Meddler
 from sim.clients.puller import Turn
 from sim.clients.sender import Sender
-from sim.clients.writers import Burster, Contender
+from sim.clients.writers import Burster, KeyWriter
 from sim.plans.actions import (
     ADMINISTRATOR,
     STREAM,
@@ -68,7 +67,7 @@ if TYPE_CHECKING:
     from sim.clients.examiner import Examiner
     from sim.clients.script_player import ScriptPlayer
 
-Client: TypeAlias = Publisher | Contender | KeyValueUser | Burster | Sender | Worker | Handler | Follower | Inspector
+Client: TypeAlias = Publisher | KeyWriter | Burster | Sender | Worker | Handler | Follower | Inspector
 
 
 def _nothing() -> None:
@@ -183,10 +182,8 @@ class Workforce:
         match action:
             case Publish():
                 return Publisher(self._app, action, number)
-            case Contend():
-                return Contender(self._app, action, number)
-            case KeyValue():
-                return KeyValueUser(self._app, action, number)
+            case Contend() | KeyValue():
+                return KeyWriter(self._app, action, number)
             case Burst():
                 return Burster(self._app, action, number)
             case Send():

@@ -1,12 +1,12 @@
-"""Clients that write in company: contenders for the same keys, and bursts of publishes on one connection.
+"""Clients that write concurrently: conditional writes to shared keys, and bursts of publishes on one connection.
 
-None of them tries a write again: whether it was done would not be known.
+None of them retries a write, because it could not know whether the first attempt succeeded.
 """
 
 from __future__ import annotations
 
 from functools import partial
-from typing import Final, final
+from typing import Final, Generic, TypeVar, final
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
 from refjs.wire import headers
@@ -15,105 +15,117 @@ from sim.clients.key_reader import KeyReader
 from sim.clients.session import Answer, NoAnswer, no_responders
 from sim.histories.records import Invoked, Outcome
 from sim.histories.response import read_response
-from sim.plans.actions import Burst, Contend
+from sim.plans.actions import Burst, Contend, KeyValue
 
 _TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 _IN_DOUBT: Final = frozenset({409, 503})
+_MARKERS: Final = (b"", b"", b"DEL", b"", b"PURGE")
+"""The operations on a bucket's keys, in turn.  Markers delete a key, and a purge also removes its history."""
+
+A = TypeVar("A", bound=Burst | Contend | KeyValue)
 
 
-@final
-class Contender:
-    """Reads a key's last message, then writes the next one on the condition that no other client has done so."""
+class _Writer(Generic[A]):
+    """The life cycle of a client that performs ``action.count`` rounds of writes on one session."""
 
-    def __init__(self, app: Application, action: Contend, number: int) -> None:
-        self.up = False
-        self._app = app
-        self._action = action
-        self._session = app.session(action.client, lambda: None, number)
-        self._reader = KeyReader(app, self._session, action.client, action.stream)
-        self._count = 0
-        self._stopped = False
-
-    def start(self) -> None:
-        """Connect, and begin with the first key."""
-        self.up = True
-        self._session.open()
-        self._read()
-
-    def stop(self) -> None:
-        """Begin nothing new."""
-        self._stopped = True
-
-    def crash(self) -> None:
-        """End without a word; what is under way is of unknown outcome."""
-        self.up = False
-        self._session.crash()
-
-    def _read(self) -> None:
-        if self._stopped or self._count == self._action.count:
-            return
-        self._count += 1
-        key = f"{self._action.stream.lower()}.k{self._count % self._action.keys}"
-        self._reader.read(key, self._write, self._next)
-
-    def _write(self, key: str, seq: Seq) -> None:
-        client, history = self._action.client, self._app.history
-        operation, body = history.number(), f"{client}-{self._count}"
-        wish = Invoked(self._app.world.now, client, operation, self._action.stream, body, subject=key, expects=seq)
-        history.add(wish)
-        block = headers.build(b"", [(b"Nats-Expected-Last-Subject-Sequence", b"%d" % seq)])
-        done = partial(self._wrote, operation)
-        self._session.request(key.encode(), body.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block)
-
-    def _wrote(self, operation: int, answer: Answer) -> None:
-        outcome, seq, error = outcome_of(answer)
-        self._app.history.complete(self._action.client, operation, outcome, seq=seq, error=error)
-        self._next()
-
-    def _next(self) -> None:
-        if not self._session.usable:
-            self._session.later(SECOND, self._read)
-        else:
-            self._session.later(self._action.every_ms * MILLISECOND, self._read)
-
-
-@final
-class Burster:
-    """Sends several publishes in a row without waiting for answers: each for itself, or as an atomic batch."""
-
-    def __init__(self, app: Application, action: Burst, number: int) -> None:
+    def __init__(self, app: Application, action: A, number: int) -> None:
         self.up = False
         self._app = app
         self._action = action
         self._session = app.session(action.client, self._connected, number)
         self._connections = 0
-        self._under_way: set[int] = set()
         self._count = 0
         self._stopped = False
 
     def start(self) -> None:
-        """Connect, and send the first burst when that has succeeded."""
+        """Connect, and begin the first round."""
         self.up = True
         self._session.open()
-        self._burst()
+        self._begin()
 
     def stop(self) -> None:
-        """Begin nothing new."""
+        """Begin no further round."""
         self._stopped = True
 
     def crash(self) -> None:
-        """End without a word; what is under way is of unknown outcome."""
+        """End without closing the connection.  The outcome of writes in flight is unknown."""
         self.up = False
         self._session.crash()
-        for operation in sorted(self._under_way):
-            self._ended(operation, NoAnswer.DISCONNECTED)
 
     def _connected(self) -> None:
         self._connections += 1
 
-    def _burst(self) -> None:
-        if self._stopped or self._count == self._action.count:
-            return
+    def _begin(self) -> None:
+        if not self._stopped and self._count != self._action.count:
+            self._round()
+
+    def _round(self) -> None:
+        raise NotImplementedError
+
+    def _complete(self, operation: int, answer: Answer) -> None:
+        outcome, seq, error = outcome_of(answer)
+        self._app.history.complete(self._action.client, operation, outcome, seq=seq, error=error)
+
+
+@final
+class KeyWriter(_Writer[Contend | KeyValue]):
+    """Reads a key, then writes its next value on the condition that the revision has not changed.
+
+    For a ``KeyValue`` action it also puts, deletes and purges keys in turn (ADR-8).  Markers also carry a value, so that
+    a reader can identify them.
+    """
+
+    def __init__(self, app: Application, action: Contend | KeyValue, number: int) -> None:
+        super().__init__(app, action, number)
+        self._reader = KeyReader(app, self._session, action.client, action.stream)
+        self._is_bucket = isinstance(action, KeyValue)
+
+    def _round(self) -> None:
+        self._count += 1
+        key = f"{self._action.stream.lower()}.k{self._count % self._action.keys}"
+        if self._is_bucket and self._count % len(_MARKERS) == 0:  # a plain put does not read first
+            self._write(key, None)
+        else:
+            self._reader.read(key, self._write, self._schedule)
+
+    def _write(self, key: str, revision: Seq | None) -> None:
+        client, marker = self._action.client, _MARKERS[self._count % len(_MARKERS)] if self._is_bucket else b""
+        operation, value = self._app.history.number(), f"{client}-{self._count}"
+        fields: list[tuple[bytes, bytes]] = []
+        if revision is not None:
+            fields.append((b"Nats-Expected-Last-Subject-Sequence", b"%d" % revision))
+        if marker:
+            fields.append((b"KV-Operation", marker))
+        if marker == b"PURGE":
+            fields.append((b"Nats-Rollup", b"sub"))
+        request = self._app.world.now, client, operation, self._action.stream, value
+        self._app.history.add(Invoked(*request, subject=key, expects=revision, rolls_up=marker == b"PURGE"))
+        block = headers.build(b"", fields) if fields else b""
+        done = partial(self._wrote, operation)
+        self._session.request(key.encode(), value.encode(), done, timeout_ns=_TIMEOUT_NS, headers=block)
+
+    def _wrote(self, operation: int, answer: Answer) -> None:
+        self._complete(operation, answer)
+        self._schedule()
+
+    def _schedule(self) -> None:
+        self._session.later(self._action.every_ms * MILLISECOND if self._session.usable else SECOND, self._begin)
+
+
+@final
+class Burster(_Writer[Burst]):
+    """Sends several publishes in a row without waiting for replies, separately or as an atomic batch."""
+
+    def __init__(self, app: Application, action: Burst, number: int) -> None:
+        super().__init__(app, action, number)
+        self._under_way: set[int] = set()
+
+    def crash(self) -> None:
+        super().crash()
+        for operation in sorted(self._under_way):
+            self._ended(operation, NoAnswer.DISCONNECTED)
+
+    def _round(self) -> None:
         if self._session.usable:
             self._count += 1
             if self._action.together:
@@ -123,7 +135,7 @@ class Burster:
             else:
                 self._send_each()
             self._session.flush()
-        self._session.later(self._action.every_ms * MILLISECOND, self._burst)
+        self._session.later(self._action.every_ms * MILLISECOND, self._begin)
 
     def _send_each(self) -> None:
         for number in range(1, self._action.size + 1):
@@ -162,8 +174,7 @@ class Burster:
 
     def _ended(self, operation: int, answer: Answer) -> None:
         self._under_way.remove(operation)
-        outcome, seq, error = outcome_of(answer)
-        self._app.history.complete(self._action.client, operation, outcome, seq=seq, error=error)
+        self._complete(operation, answer)
 
     def _committed(self, operations: list[int], answer: Answer) -> None:
         """Record what became of a batch; its acknowledgement names the sequence of its last message."""
