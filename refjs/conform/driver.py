@@ -1,0 +1,140 @@
+"""Drives one broker in memory and in virtual time.  ``BrokerLink`` and ``refjs.testing.VirtualServer`` build on it."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final, Generic, Protocol, TypeVar, assert_never
+
+from refjs.engine.events import (
+    CheckPassword,
+    CloseConnection,
+    ConnectionClosed,
+    ConnectionOpened,
+    DeadlineReached,
+    DiskSynced,
+    Effect,
+    Event,
+    Received,
+    Reload,
+    Send,
+    SyncDisk,
+)
+from refjs.types.log_line import LogLine
+from refjs.types.units import ConnId, Nanos
+from refjs.wire.parser import Parser
+
+EPOCH: Final[Nanos] = 1_700_000_000_000_000_000
+"""The default start of virtual time: 2023-11-14T22:13:20Z."""
+
+_HOST: Final = "127.0.0.1"
+_FIRST_PORT: Final = 50_000
+
+
+class Steps(Protocol):
+    """The part of a broker that a driver needs."""
+
+    @property
+    def max_payload(self) -> int:
+        """The largest payload a client may send, in bytes."""
+
+    def step(self, event: Event, now: Nanos) -> list[Effect]:
+        """Handle one event and return its effects."""
+
+    def next_deadline(self) -> Nanos | None:
+        """Return when ``DeadlineReached`` is due, or None if no timer is set."""
+
+
+B = TypeVar("B", bound=Steps)
+C = TypeVar("C")
+
+
+class Driver(Generic[B, C]):
+    """Feeds events to a broker and performs its effects.  ``C`` is the type that represents a client."""
+
+    def __init__(self, broker: B, now: Nanos) -> None:
+        self.broker = broker
+        self.now = now
+        self.log: list[LogLine] = []
+        """The lines that the broker has logged."""
+        self.clients: dict[ConnId, C] = {}
+        """The open connections."""
+        self._parsers: dict[ConnId, Parser] = {}
+        self._last_id = 0
+
+    def next_conn(self) -> ConnId:
+        """Return the ID that the next connection gets."""
+        return ConnId(self._last_id + 1)
+
+    def accept(self, client: C) -> None:
+        """Open a connection for ``client``."""
+        conn = self.next_conn()
+        self._last_id = conn
+        self.clients[conn], self._parsers[conn] = client, Parser(max_payload=self.broker.max_payload)
+        self.turn(ConnectionOpened(conn, _HOST, _FIRST_PORT + conn))
+
+    def feed(self, conn: ConnId, data: bytes) -> None:
+        """Pass ``data`` to the broker as one read from an open connection."""
+        if operations := self._parsers[conn].feed(data):
+            self.turn(Received(conn, operations))
+
+    def leave(self, conn: ConnId) -> None:
+        """Close a connection from the client's side, unless it is already closed."""
+        for event in self._drop(conn):
+            self.turn(event)
+
+    def advance_to(self, time: Nanos) -> None:
+        """Move time forward to ``time``.  Each timer that expires on the way fires at its own time."""
+        assert time >= self.now, "time does not run backwards"
+        while (due := self.broker.next_deadline()) is not None and due <= time:
+            self.now = max(self.now, due)
+            self.turn(DeadlineReached())
+        self.now = time
+
+    def replace_broker(self, broker: B) -> None:
+        """Continue with another broker and no connections."""
+        self.clients.clear()
+        self._parsers.clear()
+        self.broker = broker
+
+    def turn(self, event: Event) -> None:
+        """Give the broker one event and perform its effects.  An fsync takes no time."""
+        events = deque([event])
+        while events:
+            for effect in self._step(events.popleft()):
+                events += self._perform(effect)
+
+    def _step(self, event: Event) -> list[Effect]:
+        return self.broker.step(event, self.now)
+
+    def _deliver(self, client: C, data: bytes) -> None:
+        raise NotImplementedError
+
+    def _disconnect(self, client: C, reason: str) -> None:
+        raise NotImplementedError
+
+    def _drop(self, conn: ConnId) -> list[Event]:
+        if conn not in self.clients:
+            return []
+        del self.clients[conn], self._parsers[conn]
+        return [ConnectionClosed(conn)]
+
+    def _perform(self, effect: Effect) -> list[Event]:
+        match effect:
+            case Send():
+                if effect.conn in self.clients:
+                    self._deliver(self.clients[effect.conn], effect.data)
+            case CloseConnection():
+                if effect.conn in self.clients:
+                    self._disconnect(self.clients[effect.conn], effect.reason)
+                return self._drop(effect.conn)
+            case SyncDisk():
+                return [DiskSynced(effect.ticket)]
+            case LogLine():
+                self.log.append(effect)
+            case Reload():
+                pass  # there is no configuration file
+            case CheckPassword():
+                raise AssertionError("passwords are checked within the turn")
+            case _:
+                assert_never(effect)
+        return []
