@@ -71,8 +71,8 @@ class _Writer(Generic[A]):
 class KeyWriter(_Writer[Contend | KeyValue]):
     """Reads a key, then writes its next value on the condition that the revision has not changed.
 
-    For a ``KeyValue`` action it also puts, deletes and purges keys in turn (ADR-8).  Markers also carry a value, so that
-    a reader can identify them.
+    For a ``KeyValue`` action it also puts, deletes and purges keys in turn (ADR-8).  Markers also carry a value, so
+    that a reader can identify them.
     """
 
     def __init__(self, app: Application, action: Contend | KeyValue, number: int) -> None:

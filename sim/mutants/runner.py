@@ -84,7 +84,7 @@ def _mutants_in(source: str, args: Namespace) -> list[Mutant]:
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Return 0 if enough mutants were killed, 1 if too many survived, and 2 for bad input."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that targets stop the processes they started
+    before = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that targets stop their processes
     try:
         target, args = _parse(argv)
         mutants = _selected(target, args)
@@ -94,6 +94,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 2
     except KeyboardInterrupt:
         raise SystemExit("sim.mutants: interrupted") from None
+    finally:
+        signal.signal(signal.SIGTERM, before)
 
 
 def _parse(argv: Sequence[str] | None) -> tuple[Target, Namespace]:
