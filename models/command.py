@@ -1,7 +1,7 @@
-"""``refjs models``: explore, and print what was seen; ``--full`` adds the large scopes, ``--json`` is for machines.
+"""The ``refjs models`` command: run the model checker, and print the results as a table or as JSON.
 
-How far the large scopes are is kept on the disk, level by level: after an interrupt the same command goes on there.
-The exit code is 0 where every scope holds and every mutant is found, else 1.
+The large Raft scopes save a checkpoint after each search level, so an interrupted run resumes there. The exit code is 0
+if every scope holds and every mutant is detected, and 1 otherwise.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import signal
 import sys
 import time
 from collections.abc import Iterator
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import Future, ProcessPoolExecutor, wait
 from dataclasses import asdict, dataclass
 from multiprocessing import active_children, get_context
 from pathlib import Path
@@ -30,8 +30,9 @@ from refjs.models.specification import spin_report
 SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (it has no public name)
 
 STATES_MAX: Final = 20_000_000
-"""So many states of a scope take 2 GB."""
-TELL_EVERY_SECONDS: Final = 10
+"""This many states need about 2 GB of memory."""
+PROGRESS_SECONDS: Final = 10.0
+"""The interval between progress lines on stderr."""
 _INTERRUPTED: Final = 130
 _WRONG_USAGE: Final = 2
 
@@ -39,7 +40,7 @@ _WRONG_USAGE: Final = 2
 @final
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One exploration: its figures, how long it took in ms, and what it found."""
+    """The result of one exploration."""
 
     scope: str
     states: int
@@ -54,7 +55,7 @@ class Row:
 @final
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A scope to be explored, the property that must fail there, and the file that knows how far this is."""
+    """A scope to explore, the property that is expected to fail in it, and its checkpoint file."""
 
     scope: EveryScope
     expected: str = ""
@@ -62,38 +63,53 @@ class Task:
 
 
 @final
-class Teller:
-    """Says on stderr how far an exploration is, where it takes long."""
+class ScopeProgress:
+    """Reports the progress of one long exploration on stderr."""
 
     def __init__(self, scope: str) -> None:
         self._scope = scope
-        self._told_at = time.monotonic()
+        self._reported_at = time.monotonic()
         self._states = 0
 
     def __call__(self, progress: Progress) -> None:
         now = time.monotonic()
-        if now >= self._told_at + TELL_EVERY_SECONDS:
-            rate = int((progress.states - self._states) / (now - self._told_at)) if self._states else 0
-            pace = f" ({rate:,} a second)" if rate else ""
-            self._told_at, self._states = now, progress.states
-            self.say(
-                f"{progress.states:,} states so far{pace}, {progress.waiting:,} of them yet to be expanded,"
-                f" {progress.depth} steps deep"
-            )
+        if now >= self._reported_at + PROGRESS_SECONDS:
+            rate = int((progress.states - self._states) / (now - self._reported_at)) if self._states else 0
+            pace = f" ({rate:,} per second)" if rate else ""
+            self._reported_at, self._states = now, progress.states
+            self.log(f"{progress.states:,} states found{pace}, {progress.waiting:,} queued, depth {progress.depth}")
 
-    def say(self, text: str) -> None:
-        """Say something about the scope."""
+    def log(self, text: str) -> None:
+        """Print a line about the scope."""
         print(f"{self._scope}: {text}", file=sys.stderr, flush=True)
 
 
+@final
+class OverallProgress:
+    """Reports on stderr how many explorations have finished."""
+
+    def __init__(self, futures: list[Future[Row]]) -> None:
+        self._futures = futures
+        self._started = self._reported_at = time.monotonic()
+
+    def result_of(self, future: Future[Row]) -> Row:
+        """Wait for one exploration, and report the overall progress at regular intervals."""
+        while not wait([future], timeout=max(self._reported_at + PROGRESS_SECONDS - time.monotonic(), 0)).done:
+            self._reported_at = time.monotonic()
+            minutes, seconds = divmod(int(self._reported_at - self._started), 60)
+            count = f"{sum(each.done() for each in self._futures)} of {len(self._futures)}"
+            print(f"refjs models: {count} explorations finished ({minutes}:{seconds:02})", file=sys.stderr, flush=True)
+        return future.result()
+
+
 def explore_scope(scope: EveryScope, expected: str, states_max: int = STATES_MAX, kept: Path | None = None) -> Row:
-    """Explore ``scope``, in which the property ``expected`` (or none) must fail; go on where the file ``kept`` ends."""
+    """Explore ``scope``, expecting the property ``expected`` to fail, if any. ``kept`` is the checkpoint file."""
     begin = time.perf_counter_ns()
-    teller = Teller(title(scope))
+    progress = ScopeProgress(title(scope))
     if kept is not None and isinstance(scope, Scope):
-        seen = _explored_in_parts(scope, states_max, kept, teller)
+        seen = _explore_with_checkpoints(scope, states_max, kept, progress)
     else:
-        seen = explored(scope, states_max=states_max, tell=teller)
+        seen = explored(scope, states_max=states_max, tell=progress)
     milliseconds = (time.perf_counter_ns() - begin) // 1_000_000
     found = seen.violation.property_id if seen.violation else ""
     right = found == expected and (bool(expected) or seen.complete)
@@ -102,15 +118,15 @@ def explore_scope(scope: EveryScope, expected: str, states_max: int = STATES_MAX
     )
 
 
-def _explored_in_parts(scope: Scope, states_max: int, kept: Path, teller: Teller) -> Exploration:
-    """Explore a scope of Raft from where the file ``kept`` ends."""
+def _explore_with_checkpoints(scope: Scope, states_max: int, kept: Path, progress: ScopeProgress) -> Exploration:
+    """Explore a Raft scope, resuming from the checkpoint file ``kept``."""
     model = RaftModel(scope)
     try:
-        keeper = KeptLevels(kept, model, teller.say)
+        keeper = KeptLevels(kept, model, progress.log)
     except OSError as error:
-        teller.say(f"nothing is kept of this exploration, since {kept} cannot be used: {error.strerror}")
-        return explore(model, states_max=states_max, tell=teller)
-    seen = explore(model, states_max=states_max, tell=teller, keeper=keeper)
+        progress.log(f"cannot use {kept} ({error.strerror}), so this exploration will not be resumable")
+        return explore(model, states_max=states_max, tell=progress)
+    seen = explore(model, states_max=states_max, tell=progress, keeper=keeper)
     keeper.close(done=seen.complete or seen.violation is not None)
     return seen
 
@@ -120,7 +136,7 @@ def text(row: Row) -> str:
     figures = f"{row.states:>10,} {row.transitions:>12,} {row.depth:>5} {row.milliseconds / 1000:>7.1f}"
     rate = row.states * 1000 // max(1, row.milliseconds)
     if not row.violation and not row.complete:
-        verdict = "holds so far: --states was reached, and there are more"
+        verdict = "incomplete: no violation before the --states limit"
     else:
         verdict = f"breaks {row.violation.property_id}" if row.violation else "holds"
         verdict += "" if row.as_expected else "  NOT AS EXPECTED"
@@ -131,32 +147,36 @@ def add_parser(subparsers: SubParsers) -> None:
     """Add ``models`` to the command line."""
     parser = subparsers.add_parser(
         "models",
-        help="visit every state of a model",
-        description="Explore the shipped Raft, streams, consumers and pull requests in small scopes; find the mutants.",
+        help="run the model checker",
+        description=(
+            "Check every reachable state of refjs's Raft, stream, consumer and pull request code in small scopes."
+            " Then inject known bugs (mutants) and confirm that each one is detected. A run takes a few minutes,"
+            " and it reports its progress on stderr."
+        ),
         epilog="example: refjs models --json",
     )
-    parser.add_argument("--json", action="store_true", help="print JSON, a list of all rows")
+    parser.add_argument("--json", action="store_true", help="print the results as JSON")
     parser.add_argument(
-        "--full", action="store_true", help="add the large scopes (minutes; an interrupted run goes on)"
+        "--full", action="store_true", help="also check the large scopes (slow; an interrupted run can resume)"
     )
     parser.add_argument(
         "--keep",
         type=Path,
         metavar="FOLDER",
-        help="where to keep how far the large scopes of Raft are (default: refjs/models in the user's cache)",
+        help="save checkpoints of the large Raft scopes here (default: refjs/models in your cache folder)",
     )
     parser.add_argument(
         "--plans",
         type=Path,
         metavar="FOLDER",
-        help="write each counterexample of Raft there as a plan for the simulator: refjs sim run --plan FILE",
+        help="save each Raft counterexample here as a plan for `refjs sim run --plan FILE`",
     )
     parser.add_argument(
         "--states",
         type=_positive,
         default=STATES_MAX,
         metavar="N",
-        help="visit about N states of a scope at most, 100 bytes each (default: %(default)s)",
+        help="stop exploring a scope after about N states; each state needs 100 bytes of memory (default: %(default)s)",
     )
     _add_spin(parser.add_subparsers(dest="models_command", metavar="[spin]"))
 
@@ -165,18 +185,21 @@ def _add_spin(subparsers: SubParsers) -> None:
     parser = subparsers.add_parser(
         "spin",
         prog="refjs models spin",
-        help="check the independent specification instead, and compare",
-        description="Let SPIN explore the specification in small scopes, compare it with the code; find its mutants.",
+        help="check the Promela specification with SPIN",
+        description=(
+            "Check the Promela specification with SPIN in small scopes, and compare its states with those of refjs."
+            " Then inject known bugs into the specification and confirm that each one is detected."
+        ),
         epilog="example: refjs models spin --json",
-        argument_default=argparse.SUPPRESS,  # what was said before the word "spin" counts, too
+        argument_default=argparse.SUPPRESS,  # options before the word "spin" also apply
     )
-    parser.add_argument("--json", action="store_true", help="print JSON, a list of all rows")
-    parser.add_argument("--full", action="store_true", help="add the large scope (a minute)")
+    parser.add_argument("--json", action="store_true", help="print the results as JSON")
+    parser.add_argument("--full", action="store_true", help="also check the large scope (about a minute)")
 
 
 def _positive(word: str) -> int:
     if not word.isascii() or not word.isdecimal() or int(word) == 0:
-        raise argparse.ArgumentTypeError(f"{word!r} is no number of states: 1 or more")
+        raise argparse.ArgumentTypeError(f"expected a whole number of 1 or more, not {word!r}")
     return int(word)
 
 
@@ -184,21 +207,21 @@ def run(arguments: argparse.Namespace) -> int:
     """Explore every scope and every mutant; return the exit code."""
     if arguments.models_command == "spin":
         if arguments.keep or arguments.plans or arguments.states != STATES_MAX:
-            print("refjs models spin: --keep, --plans and --states are not for SPIN", file=sys.stderr)
+            print("refjs models spin: --keep, --plans and --states cannot be used with spin", file=sys.stderr)
             return _WRONG_USAGE
         return spin_report.report(full=arguments.full, as_json=arguments.json)
     if arguments.plans:
         try:
             arguments.plans.mkdir(parents=True, exist_ok=True)
         except OSError as error:
-            print(f"refjs models: no plans can be written to {arguments.plans}: {error.strerror}", file=sys.stderr)
+            print(f"refjs models: cannot write plans to {arguments.plans}: {error.strerror}", file=sys.stderr)
             return _WRONG_USAGE
     try:
         return _explore_all(arguments)
     except KeyboardInterrupt:
         for process in active_children():
             process.terminate()
-        more = ": the same command goes on with the large scopes from here" if arguments.full else ""
+        more = ": run the same command again to resume the large Raft scopes" if arguments.full else ""
         print(f"interrupted{more}", file=sys.stderr)
         return _INTERRUPTED
 
@@ -214,7 +237,7 @@ def _explore_all(arguments: argparse.Namespace) -> int:
     rows: list[Row] = []
     for task, row in zip(tasks, _explored(tasks, arguments.states), strict=True):
         if shown and task.expected and not any(each.violation for each in rows):
-            print("\nwith one rule broken on purpose, the same exploration must find the shortest way to a fault:")
+            print("\nMutants: each one breaks a rule on purpose, and the shortest counterexample is shown.")
         rows.append(row)
         if shown:
             print(text(row), flush=True)
@@ -232,14 +255,14 @@ def _explore_all(arguments: argparse.Namespace) -> int:
 
 
 def _legend() -> str:
-    """Return what was asked of every state, and where to read on."""
+    """Return the list of checked properties, and a pointer to the documentation."""
     names = sorted(PROPERTIES, key=lambda name: (name[0], int(name[1:])))
     asked = [f"  {name:<3}  {PROPERTIES[name]}" for name in names]
-    return "\n".join(["\nwhat was asked of every state:", *asked, "scopes, limits and assumptions: docs/models.md"])
+    return "\n".join(["\nProperties checked:", *asked, spin_report.SEE_DOCS])
 
 
 def _cache() -> Path:
-    """Return the folder for what this command keeps unasked."""
+    """Return the default folder for checkpoints."""
     cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")  # noqa: PTH111 (needs no home to be there)
     return Path(cache) / "refjs" / "models"
 
@@ -258,7 +281,7 @@ def _write_plan(folder: Path, scope: Scope, violation: Violation) -> None:
 
 
 def _explored(tasks: list[Task], states_max: int) -> Iterator[Row]:
-    """Explore scopes and mutants, one on each processor; yield the rows in their order."""
+    """Run one exploration per processor at a time, and yield the results in the order of ``tasks``."""
     with ProcessPoolExecutor(os.cpu_count(), mp_context=get_context("spawn")) as processes:
         before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})  # an interrupt is for this process alone
         try:
@@ -268,7 +291,6 @@ def _explored(tasks: list[Task], states_max: int) -> Iterator[Row]:
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, before)
         try:
-            for future in futures:
-                yield future.result()
+            yield from map(OverallProgress(futures).result_of, futures)
         finally:
             processes.shutdown(wait=False, cancel_futures=True)

@@ -27,13 +27,13 @@ from refjs.types.profile import DEFAULT
 from refjs.types.units import Nanos, Seq
 
 PROPERTY_IDS: Final = {
-    "C2": "a delivery takes the next consumer sequence and says how often its message was sent (every delivery)",
-    "C3": "the ack floor never falls, and covers only what was settled, given up or removed (every state and step)",
-    "C4": "in part: what is not settled is pending, still to come, or was sent max_deliver times (every state)",
-    "C5": "in part: no new delivery exceeds max_ack_pending (every state)",
-    "C6": "what its client acknowledged is not sent again (every delivery; ack policy explicit)",
-    "W1": "a work-queue message is there until it is settled, and not after (every state)",
-    "W2": "interest retention keeps a message exactly until every consumer settled it (every state)",
+    "C2": "each delivery has the next consumer sequence and the correct delivery count",
+    "C3": "the ack floor never decreases, and it covers only acknowledged, exhausted or removed messages",
+    "C4": "an unacknowledged message is ack pending, undelivered or exhausted (partial check)",
+    "C5": "no new delivery exceeds max_ack_pending (partial check)",
+    "C6": "an explicitly acknowledged message is not redelivered",
+    "W1": "a work queue keeps a message exactly until it is acknowledged",
+    "W2": "an interest stream keeps a message exactly until every consumer has acknowledged it",
 }
 ASSERTIONS: Final = "CHECK"
 """Stands for the assertions of the code itself, ``Replica.check_invariants`` among them."""

@@ -53,7 +53,7 @@ class KeptLevels(Keeper[int]):
         head, found = _head(model), self._file.readline()
         if found != head:
             if found:
-                tell(f"{path} is of another scope, or of code that has changed: the exploration begins anew")
+                tell(f"{path} was saved for another scope or by different code, so the exploration restarts")
             self._file.truncate(0)
             self._file.write(head)
             self._file.flush()

@@ -15,7 +15,7 @@ from refjs.raft.messages import Members, Peers
 from refjs.raft.quorum import one_voter_apart
 from refjs.types.units import ServerId
 
-PROPERTY_IDS: Final = {"R9": "quorums of successive memberships meet (every step that the shipped rule allows)"}
+PROPERTY_IDS: Final = {"R9": "the quorums of successive memberships overlap, for every change that refjs allows"}
 
 Rule: TypeAlias = Callable[[Members, Members], bool]
 """Tells whether a group may go from one membership to the next."""

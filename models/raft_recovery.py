@@ -20,9 +20,9 @@ from refjs.raft.state import Role
 from refjs.types.units import ServerId
 
 PROPERTY_IDS: Final = {
-    "L1": "a group gets a leader, whose entries commit (every state of servers, every order of deadlines)",
-    "L2": "every member then has the leader's log (every state of servers, every order of deadlines)",
-    "L5": "a server that has lost its log has its vote again (every state of servers, every order of deadlines)",
+    "L1": "after the faults stop, the group elects a leader whose entries commit",
+    "L2": "after the faults stop, every member receives the leader's log",
+    "L5": "a server that lost its log eventually regains its vote",
 }
 
 ROUNDS: Final = 3

@@ -40,15 +40,15 @@ from refjs.types.rng import Rng
 from refjs.types.units import ServerId
 
 PROPERTY_IDS: Final = {
-    "R1": "election safety: at most one server leads a term (conflicting AppendEntries were ever sent)",
-    "R2": "leader append-only: a leader never removes or changes an entry of its log (every distinct server step)",
-    "R3": "log matching: logs with one entry in common agree before it (every pair of server states)",
-    "R4": "leader completeness: a leader has all that was committed in earlier terms (every server state and history)",
-    "R5": "state-machine safety: no two servers commit different entries at an index (every server state and history)",
-    "R6": "one vote a term, across crashes too, and terms never fall (conflicting VoteReplies were ever sent)",
-    "R7": "what is committed is never removed, and the commit index falls by a restart only (every server step)",
-    "R8": "what is committed is durable on a majority of servers (every state, where syncs take time)",
-    "R10": "a state machine, restored from a snapshot or not, has had exactly the log up to there (every server state)",
+    "R1": "election safety: at most one server is leader in a term",
+    "R2": "leader append-only: a leader never removes or changes an entry in its log",
+    "R3": "log matching: if two logs share an entry, all earlier entries are identical",
+    "R4": "leader completeness: a leader has every entry that was committed in an earlier term",
+    "R5": "state machine safety: no two servers commit different entries at the same index",
+    "R6": "a server votes at most once per term, even across crashes, and its term never decreases",
+    "R7": "a committed entry is never removed, and the commit index decreases only after a restart",
+    "R8": "a committed entry is durable on a majority of servers (in scopes where an fsync takes time)",
+    "R10": "a state machine has applied exactly a prefix of the log, even if it was restored from a snapshot",
 }
 """The properties, and where each is checked."""
 ASSERTIONS: Final = "CHECK"

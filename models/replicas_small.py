@@ -28,14 +28,14 @@ from refjs.types.units import SECOND, Nanos, Seq
 from refjs.wire import headers
 
 PROPERTY_IDS: Final = {
-    "P2": "a sequence stands for one message, whichever server leads (every state)",
-    "P3": "a message that a client knows to be stored is there until it is settled (every state)",
-    "P6": "a message ID is stored once, and each answer names its sequence, whichever server leads (every answer)",
-    "C2": "a delivery takes the next consumer sequence and says how often its message was sent (every delivery)",
-    "C3": "the ack floor never falls, and covers only what the client has settled (every state)",
-    "C4": "what the client has not settled is pending or still to come on the leader (every state)",
-    "C6": "what a client knows to be acknowledged is not sent again (every delivery)",
-    "R11": "a replica that was restored after each entry is the one that has applied them all (every state)",
+    "P2": "each sequence identifies one message, whichever server is leader",
+    "P3": "a message whose publish was acknowledged stays stored until a consumer acknowledges it",
+    "P6": "a message ID is stored once, and every reply has its sequence, whichever server is leader",
+    "C2": "each delivery has the next consumer sequence and the correct delivery count",
+    "C3": "the ack floor never decreases, and it covers only acknowledged messages",
+    "C4": "on the leader, an unacknowledged message is ack pending or undelivered",
+    "C6": "a message is not redelivered after its ack was confirmed",
+    "R11": "a replica that is restored from a snapshot after each entry equals one that applied all entries",
 }
 ASSERTIONS: Final = "CHECK"
 """Stands for the assertions of the code itself, ``Replica.check_invariants`` among them."""

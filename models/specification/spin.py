@@ -21,7 +21,7 @@ from refjs.models.raft_plain import PlainRaft
 from refjs.models.specification.spin_scopes import Edit, SharedScope, SpinScope
 
 SOURCES: Final = Path(__file__).resolve().parents[1] / "promela"
-HOW_TO_INSTALL: Final = "SPIN is not here: `apt-get install spin gcc` brings it, as do other systems' packages."
+HOW_TO_INSTALL: Final = "SPIN or its C compiler is missing. Install both, for example with `apt-get install spin gcc`."
 _SECONDS: Final = 600
 _OPTIONS: Final = ("-w", "-DSAFETY", "-DNOREDUCE", "-DPRINTF")
 """No reduction: every state is to be counted.  And what the specification prints is wanted."""

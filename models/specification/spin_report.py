@@ -12,11 +12,12 @@ from refjs.models.specification import spin
 from refjs.models.specification.spin_scopes import ALONE, LARGE, MUTANTS, SHARED, SharedScope, SpinMutant, SpinScope
 
 _HEADS: Final = {
-    "compared": "the specification and the shipped code",
-    "alone": "the specification alone",
-    "mutant": "with one rule of it broken on purpose",
+    "compared": "specification compared with refjs",
+    "alone": "specification only",
+    "mutant": "mutants of the specification",
 }
 _NO_VERDICT: Final = 2
+SEE_DOCS: Final = "See docs/models.md for the scopes, limits and assumptions."
 
 
 @final
@@ -84,22 +85,22 @@ def report(*, full: bool, as_json: bool) -> int:
                 _show(row, rows[-1].kind if rows else "")
             rows.append(row)
     except spin.SpinError as error:
-        print(f"refjs models spin: no verdict: {error}", file=sys.stderr)
+        print(f"refjs models spin: SPIN did not finish: {error}", file=sys.stderr)
         return _NO_VERDICT
     wrong = [row.scope for row in rows if not row.as_expected]
     if as_json:
         print(json.dumps([asdict(row) for row in rows], indent=2))
     else:
         mutants = sum(row.kind == "mutant" for row in rows)
-        print(f"\nscopes, limits and assumptions: docs/models.md\n{verdict_line(len(rows) - mutants, mutants, wrong)}")
+        print(f"\n{SEE_DOCS}\n{verdict_line(len(rows) - mutants, mutants, wrong)}")
     return 1 if wrong else 0
 
 
 def verdict_line(scopes: int, mutants: int, wrong: list[str]) -> str:
     """Return the last line of a report on so many scopes and mutants, of which ``wrong`` are not as expected."""
     if wrong:
-        return f"FAILED: {len(wrong)} of {scopes + mutants} are not as expected: {' | '.join(wrong)}"
-    return f"ok: all {scopes} scopes hold, and all {mutants} mutants are found"
+        return f"FAILED: {len(wrong)} of {scopes + mutants} had an unexpected result: {' | '.join(wrong)}"
+    return f"ok: all {scopes} scopes hold, and all {mutants} mutants were detected"
 
 
 def _show(row: Row, kind_before: str) -> None:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import re
+
 import pytest
 
 from refjs.models import command, membership_small
@@ -24,8 +27,8 @@ def test_the_command_finds_what_a_broken_rule_breaks(scope: EveryScope, property
 @pytest.mark.parametrize(
     ("expected", "code", "verdict"),
     [
-        ("R9", 0, "ok: all 1 scopes hold, and all 1 mutants are found"),
-        ("R1", 1, "FAILED: 1 of 2 are not as expected: members, two voters change at once"),
+        ("R9", 0, "ok: all 1 scopes hold, and all 1 mutants were detected"),
+        ("R1", 1, "FAILED: 1 of 2 had an unexpected result: members, two voters change at once"),
     ],
 )
 def test_the_command_ends_with_its_verdict(
@@ -37,6 +40,18 @@ def test_the_command_ends_with_its_verdict(
 
     assert main([]) == code
     assert capsys.readouterr().out.splitlines()[-1] == verdict
+
+
+def test_a_long_run_reports_its_progress(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    """Progress lines go to stderr, so the JSON on stdout stays valid."""
+    monkeypatch.setattr(command, "SCOPES", membership_small.SCOPES)
+    monkeypatch.setattr(command, "MUTANTS", [])
+    monkeypatch.setattr(command, "PROGRESS_SECONDS", 0.005)  # Starting a worker process takes longer than this.
+
+    assert main(["--json"]) == 0
+    printed = capsys.readouterr()
+    assert len(json.loads(printed.out)) == 1
+    assert re.match(r"refjs models: 0 of 1 explorations finished \(0:\d\d\)\n", printed.err)
 
 
 def test_rows_are_told_apart() -> None:

@@ -57,7 +57,7 @@ def test_the_file_of_another_scope_is_begun_anew(tmp_path: Path) -> None:
     other = replace(SCOPE, log_max=2)
 
     assert explored(path, 1_000_000, told, other) == explore(RaftModel(other), states_max=1_000_000)
-    assert told == [f"{path} is of another scope, or of code that has changed: the exploration begins anew"]
+    assert told == [f"{path} was saved for another scope or by different code, so the exploration restarts"]
 
 
 def test_two_explorations_do_not_share_a_file(tmp_path: Path) -> None:

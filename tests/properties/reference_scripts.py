@@ -16,6 +16,8 @@ T = TypeVar("T")
 NAMES: Final = ("c1", "c2")
 SUBJECTS: Final = ("a", "a", "b.x", "b.y", "b.x.z")
 FILTERS: Final = ((), (), (), ("a",), ("b.>",), ("b.*",), ("*.x",), ("a", "b.y"), (">",), ("c",))
+FOCUSES: Final = ("", "", "", "", "full stream", "shared interest", "replay")
+"""Situations that purely random steps seldom reach. A session with a focus starts in that situation."""
 TICK: Final = 250 * MILLISECOND
 """Publishes and expiries happen at multiples of this, so the server's 250 ms of timer slack has no effect."""
 
@@ -33,6 +35,13 @@ class Session:
             config, retention=self.pick("limits", "interest", "workqueue"), first_seq=self.pick(0, 0, 0, 5)
         )
         config = replace(config, storage=self.pick("file", "memory"))
+        self.focus = FOCUSES[seed % len(FOCUSES)]
+        if self.focus == "full stream":
+            limits = self.pick(2, 3), self.pick(-1, 100, 120), self.pick(1, 1, 2)
+            config = replace(config, max_msgs=limits[0], max_bytes=limits[1], max_msgs_per_subject=limits[2])
+            config = replace(config, discard="new", retention="limits")
+        elif self.focus:
+            config = StreamConfig(retention="interest" if self.focus == "shared interest" else "limits")
         self.server = WireJetStream(link, config)
         self.model = JetStream(config, now=link.now())
         self.pulls: list[tuple[PullRequest, PullRequest]] = []
@@ -47,14 +56,36 @@ class Session:
     def run(self, steps: int) -> None:
         """Take random steps. A failure shows the script that leads to the difference."""
         actions = [self.publish, self.add_consumer, self.pull, self.answer, self.advance, self.remove, self.update]
-        opening = self.pick([self.add_consumer], [self.publish, self.advance, self.publish] * 2 + [self.add_consumer])
+        actions.append(self.drain)
         try:
-            for action in opening + self.random.choices(actions, weights=[7, 2, 6, 6, 4, 1.5, 0.7], k=steps):
+            self.start()
+            for action in self.random.choices(actions, weights=[7, 3, 5, 5, 4, 1.5, 0.7, 2], k=steps):
                 action()
                 self.compare()
         except AssertionError as error:
             error.add_note("\n".join(self.script))
             raise
+
+    def start(self) -> None:
+        """Create consumers and messages, in the way that the session's focus requires."""
+        if self.focus == "shared interest":
+            for name in NAMES:
+                self.call("add_consumer", name, ConsumerConfig(ack_policy="explicit", max_deliver=self.pick(2, 2, 3)))
+        elif not self.focus and self.pick(0, 1):
+            self.add_consumer()
+        for _ in range(8 if self.focus == "full stream" else 4):
+            self.publish()
+            self.call("advance", self.pick(0, TICK, SECOND))
+        if self.focus == "shared interest":
+            self.drain()
+        elif self.focus == "replay":
+            self.call("add_consumer", "c1", ConsumerConfig(ack_policy="explicit", replay_policy="original"))
+            self.call("pull", "c1", self.pick(1, 3), expires=0, no_wait=self.pick(0, 1) == 1)
+            self.call("advance", self.pick(TICK, 2 * TICK))
+            self.pull()
+        else:
+            self.add_consumer()
+        self.compare()
 
     def call(self, method: str, *args: object, **kwargs: object) -> None:
         """Call a method on both sides, and compare the replies."""
@@ -170,6 +201,15 @@ class Session:
         delivery = self.rarely(self.pick(*deliveries[-3:]), *deliveries)
         method = self.pick("ack", "ack", "ack", "term", "nak", "nak", "in_progress")
         self.call(method, delivery, *([self.pick(0, 0, TICK, SECOND)] if method == "nak" else []))
+
+    def drain(self) -> None:
+        """Let each consumer either ack or nak all that it receives, so that retention and max_deliver interact."""
+        for name in list(self.model.queues):
+            method = self.pick("ack", "nak")
+            for _ in range(3):
+                self.call("pull", name, 2, expires=0, no_wait=True)
+                for delivery in list(self.pulls[-1][0].messages):
+                    self.call(method, delivery)
 
     def advance(self) -> None:
         self.call("advance", self.rarely(self.pick(TICK, 2 * TICK, SECOND, 2 * SECOND), 30 * SECOND, odds=12))

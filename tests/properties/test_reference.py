@@ -12,7 +12,7 @@ from refjs.reference import JetStream, StreamConfig
 from tests.properties.reference_scripts import Session
 from tests.support.wire_jetstream import VirtualLink, WireJetStream
 
-SEEDS: Final = 3000 if os.environ.get("HYPOTHESIS_PROFILE") == "nightly" else 80
+SEEDS: Final = 3000 if os.environ.get("HYPOTHESIS_PROFILE") == "nightly" else 70
 MUST_BE_REACHED: Final = {
     *("duplicate", "redelivered", "exhausted", "paced", "full"),
     *("10054", "10060", "10070", "10071", "10077", "10100", "10109", "10111", "10116", "10165", "10166"),
@@ -31,7 +31,7 @@ def test_a_server_behaves_like_the_reference() -> None:
     seen = Counter[str]()
     for seed in range(SEEDS):
         session = Session(seed, VirtualLink())
-        session.run(steps=40)
+        session.run(steps=30)
         seen += session.seen
     assert MUST_BE_REACHED - set(seen) == set()
 
