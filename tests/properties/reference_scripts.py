@@ -45,7 +45,7 @@ class Session:
         self.server = WireJetStream(link, config)
         self.model = JetStream(config, now=link.now())
         self.pulls: list[tuple[PullRequest, PullRequest]] = []
-        self.script = [f"js = JetStream({_short(config)})"]
+        self.script = [f"js = JetStream({_short(config)}, now={link.now()})"]
 
     def pick(self, *choices: T) -> T:
         return self.random.choice(choices)
