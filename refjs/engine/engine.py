@@ -28,7 +28,8 @@ from refjs.types.rng import Rng
 from refjs.types.units import SECOND, ConnId, Nanos, Subject
 
 if TYPE_CHECKING:
-    from refjs.stream.incremental import Discarded
+    from refjs.stream.incremental_state import Discarded
+    from refjs.stream.store import SubjectChain
 
 _SELDOM: Final[Nanos] = 10 * SECOND
 _FREED_PER_TURN: Final = 2048
@@ -110,7 +111,7 @@ class Engine:
         self.awake: list[Worker] = []
         """What is to work at the end of the turn."""
         self._listeners: dict[Subject, dict[Worker, None]] = {}
-        self._discarded: list[Discarded] = []
+        self._discarded: list[Discarded[SubjectChain]] = []
         self._freeing = Alarm(self._free)
 
     def time(self) -> Nanos:
@@ -143,7 +144,7 @@ class Engine:
             worker.awake = True
             self.awake.append(worker)
 
-    def free(self, discarded: Discarded) -> None:
+    def free(self, discarded: Discarded[SubjectChain]) -> None:
         """Free what a stream has discarded, and let others have their turns in between."""
         if not self.incremental:
             discarded.clear()

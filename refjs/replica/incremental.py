@@ -14,7 +14,8 @@ from __future__ import annotations
 from typing import final
 
 from refjs.consumer.consumer import Consumer
-from refjs.stream.incremental import Tally
+from refjs.stream.incremental import count_step
+from refjs.stream.incremental_state import Tally
 from refjs.stream.search import count_from, new_tally
 from refjs.stream.store import MessageStore
 from refjs.types.message import StoredMessage
@@ -46,7 +47,7 @@ class LateCounts:
     def step(self, store: MessageStore) -> None:
         """Advance the oldest count by one step.  There must be at least one."""
         consumer = next(iter(self.tallies))
-        if not self.tallies[consumer].step(store):
+        if not count_step(store, self.tallies[consumer]):
             consumer.num_pending += self.tallies.pop(consumer).count
 
     def num_pending(self, store: MessageStore, consumer: Consumer) -> int:

@@ -1,12 +1,11 @@
-"""Incremental work on a message store: scanning or freeing many messages in short steps.
+"""Incremental work on a message store: scanning many messages in short steps.
 
 A server handles one event at a time, so a scan of a million messages would block every client.  Such work is split
 into steps, and other events run between the steps (docs/decisions/0030).  The store can therefore change during the
-work.  It reports each removal to the objects below, so that their results stay exact.
+work.  It reports each removal to the objects in ``stream.incremental_state``, so that the results stay exact.
 
-- ``Tally`` counts the messages that match a consumer's filters.
+- ``count_step`` counts the messages that match a consumer's filters.
 - ``MissingSeqs`` lists the deleted sequences for a stream info.
-- ``Discarded`` frees the memory of purged messages.
 - ``end_of_step`` chooses the range for one step of a large removal.
 
 Nothing here is part of the stream's state, and no rule of JetStream depends on it.  The steps are scheduled by
@@ -16,25 +15,19 @@ Nothing here is part of the stream's state, and no rule of JetStream depends on 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Iterator
+from typing import Final, final
 
+from refjs.stream.incremental_state import Removals, Tally
 from refjs.stream.message_index import ROWS
-from refjs.subject.index import SubjectTree
-from refjs.types.message import StoredMessage
+from refjs.stream.store import MessageStore
 from refjs.types.units import Seq, Subject
-
-if TYPE_CHECKING:
-    from refjs.stream.store import MessageStore, SubjectChain
 
 _TALLIES_MAX: Final = 8
 """A store keeps at most this many tallies.  A tally is left over if its consumer is never created."""
 _COUNTED_PAGES: Final = 8
 """The number of index pages that one step of a tally covers."""
 _MISSING_MAX: Final = 1_000_000
-_FREED_AT_ONCE: Final = 4096
-_SUBJECT_COST: Final = 4
-"""Freeing one subject costs about as much as freeing this many messages."""
 
 
 def end_of_step(store: MessageStore, start: Seq, count: int) -> Seq:
@@ -53,40 +46,19 @@ def end_of_step(store: MessageStore, start: Seq, count: int) -> Seq:
 # -- counting ---------------------------------------------------------------------------------------------------
 
 
-@final
-class Tally:
-    """A count of the messages in ``[seq, end)`` that match ``patterns``.  So far, ``count`` covers ``[seq, next)``."""
-
-    __slots__ = ("count", "end", "next", "numbers", "patterns", "seq", "subjects")
-
-    def __init__(self, patterns: list[Subject], seq: Seq, end: Seq, subjects: dict[Subject, int]) -> None:
-        """Start at zero.  ``subjects`` maps each stored subject that matches to the number of its chain."""
-        self.patterns = patterns
-        self.seq = seq
-        self.next = seq
-        self.end = end
-        self.count = 0
-        self.subjects = subjects
-        self.numbers = set(subjects.values())
-
-    def step(self, store: MessageStore) -> bool:
-        """Count the next few pages, and return whether more remain."""
-        first, pages = store.next_from(self.next), store.pages
-        start = self.end if first is None else min(first.seq, self.end)
-        end = min((start // ROWS + _COUNTED_PAGES) * ROWS, self.end)
-        if pages is not None and start < pages.end:
-            end = min(end, pages.end)
-            self.count += pages.count_between(start, end, self.numbers)
-        else:
-            subjects = [each.subject for each in map(store.cached.get, range(start, end)) if each is not None]
-            self.count += sum(map(self.subjects.__contains__, subjects))
-        self.next = end
-        return end < self.end
-
-    def removed(self, seq: Seq, subject: Subject) -> None:
-        """Subtract a removed message if it was already counted."""
-        if self.seq <= seq < self.next and subject in self.subjects:
-            self.count -= 1
+def count_step(store: MessageStore, tally: Tally) -> bool:
+    """Advance ``tally`` by a few pages, and return whether more remain."""
+    first, pages = store.next_from(tally.next), store.pages
+    start = tally.end if first is None else min(first.seq, tally.end)
+    end = min((start // ROWS + _COUNTED_PAGES) * ROWS, tally.end)
+    if pages is not None and start < pages.end:
+        end = min(end, pages.end)
+        tally.count += pages.count_between(start, end, tally.numbers)
+    else:
+        subjects = [each.subject for each in map(store.cached.get, range(start, end)) if each is not None]
+        tally.count += sum(map(tally.subjects.__contains__, subjects))
+    tally.next = end
+    return end < tally.end
 
 
 def keep_tally(store: MessageStore, tally: Tally) -> None:
@@ -104,27 +76,6 @@ def take_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally 
 
 
 # -- listing deleted sequences ----------------------------------------------------------------------------------
-
-
-@final
-class Removals:
-    """The messages in ``[next, end)`` that were removed after a ``MissingSeqs`` scan began, by page number.
-
-    The scan has already passed everything before ``next``.  The store calls ``finish`` before it drops all messages.
-    """
-
-    __slots__ = ("end", "finish", "next", "pages")
-
-    def __init__(self, start: Seq, end: Seq, finish: Callable[[], None]) -> None:
-        self.next = start
-        self.end = end
-        self.finish = finish
-        self.pages: dict[int, list[Seq]] = {}
-
-    def add(self, seq: Seq) -> None:
-        """Record that the message at ``seq`` was removed."""
-        if self.next <= seq < self.end:
-            self.pages.setdefault(seq // ROWS, []).append(seq)
 
 
 @final
@@ -189,43 +140,3 @@ def stored_in(store: MessageStore, number: int) -> list[Seq]:
     if pages is None or start + ROWS > pages.end:
         found += filter(store.cached.__contains__, range(start, start + ROWS))
     return found
-
-
-# -- freeing memory ---------------------------------------------------------------------------------------------
-
-
-@final
-class Discarded:
-    """Purged messages that still occupy memory.  Freeing a million of them at once would take a tenth of a second."""
-
-    def __init__(self) -> None:
-        self._messages: list[dict[Seq, StoredMessage]] = []
-        self._subjects: list[SubjectTree[SubjectChain]] = []
-
-    def clear(self) -> None:
-        """Free everything at once."""
-        self._messages, self._subjects = [], []
-
-    def is_empty(self) -> bool:
-        """Return whether nothing is left to free."""
-        return not self._messages and not self._subjects
-
-    def add(self, messages: dict[Seq, StoredMessage], subjects: SubjectTree[SubjectChain]) -> None:
-        """Take the last reference to each collection.  A small collection is freed immediately."""
-        if len(messages) > _FREED_AT_ONCE:
-            self._messages.append(messages)
-        if len(subjects) * _SUBJECT_COST > _FREED_AT_ONCE:
-            self._subjects.append(subjects)
-
-    def free(self, count: int) -> None:
-        """Free about ``count`` messages, or subjects of the same cost.  An emptied dict takes a step of its own."""
-        if self._messages and self._messages[-1]:
-            messages = self._messages[-1]
-            for _ in range(min(count, len(messages))):
-                messages.popitem()
-        elif self._messages:
-            self._messages.pop()
-        elif self._subjects:
-            self._subjects[-1].take_apart(max(count // _SUBJECT_COST, 1))
-            if not self._subjects[-1]:
-                self._subjects.pop()

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from refjs.stream.incremental import Tally, keep_tally, take_tally
+from refjs.stream.incremental import keep_tally, take_tally
+from refjs.stream.incremental_state import Tally
 from refjs.stream.store import MessageStore, SubjectChain
 from refjs.subject.grammar import ANY_REST, has_wildcards, is_concrete, matches
 from refjs.types.message import StoredMessage

@@ -19,7 +19,7 @@ from typing import Final, final
 
 from refjs.storage.body_store import BodyStore, LostBodyError
 from refjs.stream.gaps import LONG_GAP, SequenceGaps
-from refjs.stream.incremental import Discarded, Removals, Tally
+from refjs.stream.incremental_state import Discarded, Removals, Tally
 from refjs.stream.message_index import ROWS, IndexRow, MessageIndex
 from refjs.subject.index import SubjectTree
 from refjs.types.config import StorageKind
@@ -106,7 +106,7 @@ class MessageStore(Home):
         """The first sequence of each index page that could not be read when the index was loaded."""
 
         # Incremental work: see ``stream.incremental``.
-        self.discarded = Discarded()
+        self.discarded: Discarded[SubjectChain] = Discarded()
         self.tallies: list[Tally] = []
         """The counts that are in progress, or finished but not yet used."""
         self.removals: list[Removals] = []

@@ -32,6 +32,7 @@ CENTRAL: Final = (
     "refjs.stream.compaction",
     "refjs.stream.gaps",
     "refjs.stream.incremental",
+    "refjs.stream.incremental_state",
     "refjs.stream.encoded_ids",
     "refjs.stream.duplicate_window",
     "refjs.stream.expiry",

@@ -36,7 +36,8 @@ from refjs.replica.outcomes import GroupOutcome
 from refjs.replica.retention import becomes_interest, unneeded
 from refjs.replica.start_position import start_seq
 from refjs.stream.entries import Purge, PurgeRange, Removed, TrimPerSubject, TrimRange
-from refjs.stream.incremental import Tally, end_of_step
+from refjs.stream.incremental import count_step, end_of_step
+from refjs.stream.incremental_state import Tally
 from refjs.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
 from refjs.stream.search import begin_tally, is_much_to_count
 from refjs.stream.store import MessageStore, size_of
@@ -319,7 +320,7 @@ class _CountAhead:
         """Count the next few pages, unless this server no longer leads the stream."""
         if not self._stream.leading:
             return
-        if self._tally.step(self._stream.replica.stream.store):
+        if count_step(self._stream.replica.stream.store, self._tally):
             self._stream.engine.timers.set(self._alarm, now + 1)
         else:
             self._finish()

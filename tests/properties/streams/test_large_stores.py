@@ -219,7 +219,7 @@ def test_what_is_counted_ahead_is_what_is_there_in_the_end(seed: int, kind: Stor
     tally = begin_tally(run.store, patterns, seq)
     changes = [run.append, run.append, run.remove, run.settle, run.skip]
     for _ in range(run.rng.randint(0, 6)):
-        tally.step(run.store)
+        incremental.count_step(run.store, tally)
         run.rng.choice([*changes, run.clear] if seed % 4 == 3 else changes)()
     wanted = [
         each for each, kept in run.held.items() if each >= seq and any(matches(p, kept.subject) for p in patterns)

@@ -36,7 +36,7 @@ def test_a_mutant_changes_what_runs_and_nothing_else() -> None:
 
 def test_every_mutant_is_distinct() -> None:
     """Names, identities and sources are unique, and each source compiles with unchanged line numbers."""
-    mutants, source = mutants_of("refjs.stream.duplicate_window"), source_of("refjs.stream.duplicate_window")
+    mutants, source = mutants_of("refjs.stream.expiry"), source_of("refjs.stream.expiry")
     texts = {source.edited([mutant.edit]) for mutant in mutants if mutant.edit}
 
     assert len({each.name for each in mutants}) == len({each.identity for each in mutants}) == len(texts) > 50

@@ -16,7 +16,7 @@ from refjs.replica.stream_log import StreamLog
 from refjs.storage.body_store import SEGMENT_SHIFT
 from refjs.storage.memory import MemoryDisk
 from refjs.stream.entries import Publish, TrimRange
-from refjs.stream.incremental import Discarded
+from refjs.stream.incremental_state import Discarded
 from refjs.stream.store import MessageStore, SubjectChain
 from refjs.subject.index import SubjectTree
 from refjs.testing.virtual import VirtualClient, VirtualServer
@@ -89,7 +89,7 @@ def test_a_subject_is_more_to_free_than_a_message() -> None:
     store = MessageStore(StorageKind.MEMORY)
     messages = {number: store.append(b"s.%d" % number, 0, b"", 0) for number in range(9000)}
     subjects: SubjectTree[SubjectChain] = store.subjects
-    discarded = Discarded()
+    discarded: Discarded[SubjectChain] = Discarded()
     discarded.add(messages, subjects)
     while messages:
         discarded.free(2000)
