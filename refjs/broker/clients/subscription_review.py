@@ -66,7 +66,7 @@ class SubscriptionReviews:
 
     def go_on(self) -> None:
         """Look at a part of what waits, and leave the rest for later; at all of it where nothing is done in parts."""
-        left = _PART if self._engine.options.in_parts else _ALL
+        left = _PART if self._engine.incremental else _ALL
         while self.waiting and left > 0:
             left -= self._look(next(iter(self.waiting)), left) + _CONNECTION
         if self.waiting:

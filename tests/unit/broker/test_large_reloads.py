@@ -61,7 +61,7 @@ def _reload(server: VirtualServer, tenants: list[AccountConfig], hub: AccountCon
 def _serve(tenants: list[AccountConfig]) -> tuple[VirtualServer, list[VirtualClient]]:
     """Return a server that works in parts, and a client with ten subscriptions for each tenant."""
     security = SecurityConfig(accounts=(_HUB, *tenants))
-    server = VirtualServer(BrokerOptions(security=security, jetstream=False, in_parts=True))
+    server = VirtualServer(BrokerOptions(security=security, jetstream=False, incremental=True))
     return server, [enter(server, tenant.users[0].name, *_SUBS) for tenant in tenants]
 
 
