@@ -217,10 +217,10 @@ class _Punctual(Performer):
         return self.player.act(now) if now >= self.player.due() else b""
 
 
-def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording) -> Finding | None:
+def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording, *, jitter: bool) -> Finding | None:
     """Compare the ``recording`` of a stretched ``trace`` with refjs.  The finding holds the original trace."""
     factor = target.factors[speed]
-    finding = find(stretched(trace, factor), recording, factor, target.profile, jitter=speed != FAST)
+    finding = find(stretched(trace, factor), recording, factor, target.profile, jitter=jitter and speed != FAST)
     return finding and finding._replace(trace=trace)
 
 
@@ -237,8 +237,10 @@ class InTime(_Concurrent):
         factor = self._target.factors[speed]
 
         def evaluate(recording: Recording) -> Finding | None:
-            finding = _find_timed(self._target, trace, speed, recording)
-            return finding and finding._replace(inconclusive=recording.late > factor * _LATENESS)
+            late = recording.late > factor * _LATENESS
+            # Jitter cannot explain a late run, and the extra replays would make the other traces late too.
+            finding = _find_timed(self._target, trace, speed, recording, jitter=not late)
+            return finding and finding._replace(inconclusive=late)
 
         return _Punctual(stretched(trace, factor)), evaluate
 
@@ -270,7 +272,7 @@ class Interrupted(Comparison):
             recordings = play(link, slower, list(batch), _clock_offset(), target.restart, checks=True)
         finally:
             link.close_all()
-        return {each.prefix: _find_timed(target, batch[each.prefix], speed, each) for each in recordings}
+        return {each.prefix: _find_timed(target, batch[each.prefix], speed, each, jitter=True) for each in recordings}
 
     def close(self) -> None:
         self._next.clear()

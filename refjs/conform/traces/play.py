@@ -490,7 +490,7 @@ def await_pongs(link: Link, players: Mapping[str, Player], patience: Nanos) -> N
     until = link.now() + patience
     while any(player.pending_answers for player in players.values()):
         if link.now() >= until:
-            raise TargetError("The server does not answer PING.")
+            raise TargetError("The target does not answer.")
         hear(link, players, until)
 
 

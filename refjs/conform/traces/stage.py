@@ -89,7 +89,7 @@ class Stage:
         if not part.begun and not player.finished:
             if player.pending_answers:
                 if now > part.since + _PATIENCE:
-                    raise TargetError("The server does not answer PING.")
+                    raise TargetError("The target does not answer.")
                 return False
             part.begun = True
             player.begin(now, self.ahead)
