@@ -37,7 +37,7 @@ _RUN_SECONDS_MAX: Final = 60.0
 class Exploration(Target):
     """Apply all mutants at once and explore, as `refjs sim explore` does."""
 
-    sources = ()
+    sources: Sequence[str] = ()
 
     def add_options(self, parser: ArgumentParser) -> None:
         parser.add_argument("--minutes", type=float, default=10, metavar="N", help="on each core (default 10)")

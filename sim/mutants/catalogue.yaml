@@ -4,7 +4,7 @@
   alias: vote told before it is durable
   story: A voter that loses power votes again in the same term.
   switch: vote_before_sync
-  killed_by: [R6]
+  killed_by: [R6, R13]
   scenario: raft_group
   trigger: dark_elections
   contested: true
@@ -33,7 +33,7 @@
 - name: entries acknowledged before they are durable
   story: 'nats-server does this unless `sync_interval: always` is set (nats-server #7564, #7567).'
   switch: ack_before_sync
-  killed_by: [R8]
+  killed_by: [R8, R13]
   scenario: raft_group
 
 - name: two votes in a term
@@ -102,7 +102,7 @@
     from dataclasses import replace
     if reply.pre and reply.granted and state.role is Role.CANDIDATE:
         reply = replace(reply, pre=False, term=state.term)
-  killed_by: [P1, P2, P3, R1, R3, R5, R8, R10, R11]
+  killed_by: [R1]
   scenario: raft_group
   contested: true
   prevotes: true
@@ -183,7 +183,7 @@
     following = message.prev_index + len(message.entries) + 1
     if message.entries and state.commit < following <= state.memory_log.last_index:
         state.cut_from(following)
-  killed_by: [R8]
+  killed_by: [R8, R13]
   scenario: raft_group
 
 - name: sent counts as stored
@@ -203,7 +203,7 @@
     from refjs.raft.messages import AppendAccepted
     if isinstance(message, AppendAccepted):
         after = 0
-  killed_by: [R8]
+  killed_by: [R8, R13]
   scenario: raft_group
 
 - name: learners count
@@ -274,7 +274,7 @@
   insert: |
     if message.term == state.term and state.role is not Role.LEADER and message.snapshot.index < state.commit:
         state.commit = 0
-  killed_by: [P2, P4, R7, R10, R11]
+  killed_by: [core]
   scenario: raft_group
   trigger: late_snapshots
   contested: true
@@ -405,7 +405,7 @@
   function: MessageStore.clear
   sound: max(self.last_seq, next_seq - 1)
   faulty: '0'
-  killed_by: [P1, P2, P3, P9, C3, C4, C8, R12]
+  killed_by: [P1, P2, P3, P9, C3, C4, C8, C13, R12]
   scenario: keeping
 
 - name: a mirror resumes one message too late
@@ -526,7 +526,7 @@
   insert: |
     if self.deliveries.get(seq, 1) > 1:
         return
-  killed_by: [C6]
+  killed_by: [C6, R10]
   scenario: leader_crash
   clients:
   - {do: add_stream, at_ms: 0}
@@ -555,7 +555,7 @@
         self.pending.settle(seq)
         self.deliveries.pop(seq, None)
     return
-  killed_by: [C3, C4]
+  killed_by: [R10]
   scenario: leader_crash
   clients:
   - {do: add_stream, at_ms: 0}
@@ -591,7 +591,7 @@
     if seq % 20 == 0 and self.num_pending:
         self.next_seq += 1
         self.num_pending -= 1
-  killed_by: [C1, C3, C4]
+  killed_by: [C1, C3, C4, R10]
   scenario: leader_crash
 
 - name: a snapshot leaves out the consumers
@@ -601,7 +601,7 @@
   insert: |
     writer.u64(0)
     return self.positions.write(writer)
-  killed_by: [C4, M1]
+  killed_by: [C4, R10, M1, L3]
   scenario: leader_crash
 
 - name: a work queue removes on delivery
@@ -614,7 +614,7 @@
     if self.stream.config.retention.value == "workqueue":
         for delivery in applied.deliveries:
             self.stream.remove(delivery.seq)
-  killed_by: [C4, W1]
+  killed_by: [R10]
   scenario: keeping
 
 - name: one ack is enough for all
@@ -647,7 +647,7 @@
   module: refjs.stream.stream
   function: Stream._enforce_stream_limits
   insert: return
-  killed_by: [P8]
+  killed_by: [core]
   scenario: keeping
 
 - name: a message is given up too early
@@ -694,7 +694,7 @@
   module: refjs.stream.stream
   function: Stream._enforce_subject_limits
   insert: return
-  killed_by: [P8]
+  killed_by: [core]
   scenario: keeping
   clients:
   - {do: add_stream, at_ms: 0}
@@ -774,7 +774,7 @@
   function: Consumer.removed
   sound: 'if seq in self.first:'
   insert: self.num_pending += seq in self.first or (seq >= self.next_seq and self.wants(message.subject))
-  killed_by: [C10]
+  killed_by: [core]
   scenario: daily_work
 
 - name: a nak's delay is ignored
@@ -784,7 +784,7 @@
   function: Consumer._put_off
   sound: entry.delay > 0
   faulty: 'False'
-  killed_by: [C11]
+  killed_by: [C11, R10]
   scenario: daily_work
 
 - name: in-progress acks are ignored
@@ -793,7 +793,7 @@
   module: refjs.consumer.consumer
   function: Consumer._extend
   insert: return
-  killed_by: [C11]
+  killed_by: [C11, R10]
   scenario: daily_work
 
 - name: a read misses an existing key
@@ -840,14 +840,14 @@
   module: refjs.replica.replica
   function: Replica._delete_consumer
   insert: return ConsumerGone(found=name in self.consumers)
-  killed_by: [M6]
+  killed_by: [core]
 
 - name: a request is answered twice
   story: Every API response is sent twice.
   module: refjs.jetstream.api.request
   function: ApiRequest.answer
   insert: self._send(text, block)
-  killed_by: [M7]
+  killed_by: [M5, M7]
 
 - name: an expired ack wait restarts
   alias: an ack wait begins anew when it is over

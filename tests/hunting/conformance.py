@@ -45,7 +45,7 @@ _VECTORS_SECONDS_MAX: Final = 600.0
 class Conformance(Target):
     """Compare each mutant with the unmutated build on the conformance traces.  The default is the 100 broken rules."""
 
-    sources = (str(FILE),)
+    sources: Sequence[str] = (str(FILE),)
 
     def add_options(self, parser: ArgumentParser) -> None:
         add = parser.add_argument

@@ -79,7 +79,7 @@ _OPTIONS: Final = ("-q", "-s", "--assert=plain", "-p", "no:cacheprovider", "-p",
 class Tests(Target):
     """Run the tests that cover each mutant.  By default, mutants are generated from the central modules."""
 
-    sources = CENTRAL
+    sources: Sequence[str] = CENTRAL
 
     def add_options(self, parser: ArgumentParser) -> None:
         parser.add_argument("--near", action="store_true", help="run only the tests of the mutant's own package")
