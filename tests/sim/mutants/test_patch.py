@@ -69,7 +69,9 @@ def test_the_catalogues_are_complete() -> None:
     assert len({patch.name for patch in PATCHES}) == len(PATCHES) >= 182
     assert [patch.name for patch in BROKEN] == [f"rule {number}" for number in range(len(BROKEN))]
     assert len({(patch.module, patch.function, patch.sound, patch.faulty) for patch in BROKEN}) == len(BROKEN)
-    assert all(scenario_of(patch) and patch.killed_by for patch in read_patches(CATALOGUE))
+    for patch in read_patches(CATALOGUE):
+        assert scenario_of(patch).setup.servers == patch.servers
+        assert patch.killed_by
 
 
 @pytest.mark.parametrize(
