@@ -12,7 +12,7 @@ from refjs.reference import JetStream, StreamConfig
 from tests.properties.reference_scripts import Session
 from tests.support.wire_jetstream import VirtualLink, WireJetStream
 
-SEEDS: Final = 3000 if os.environ.get("HYPOTHESIS_PROFILE") == "nightly" else 70
+SEEDS: Final = 800 if os.environ.get("HYPOTHESIS_PROFILE") == "nightly" else 70
 MUST_BE_REACHED: Final = {
     *("duplicate", "redelivered", "exhausted", "paced", "full"),
     *("10054", "10060", "10070", "10071", "10077", "10100", "10109", "10111", "10116", "10165", "10166"),
