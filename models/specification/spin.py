@@ -137,7 +137,7 @@ def why_refused(servers: int, transitions: Sequence[str]) -> str:
     with TemporaryDirectory() as folder:
         sizes = {"SERVERS": servers, "TERMS": terms + 1, "ENTRIES": most + 1, "INDEX": "short"}
         _write(Path(folder) / "history.pml", sizes, SOURCES / "replay.pml", _processes(parts))
-        written = (Path(folder) / "history.pml").read_text().splitlines()
+        written = (Path(folder) / "history.pml").read_text(encoding="utf-8").splitlines()
         said = _run(folder, "spin", "-T", "history.pml")
     if "admitted" in said:
         return ""
@@ -165,7 +165,7 @@ def _processes(parts: Sequence[Sequence[str]]) -> Iterable[str]:
 
 def _write(path: Path, defines: Mapping[str, object], source: Path, rest: Iterable[str]) -> None:
     lines = [f"#define {name} {value}" for name, value in defines.items()]
-    path.write_text("\n".join([*lines, f'#include "{source}"', *rest, ""]))
+    path.write_text("\n".join([*lines, f'#include "{source}"', *rest, ""]), encoding="utf-8")
 
 
 def _view(line: str) -> tuple[tuple[int, ...], ...]:

@@ -25,7 +25,7 @@ def run(module: ModuleType, words: list[str]) -> int:
         names = ("refjs", parsed.command, getattr(parsed, f"{parsed.command}_command", ""))
         command = " ".join([name for name in names if name])
         sys.stderr.write(
-            f"{command}: unrecognized arguments: {' '.join(unknown)}; {command} --help lists what there is\n"
+            f"{command}: unrecognized arguments: {' '.join(unknown)}; run {command} --help to list the options\n"
         )
         return WRONG_USAGE
     return int(module.run(parsed))

@@ -177,7 +177,7 @@ def _check_writable(path: Path | None) -> None:
     if path is None:
         return
     try:
-        path.open("a").close()
+        path.open("ab").close()
     except OSError as error:
         raise UsageError(f"{path}: cannot be written: {error.strerror}.") from error
 

@@ -66,4 +66,4 @@ def page(rows: list[str]) -> str:
 
 
 if __name__ == "__main__":
-    PAGE.write_text(page([row(show(finding)) for finding in FINDINGS]))
+    PAGE.write_text(page([row(show(finding)) for finding in FINDINGS]), encoding="utf-8")

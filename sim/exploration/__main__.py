@@ -41,7 +41,7 @@ def main() -> int:
     chosen = minimize(corpus.entries)
     write_seed_corpus(chosen)
     missed = [site for site in sites() if not corpus.hits[site.name]]
-    (args.out / "missed.txt").write_text("".join(f"{site.name}: {site.before}\n" for site in missed))
+    (args.out / "missed.txt").write_text("".join(f"{site.name}: {site.before}\n" for site in missed), encoding="utf-8")
     covered = f"{len(sites()) - len(missed):,} of {len(sites()):,} mutation sites"
     print(f"{len(chosen)} plans cover {covered}; the uncovered sites are listed in {args.out / 'missed.txt'}")
     return int(violations > 0)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from fcntl import LOCK_EX, LOCK_NB, flock
 from pathlib import Path
 from typing import Final, final
 
@@ -56,6 +55,8 @@ class Corpus:
         folder.mkdir(parents=True, exist_ok=True)
         path = folder / FILE
         self._file = path.open("ab")
+        from fcntl import LOCK_EX, LOCK_NB, flock  # noqa: PLC0415 - Windows has none
+
         try:
             flock(self._file, LOCK_EX | LOCK_NB)
         except BlockingIOError:

@@ -72,7 +72,7 @@ class Probes:
 def _probed(module: str, sites: _Sites) -> CodeType:
     """Return a module's code with a probe for each of its mutants."""
     path = path_of(module)
-    tree = ast.parse(path.read_text())
+    tree = ast.parse(path.read_text(encoding="utf-8"))
     _Prober(sites).generic_visit(tree)
     return compile(ast.fix_missing_locations(tree), path, "exec", dont_inherit=True)
 

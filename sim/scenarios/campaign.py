@@ -18,6 +18,7 @@ from multiprocessing import get_context
 from threading import current_thread, main_thread
 from typing import Final
 
+from refjs.lazy_names import missing_extra
 from sim.analysis.waits import waits
 from sim.bad_input import BadInputError
 from sim.scenarios.registry import scenario_named
@@ -75,9 +76,7 @@ def campaign(
         try:
             cluster = import_module("sim.scenarios.dask_cluster")
         except ModuleNotFoundError as error:
-            raise NoClusterError(
-                "a Dask cluster requires the [campaign] extra: pip install 'refjs[campaign]'"
-            ) from error
+            raise NoClusterError(missing_extra("a Dask cluster", "campaign")) from error
         try:
             yield from cluster.on_cluster(partial(play, name, profile=profile), seeds, scheduler)
         except ConnectionError as error:

@@ -6,7 +6,6 @@ cannot be appended to: until the end its rows stand as JSON lines in a file besi
 
 from __future__ import annotations
 
-from fcntl import LOCK_EX, LOCK_NB, flock
 from functools import cache
 from hashlib import sha256
 from importlib import import_module
@@ -19,6 +18,7 @@ import msgspec
 
 import refjs
 import sim
+from refjs.lazy_names import missing_extra
 from refjs.types.units import Nanos
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
@@ -132,6 +132,8 @@ class Results:
     def __enter__(self) -> Results:
         """Open the file for this campaign alone; raise ``BadResultsError`` where another one writes to it."""
         self._file = self._journal.open("ab")
+        from fcntl import LOCK_EX, LOCK_NB, flock  # noqa: PLC0415 - Windows has none
+
         try:
             flock(self._file, LOCK_EX | LOCK_NB)
         except BlockingIOError:
@@ -175,5 +177,5 @@ def _parquet() -> ModuleType:
     try:
         module = import_module("sim.scenarios.parquet")
     except ModuleNotFoundError as error:
-        raise BadResultsError("Parquet requires the [campaign] extra: pip install 'refjs[campaign]'") from error
+        raise BadResultsError(missing_extra("Parquet", "campaign")) from error
     return module

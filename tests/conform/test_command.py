@@ -138,7 +138,7 @@ def test_wrong_usage_ends_with_two(arguments: list[str], capsys: pytest.CaptureF
 def test_an_unknown_option_is_told_with_its_command(capsys: pytest.CaptureFixture[str]) -> None:
     """An option that a command does not have is named beside that command, not beside ``refjs`` alone."""
     assert main(["conform", "run", "in-process", "--verctor", "x"]) == WRONG_USAGE
-    told = "refjs conform run: unrecognized arguments: --verctor x; refjs conform run --help lists what there is\n"
+    told = "refjs conform run: unrecognized arguments: --verctor x; run refjs conform run --help to list the options\n"
     assert capsys.readouterr().err == told
 
 

@@ -97,7 +97,8 @@ def python(folder: Path, *words: str, given: str = "") -> subprocess.CompletedPr
         ("--version", "behaves as nats-server"),
         ("--help", "Only on Linux, macOS and WSL: serve, install-nats-server, models, demo, bench."),
         ("oracle", '"next'),
-        ("conform run in-process --requirement STR-DUP-001", "passed"),
+        ("sim run raft_group --save-plan plan.yaml", "ok"),
+        ("conform run in-process --requirement STR-DUP-001 --html r.html --json r.json", "passed"),
     ],
 )
 def test_commands_that_work(tmp_path: Path, command: str, expected: str) -> None:

@@ -192,7 +192,7 @@ def check_command(environment: Environment, name: str, extra: str) -> None:
         environment.succeed("refjs", *EXAMPLES[name])
         return
     needed = COMMANDS[name].extra
-    reason = f"needs the [{needed}] extra: pip install 'refjs[{needed}]' (there is no module "
+    reason = f'needs the [{needed}] extra: run pip install ".[{needed}]" in a clone of the repository (the module '
     if name == "bench":
         reason = "is not part of this installation: run make bench in a clone of the repository"
     refused = environment.run("refjs", *EXAMPLES[name])

@@ -247,7 +247,10 @@ def test_parquet_that_cannot_be_written_is_refused_before_the_first_run(
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     assert main(["sim", "campaign", "raft_group", "--seeds", "1", "--out", str(tmp_path / "runs.parquet")]) == 2
     said = capsys.readouterr()
-    assert said.err == "refjs sim: Parquet requires the [campaign] extra: pip install 'refjs[campaign]'\n"
+    assert (
+        said.err
+        == 'refjs sim: Parquet needs the [campaign] extra: run pip install ".[campaign]" in a clone of the repository\n'
+    )
     assert list(tmp_path.iterdir()) == []
 
 

@@ -161,7 +161,7 @@ def _report(
         summary["differences"] = [
             {"trace": msgspec.to_builtins(each.trace), **each.mismatch._asdict()} for each in found
         ]
-        args.json.write_text(json.dumps(secrets.redact_json(summary), indent=2) + "\n")
+        args.json.write_text(json.dumps(secrets.redact_json(summary), indent=2) + "\n", encoding="utf-8")
 
 
 def describe(finding: Finding) -> str:
