@@ -24,13 +24,7 @@ HEADLINES: Final = (
     Headline("core publish to subscribe, msg/s", "benchmarks.md", "core publish to subscribe", _SERVER),
     Headline("JetStream publish to a stream on disk, msg/s", "benchmarks.md", "... to a stream on disk", _SERVER),
     Headline("pull and acknowledge in batches, msg/s", "benchmarks.md", "pull in batches, each acknowledged", _SERVER),
-    Headline("start until a client is greeted, ms", "benchmarks.md", "start until a client has INFO", _SERVER),
-    Headline(
-        "leader of a stream killed until the next acknowledged publish",
-        "clusters.md",
-        "SIGKILL of a stream's leader until the next acknowledged publish, median of 20",
-        ("refjs", "refjs, core compiled", "nats-server"),
-    ),
+    Headline("start until a client receives INFO, ms", "benchmarks.md", "start until a client has INFO", _SERVER),
     Headline(
         "simulated clusters, two minutes of chaos each, runs/s",
         "benchmarks.md",

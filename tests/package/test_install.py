@@ -1,30 +1,34 @@
-"""What ``pip install refjs`` does to an environment, bare and with each extra alone (``make package-check``).
+"""Installing refjs into new environments, bare and with each extra alone (``make package-check``).
 
-The wheel is built from the files of this clone, by way of a source distribution.  Each new environment also has pytest
-and mypy, which see refjs wherever it is installed.  A subcommand runs where its extra is, and elsewhere says in one
-sentence what to install.
+The wheel is built from this clone, through a source distribution.  Everything runs as on a bare machine
+(``tests.tools.newcomer``), except that building the wheel has gcc and installing from a URL has Git.  A subcommand must
+work if its extra is installed.  Otherwise it must say in one sentence what to install.
 
-Environments are made one after the other in the same place, so that Python and mypy find what they compiled for the
-last one: most packages are the same.
+Each environment replaces the previous one in the same folder, so that Python and mypy can reuse their caches.
 """
 
 from __future__ import annotations
 
 import ast
+import atexit
 import json
 import os
 import shutil
 import subprocess
 import sys
+import tempfile
 import tomllib
 import zipfile
 from collections.abc import Iterable, Iterator
+from functools import cache
 from pathlib import Path
 from typing import Final, final
 
 import pytest
 
 from refjs.cli.main import COMMANDS
+from refjs.testing.peer import ServerProcess
+from tests.tools import newcomer
 
 pytestmark = pytest.mark.slow
 
@@ -82,9 +86,13 @@ class Environment:
         """Install from the package index, in the versions that ``constraints.txt`` names."""
         uv("pip", "install", "--python", str(self._home), "-c", str(ROOT / "constraints.txt"), *requirements)
 
+    def path_of(self, program: str) -> str:
+        """Return the path of an installed program."""
+        return str(self._home / "bin" / program)
+
     def run(self, program: str, *words: str, **wanted: str) -> subprocess.CompletedProcess[str]:
         """Run an installed program in the project's folder, with the environment variables that are ``wanted``."""
-        command = [str(self._home / "bin" / program), *words]
+        command = [self.path_of(program), *words]
         kept = {"PYTHONPYCACHEPREFIX": str(self._compiled / "python"), "MYPY_CACHE_DIR": str(self._compiled / "mypy")}
         return subprocess.run(
             command,
@@ -113,10 +121,47 @@ def contents(names: Iterable[str]) -> set[str]:
     return {name for name in names if name.startswith(("refjs/", "sim/")) and "__pycache__" not in name}
 
 
-def outside() -> dict[str, str]:
-    """Return our environment without what leads back to this clone."""
-    ours = ("PYTHONPATH", "VIRTUAL_ENV", "PYTEST_ADDOPTS")
-    return {name: value for name, value in os.environ.items() if name not in ours}
+@cache
+def _machines() -> tempfile.TemporaryDirectory[str]:
+    """Return the folder for the bare machines of this test run."""
+    folder = tempfile.TemporaryDirectory(prefix="refjs-package-")
+    atexit.register(folder.cleanup)
+    return folder
+
+
+@cache
+def outside(*programs: str) -> dict[str, str]:
+    """Return the environment of a bare machine that also has ``programs``.  Its home directory starts empty."""
+    return newcomer.environment(Path(tempfile.mkdtemp(dir=_machines().name)), *programs)
+
+
+@final
+class InstalledServer(ServerProcess):
+    """``refjs serve`` from an installed package."""
+
+    def __init__(self, environment: Environment) -> None:
+        super().__init__()
+        self._program = environment.path_of("refjs")
+
+    def program(self) -> list[str]:
+        return [self._program, "serve"]
+
+    def environment(self) -> dict[str, str]:
+        return outside()
+
+
+def check_the_three_commands(environment: Environment) -> None:
+    """Run a simulation, start a server and check that server with the oracle, all outside the checkout."""
+    assert "verdict: ok" in environment.succeed("refjs", "sim", "run", "leader_crash")
+    with InstalledServer(environment) as server:
+        said = environment.succeed("refjs", "conform", "run", server.url, "--requirement", "STR-DUP-001", "--json", "-")
+    assert '"passed"' in said
+
+
+def files_of(wheel: Path) -> set[str]:
+    """Return the modules and data in ``wheel``, without the files that depend on whether the core is compiled."""
+    with zipfile.ZipFile(wheel) as archive:
+        return {name for name in contents(archive.namelist()) if not name.endswith((".so", "/interpreted.txt"))}
 
 
 def uv(*words: str, **wanted: str) -> None:
@@ -150,7 +195,8 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def wheel(repository: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The wheel with the compiled core, built from the source distribution."""
     folder = tmp_path_factory.mktemp("dist")
-    uv("build", "--out-dir", str(folder), str(repository), REFJS_CORE="compiled")
+    toolchain = outside("gcc", "as", "ld")["PATH"]
+    uv("build", "--out-dir", str(folder), str(repository), REFJS_CORE="compiled", CC="gcc", PATH=toolchain)
     (built,) = folder.glob("*.whl")
     return built
 
@@ -238,6 +284,8 @@ def test_an_environment(extra: str, wheel: Path, place: Path) -> None:
         check_command(environment, name, extra)
     if extra == "sim":  # scripts are loaded only when one is played
         environment.succeed("refjs", "sim", "explore", "--scenario", "scripts", "--runs", "2", "--jobs", "1")
+    if extra == "demo":
+        check_the_three_commands(environment)
     if extra == "campaign":
         environment.succeed("refjs", "sim", "campaign", "raft_group", "--seeds", "1", "--out", "runs.parquet")
         refused = environment.run("refjs", "sim", "campaign", "raft_group", "--scheduler", "nonsense")
@@ -248,16 +296,31 @@ def test_an_environment(extra: str, wheel: Path, place: Path) -> None:
 
 
 def test_a_git_url_without_a_compiler(repository: Path, wheel: Path, place: Path) -> None:
-    """From the URL of a repository pip installs the same modules, with the extra that is named, and says what lacks."""
+    """From a Git URL pip installs the same modules.  They work, and ``--version`` says why they are not compiled."""
     environment = Environment(place)
-    constraints = str(ROOT / "constraints.txt")
-    requirement = f"refjs[conform] @ git+{repository.as_uri()}"
-    environment.succeed("pip", "install", "-q", "-c", constraints, requirement, CC="no-compiler")
-    with zipfile.ZipFile(wheel) as archive:
-        modules = {name for name in contents(archive.namelist()) if not name.endswith(".so")}
-    assert environment.files() == modules | {"refjs/interpreted.txt"}
-    environment.succeed("refjs", *EXAMPLES["conform"])
-    told = environment.succeed("refjs", "--version").splitlines()
-    assert told[1] == (
-        "core interpreted: there was no C compiler (no-compiler) when refjs was installed (on Debian: apt install gcc)"
+    requirement = f"refjs[server,sim] @ git+{repository.as_uri()}"
+    install = ("install", "-q", "--no-compile", "-c", str(ROOT / "constraints.txt"), requirement)
+    environment.succeed("pip", *install, CC="gcc", PATH=outside("git")["PATH"])
+
+    assert environment.files() == files_of(wheel) | {"refjs/interpreted.txt"}
+    check_the_three_commands(environment)
+    assert environment.succeed("refjs", "--version").splitlines()[1] == (
+        "core interpreted: there was no C compiler (gcc) when refjs was installed (on Debian: apt install gcc)"
     )
+
+
+def test_a_clone_without_symbolic_links(repository: Path, wheel: Path, place: Path, tmp_path: Path) -> None:
+    """A clone made with ``core.symlinks=false`` gives a complete wheel, source distribution and editable install."""
+    clone = tmp_path / "clone"
+    subprocess.run(["git", "clone", "--quiet", "-c", "core.symlinks=false", repository, clone], check=True)
+    assert (clone / "refjs" / "models").is_file()
+
+    uv("build", "--wheel", "--out-dir", str(tmp_path / "direct"), str(clone))
+    uv("build", "--out-dir", str(tmp_path / "through-sdist"), str(clone))
+    assert [files_of(built) for built in tmp_path.glob("*/*.whl")] == 2 * [files_of(wheel)]
+
+    environment = Environment(place)
+    environment.install("--editable", f"{clone}[sim]")
+    environment.succeed("refjs", "sim", "list")
+    environment.succeed("refjs", *EXAMPLES["models"])
+    environment.succeed("refjs", *EXAMPLES["conform"])

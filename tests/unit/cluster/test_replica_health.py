@@ -66,12 +66,12 @@ def bring_the_state(group: Group) -> None:
 
 
 HAPPENINGS: Final[dict[str, Callable[[Group], object]]] = {
-    "the leader has filled the log again": fill_the_log,
-    "no other server keeps the stream: it goes on with what is left": go_on_alone,
+    "the leader has replaced the missing entries": fill_the_log,
+    "no other replica exists, so the stream continues with the remaining data": go_on_alone,
     "a message is lost": lambda group: group.lose(ReplicaHealth.INCOMPLETE),
-    "the index of the messages is lost": lambda group: group.lose(ReplicaHealth.BROKEN),
-    "the whole state has come from the leader": bring_the_state,
-    "the disk refuses a write": lambda group: group.raft.halt(DiskError("no space left")),
+    "the message index is lost": lambda group: group.lose(ReplicaHealth.BROKEN),
+    "a snapshot arrives from the leader": bring_the_state,
+    "a disk write fails": lambda group: group.raft.halt(DiskError("no space left")),
 }
 
 
@@ -80,7 +80,7 @@ HAPPENINGS: Final[dict[str, Callable[[Group], object]]] = {
 def test_health_changes_as_documented(before: str, happening: str, after: str) -> None:
     """Each row of the table is what a group does."""
     state = ReplicaHealth[before.upper()]
-    group = started(damage="a hole" if before == "fenced" else "", alone="goes on" in happening)
+    group = started(damage="a hole" if before == "fenced" else "", alone="continues" in happening)
     if state in (ReplicaHealth.INCOMPLETE, ReplicaHealth.BROKEN):
         assert group.lose(state)
     elif state is ReplicaHealth.HALTED:
