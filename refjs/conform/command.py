@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeAlias
 from rich.console import Console
 
 from refjs.conform import corpus, report
-from refjs.conform.families.script import Case
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.judge import IN_PROCESS, judge, link_factory
 from refjs.conform.limits import MAX_JOBS, whole_number
@@ -32,6 +31,7 @@ from refjs.conform.reports.baseline import BaselineError
 from refjs.conform.reports.output import add_report_flags, write_reports
 from refjs.conform.run import LOST, Report, Verdict, probe
 from refjs.conform.traces import command
+from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import TraceError
 from refjs.conform.vector import VectorError
 from refjs.terminal import Progress, make_console, printable

@@ -12,11 +12,11 @@ import pytest
 
 from refjs.conform import vector
 from refjs.conform.corpus import Entry
-from refjs.conform.families.script import Case, Script
 from refjs.conform.judge import link_factory
 from refjs.conform.reports import generated
 from refjs.conform.reports.as_vector import NoVectorError, as_vector
 from refjs.conform.run import run
+from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.testing.peer import RealServer
 from tests.conform.helpers import complaints
 
@@ -25,13 +25,13 @@ _STREAM: Final = {"name": "%S", "subjects": ["%.>"], "storage": "memory"}
 
 def _cases() -> Iterator[Case]:
     """Yield what each kind of step and of answer needs."""
-    script = Script()
+    script = TraceBuilder()
     script.ask("STREAM.CREATE.%S", {**_STREAM, "metadata": {"$odd": "{not} <a> name", "%": "100%"}})
     script.publish("%.a", 'quotes " and \n lines, \udcff and {{u}}', headers={"Who": "é"})
     script.ask("STREAM.MSG.GET.%S", {"seq": 1})
     script.ask("DIRECT.GET.%S", {"seq": 1})
     yield script.case("user-text", "What users write comes back as it is.", "STR-GET-001")
-    script = Script()
+    script = TraceBuilder()
     script.ask("STREAM.CREATE.%S", _STREAM)
     made = script.ask("CONSUMER.CREATE.%S", {"stream_name": "%S", "config": {"ack_policy": "explicit"}})
     script.publish("%.a", "x")
@@ -40,7 +40,7 @@ def _cases() -> Iterator[Case]:
     script.ask(f"CONSUMER.INFO.%S.{{{made}}}")
     script.wait(400)
     yield script.case("unnamed", "A consumer without a name gets one, and delivers.", "CON-PUL-001")
-    script = Script()
+    script = TraceBuilder()
     script.ask("STREAM.CREATE.%S", {**_STREAM, "storage": "file"})
     lane = script.subscribe("%.*", "workers")
     script.publish("%.a", "x")
@@ -49,13 +49,13 @@ def _cases() -> Iterator[Case]:
     script.unsubscribe(lane)
     script.publish("%.a", "z")
     yield script.case("restart", "A stream on a disk outlives its server.", "STR-PUB-001")
-    script = Script()
+    script = TraceBuilder()
     script.listen()
     script.ask("STREAM.CREATE.%S", _STREAM)
     config = {"durable_name": "C", "ack_policy": "explicit"}
     script.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
     yield script.case("events", "A new consumer is announced.", "CON-PUL-001")
-    script = Script()
+    script = TraceBuilder()
     script.ask("STREAM.CREATE.%S", _STREAM)
     script.publish("%.a", "x")
     script.ask("STREAM.CREATE.%C", {"name": "%C", "storage": "memory", "sources": [{"name": "%S"}]})

@@ -29,14 +29,14 @@ from refjs.conform.reports.attribution import rules_for
 from refjs.conform.reports.baseline import with_current_ids
 from refjs.conform.reports.output import add_report_flags, print_deviation, write_reports
 from refjs.conform.reports.sentence import identity, sentence
-from refjs.conform.traces.script import Script
 from tests.conform import evening_server
+from tests.support.stream_scenario import Scenario
 
 REFUSED: Final = {"type": "t", "error": {"err_code": 10059, "description": "no"}}
 
 
 def _purged(place: str, expected: Json, came: Json) -> Deviation:
-    script = Script()
+    script = Scenario()
     script.publish(3)
     script.api("STREAM.PURGE.%S", {"keep": 1})
     script.api("STREAM.INFO.%S")
@@ -83,7 +83,7 @@ def test_an_identity_outlives_a_run() -> None:
 
 def test_scripts_keep_what_users_wrote() -> None:
     """A program and lines on the wire say what the trace says, whatever is in it."""
-    script = Script()
+    script = Scenario()
     text = """'a' "b" {c} {{d}} <e> \\ \n \u2028"""
     script.publish(text=text)
     script.api("STREAM.MSG.GET.%S", {"seq": 1})
@@ -96,7 +96,7 @@ def test_scripts_keep_what_users_wrote() -> None:
 
 def test_a_program_says_what_a_server_does_otherwise(tmp_path: Path) -> None:
     """A deviation's program prints what came beside what should have come."""
-    script = Script(max_msgs=1)
+    script = Scenario(max_msgs=1)
     script.publish(3)
     script.api("STREAM.INFO.%S")
     lane = str(getattr(script.trace().steps[-1], "lane", ""))

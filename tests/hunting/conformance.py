@@ -28,7 +28,7 @@ from refjs.conform.matching import Json
 from refjs.conform.reports.sentence import sentence
 from refjs.conform.run import Verdict
 from refjs.conform.traces.compare import ANY_TIME, compare
-from refjs.conform.traces.rounds import said
+from refjs.conform.traces.normalize import said
 from refjs.conform.traces.run import TOLERANCE, try_here
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT

@@ -8,10 +8,10 @@ from base64 import b64decode
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
-from refjs.conform.families.script import Case
 from refjs.conform.matching import Json, is_matcher
 from refjs.conform.reports.as_vector import NoVectorError, as_vector
 from refjs.conform.reports.as_wire import SAMPLE
+from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT, Profile
 

@@ -15,10 +15,10 @@ from hashlib import sha256
 from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias, assert_never, final
 
-from refjs.conform.families.script import Case
 from refjs.conform.frames import bytes_of, text_of
 from refjs.conform.matching import Json
 from refjs.conform.reports.patterns import PREFIX, Patterns
+from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.play import Heard, Recording
 from refjs.conform.traces.run import record_here

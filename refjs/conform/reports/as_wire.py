@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from typing import Final, final
 
 from refjs.conform import vector
-from refjs.conform.families.script import Case
 from refjs.conform.frames import text_of
 from refjs.conform.inprocess import in_process
 from refjs.conform.interpreter import Conversation
 from refjs.conform.link import Arrival, Link
 from refjs.conform.matching import Json
 from refjs.conform.reports.as_vector import as_vector
+from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Trace
 from refjs.conform.vector import Need, Operation
 from refjs.types.profile import DEFAULT, Profile

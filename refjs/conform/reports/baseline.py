@@ -10,11 +10,11 @@ from typing import Final
 
 from refjs.conform import json_file
 from refjs.conform.deviation import Deviation
-from refjs.conform.families.script import Case
 from refjs.conform.json_file import JsonFileError
 from refjs.conform.reports.from_verdicts import deviations_of
 from refjs.conform.reports.sentence import identity, sentence
 from refjs.conform.run import Report, Verdict
+from refjs.conform.traces.builder import Case
 
 HELP: Final = 'excuse the vectors and deviations listed in FILE, a JSON object such as {"STR-DUP-001/1": "the reason"}'
 

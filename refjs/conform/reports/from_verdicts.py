@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 import msgspec
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.families.script import Case
 from refjs.conform.interpreter import NOTHING_CAME, Failure
 from refjs.conform.matching import Json
 from refjs.conform.releases import known
@@ -20,6 +19,7 @@ from refjs.conform.reports.differences import differences, gist
 from refjs.conform.reports.features import feature_in, feature_of
 from refjs.conform.reports.vector_steps import steps_of
 from refjs.conform.run import Outcome, Report, Verdict
+from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import MARK, Step
 from refjs.conform.vector import Expect, Request, Silent
 

@@ -18,10 +18,10 @@ from typing import Final
 
 from refjs.conform import corpus, families, vector
 from refjs.conform.corpus import Entry
-from refjs.conform.families.script import Case
 from refjs.conform.matching import Json, PatternError
 from refjs.conform.releases import meant_by
 from refjs.conform.reports.as_vector import NoVectorError, as_vector, id_of
+from refjs.conform.traces.builder import Case
 from refjs.terminal import Progress
 from refjs.types.profile import DEFAULT, Profile, profile
 
