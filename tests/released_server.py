@@ -6,13 +6,11 @@ import fcntl
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 from functools import cache
 from pathlib import Path
 from typing import Final
 
-from refjs.server.commands.stand_in import is_stand_in
 from refjs.testing.peer import built_nats_server, find_nats_server
 from refjs.types.profile import DEFAULT, RELEASES, Profile, profile
 
@@ -39,13 +37,6 @@ def build_nats_server() -> str:
             return "" if target.exists() else _build(target)
     except OSError as error:
         return f"{_NAME} could not be built: {error}."
-
-
-def distributed_nats_server() -> Path | None:
-    """Return the nats-server that was installed beside this Python, else the one that ``find_nats_server`` finds."""
-    beside_python = Path(sys.executable).parent / "nats-server"
-    is_real = beside_python.exists() and not is_stand_in(beside_python)
-    return beside_python if is_real else find_nats_server()
 
 
 @cache

@@ -20,9 +20,8 @@ from nats.js.api import StorageType
 from refjs.cli.subcommand import run as run_subcommand
 from refjs.conform import Report, TargetError, Verdict, run_vectors
 from refjs.conform.releases import defects_of
-from refjs.server.commands.stand_in import is_stand_in
 from refjs.terminal import Progress, printable
-from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, find_nats_server
+from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, distributed_nats_server
 from refjs.types.profile import RELEASES
 from sim.commands import command as sim
 
@@ -134,13 +133,6 @@ def _show_oracle(url: str) -> bool:
         for line in _bug_table(theirs):
             _say(line)
     return not ours.count(Verdict.FAILED) and not ours.lost
-
-
-def distributed_nats_server() -> Path | None:
-    """Return the nats-server that pip installed beside this Python, or else any released nats-server."""
-    beside_python = Path(sys.executable).parent / "nats-server"
-    is_real = beside_python.exists() and not is_stand_in(beside_python)
-    return beside_python if is_real else find_nats_server()
 
 
 def _check(name: str, url: str) -> Report:

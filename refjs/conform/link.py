@@ -21,7 +21,7 @@ _READ_SIZE: Final = 1 << 18
 _CONNECT_SECONDS: Final = 5.0
 _SEND_SECONDS: Final = 10.0
 _DEFAULT_PORT: Final = 4222
-CANNOT_CONNECT: Final = "Nobody answers at"
+CANNOT_CONNECT: Final = "Cannot connect to"
 """How the error for a failed connection starts.  A hunt recognises a crashed server by it."""
 
 

@@ -449,7 +449,7 @@ class Server:
             bounds=self._capacity.bounds(self.options.js),
             headers=not self.options.no_header_support,
             passwords_outside=True,
-            in_parts=True,
+            incremental=True,
             security=security,
             xkey=self._keys.xkey,
             leaf=self._leafnodes.options() if self._leafnodes is not None else LeafOptions(),

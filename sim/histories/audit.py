@@ -169,7 +169,7 @@ class Auditor:
         if looks >= self._due.get(group, 1):
             self._due[group] = 2 * looks
             self.read_back(server, group, index, state)
-            if isinstance(state, Replica) and not state.late_counts.tallies:  # to check would finish the counts
+            if isinstance(state, Replica) and not state.late_counts.tallies:
                 state.check_invariants()
 
     def read_back(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:

@@ -13,7 +13,7 @@ import pytest
 from refjs.cli import demo
 from refjs.cli.main import main
 from refjs.conform import run_vectors
-from refjs.testing import RealServer
+from refjs.testing.peer import RealServer, distributed_nats_server
 from tests.tools import newcomer
 
 
@@ -37,7 +37,7 @@ def test_the_demo_fails_if_refjs_fails_a_vector(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """If the server in refjs's place fails a vector, the exit code is 1."""
-    monkeypatch.setattr(demo, "RefjsServer", partial(RealServer, binary=demo.distributed_nats_server()))
+    monkeypatch.setattr(demo, "RefjsServer", partial(RealServer, binary=distributed_nats_server()))
     monkeypatch.setattr(demo, "run_vectors", partial(run_vectors, vectors=["CON-ACK-004/2"]))
 
     assert main(["demo", "--out", str(tmp_path)]) == 1

@@ -9,6 +9,7 @@ from typing import Final, final
 from refjs.conform.corpus import Entry
 from refjs.conform.interpreter import Failure
 from refjs.conform.judge import judge, link_factory
+from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned.bench import Bench
 from refjs.conform.run import NO_TIME, Outcome, Report, Verdict, run
@@ -19,7 +20,6 @@ _JOBS: Final = 16
 _ENDINGS: Final = 5
 """After so many vectors that end the server the others are not tried again."""
 _CLOSED: Final = "the server closed the connection"
-_REFUSED: Final = "Nobody answers"
 FATAL: Final = "the server ended"
 """What came where a vector ends the server."""
 _SAMPLE: Final = 8
@@ -97,10 +97,10 @@ def judge_vectors(url: str | None, command: str | None, entries: Sequence[Entry]
     outcomes = {id(outcome.entry): outcome for outcome in report.outcomes}
     for _ in range(_ENDINGS if command else 0):
         lost = [each for each in outcomes.values() if each.failure is not None and not _says(each, FATAL)]
-        if not any(_says(each, _REFUSED) for each in lost):
+        if not any(_says(each, CANNOT_CONNECT) for each in lost):
             break
         # those whose connection was closed were under way, those that met no server mostly came too late
-        suspects = sorted(lost, key=lambda each: (not _says(each, _CLOSED), _says(each, _REFUSED)))
+        suspects = sorted(lost, key=lambda each: (not _says(each, _CLOSED), _says(each, CANNOT_CONNECT)))
         fatal = next((each for each in suspects if _ends(url, command, each.entry)), None)
         if fatal is not None:
             assert fatal.failure is not None
@@ -120,4 +120,4 @@ def _says(outcome: Outcome, what: str) -> bool:
 def _ends(url: str | None, command: str | None, entry: Entry) -> bool:
     """Run one vector twice on a server of its own: the second time there is none where the first has ended it."""
     report = judge(url, [entry, entry], jobs=1, start=command)
-    return _says(report.outcomes[1], _REFUSED)
+    return _says(report.outcomes[1], CANNOT_CONNECT)
