@@ -18,6 +18,7 @@ from rich.console import Console
 
 from refjs.conform import corpus, report
 from refjs.conform.hunting import command as hunting_command
+from refjs.conform.hunting import trace_command
 from refjs.conform.judge import IN_PROCESS, judge, link_factory
 from refjs.conform.limits import MAX_JOBS, whole_number
 from refjs.conform.link import TargetError
@@ -30,7 +31,6 @@ from refjs.conform.reports.as_vector import id_of
 from refjs.conform.reports.baseline import BaselineError
 from refjs.conform.reports.output import add_report_flags, write_reports
 from refjs.conform.run import LOST, Report, Verdict, probe
-from refjs.conform.traces import command
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import TraceError
 from refjs.conform.vector import VectorError
@@ -122,7 +122,7 @@ def add_parser(subparsers: SubParsers) -> None:
     export.add_argument("--as", dest="release", metavar="RELEASE", help="expect the responses of this release")
     validate = _parser(commands, "validate", "check vector files against the schema and the size limits", "")
     validate.add_argument("files", nargs="+", type=Path, metavar="FILE", help="a vector file")
-    command.add_parser(commands)
+    trace_command.add_parser(commands)
     hunting_command.add_parser(commands)
 
 
@@ -153,7 +153,7 @@ def run(args: argparse.Namespace) -> int:
         "compare": _compare,
         "export": _export,
         "validate": _validate,
-        "trace": command.run,
+        "trace": trace_command.run,
         "hunt": hunting_command.run,
     }
     if getattr(args, "start", None) or getattr(args, "restarts", None):

@@ -15,8 +15,8 @@ import pytest
 from refjs.conform.families import consumers, streams
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
+from refjs.conform.hunting.trace_command import describe
 from refjs.conform.traces.builder import Family
-from refjs.conform.traces.command import describe
 from refjs.conform.traces.trace import has_restarts
 from refjs.testing.peer import RealServer
 

@@ -10,8 +10,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import final
 
+import pytest
+
 import refjs
 from refjs.testing.peer import ServerProcess
+
+pytestmark = pytest.mark.needs("prlimit")
 
 OPEN_FILES = 280
 PATIENCE_SECONDS = 30.0

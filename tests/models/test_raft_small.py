@@ -13,8 +13,7 @@ from refjs.models.explorer import Exploration, explore
 from refjs.models.raft_scopes import LARGE_SCOPES, MUTANTS, SCOPES, Mutant
 from refjs.models.raft_small import PROPERTY_IDS, Description, RaftModel, Scope
 from refjs.raft.config import RaftRules
-from sim.mutants.raft_mutants import MUTANTS as FAULTS
-from sim.mutants.seeding import planted
+from sim.mutants.patch import applied, load
 
 # States, transitions, depth.  A change here means that the transition functions changed: look before updating.
 EXPECTED: Final = {
@@ -83,7 +82,7 @@ def test_a_broken_rule_is_found_by_the_shortest_way(mutant: Mutant) -> None:
 def test_a_snapshot_that_is_taken_wrongly_is_found(name: str, where: str, property_id: str) -> None:
     """A snapshot that is incomplete, or undoes what came after it, breaks a property after some steps."""
     scope = next(scope for scope in SCOPES if scope.name.startswith(f"{where}:"))
-    with planted(next(fault for fault in FAULTS if fault.name == name)):
+    with applied(next(mutant for mutant in load() if name in {mutant.patch.name, mutant.patch.alias})):
         violation = seen(scope).violation
     assert violation is not None
     assert violation.property_id == property_id

@@ -16,8 +16,9 @@ from sim.cluster.raft_group import RaftGroup
 from sim.cluster.transitions import Transitions
 from sim.faults import BitFlips, LostDisk
 from sim.histories.history import History
-from sim.mutants.raft_mutants import MUTANTS
-from sim.mutants.seeding import planted
+from sim.mutants.campaign import raft_rules
+from sim.mutants.patch import applied, load
+from sim.mutants.triggers import TRIGGERS
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
 from sim.scenarios.raft_group import raft_group
@@ -28,7 +29,7 @@ from sim.world.replica import GROUP
 from sim.world.setup import Setup
 from sim.world.world import World
 
-pytestmark = pytest.mark.skipif(not spin.is_here(), reason=spin.HOW_TO_INSTALL)
+pytestmark = pytest.mark.needs("spin", "gcc")
 
 BATCH: Final = 30
 CHAOS: Final = replace(raft_group(), clients=appending(publishers=1, every_ms=2_000))
@@ -129,11 +130,12 @@ def test_what_whole_clusters_do_is_possible(seed: int) -> None:
 @pytest.mark.parametrize("name", FAULTS)
 def test_what_a_faulty_core_does_is_refused(name: str) -> None:
     """A run with a seeded fault is no path of the specification, and the same plan without the fault is one."""
-    fault = next(mutant for mutant in MUTANTS if mutant.name == name)
+    mutant = next(each for each in load() if name in {each.patch.name, each.patch.alias})
+    fault = mutant.patch
     sound = replace(SAFE, cautious=fault.prevotes or not fault.contested, contested=fault.contested)
-    faulty = sound if fault.rules is None else replace(sound, rules=fault.rules)
-    scenario = replace(CHAOS, plan=fault.troubles or CHAOS.plan, clients=fault.clients or CHAOS.clients)
-    with planted(fault):
+    faulty = replace(sound, rules=raft_rules(fault)) if fault.switch else sound
+    scenario = replace(CHAOS, plan=TRIGGERS.get(fault.trigger, CHAOS.plan), clients=fault.clients or CHAOS.clients)
+    with applied(mutant):
         refused = spin.why_refused(3, recorded(scenario, 0, faulty))
 
     assert FAULTS[name] in refused

@@ -21,7 +21,7 @@ from refjs.models.specification.spin_scopes import (
     SpinScope,
 )
 
-pytestmark = pytest.mark.skipif(not spin.is_here(), reason=spin.HOW_TO_INSTALL)
+pytestmark = pytest.mark.needs("spin", "gcc")
 
 SMALL: Final = SHARED[0].specification
 PROBES: Final[dict[str, tuple[SpinScope, Edit]]] = {

@@ -2,6 +2,7 @@
 
 ``scheduler`` runs tasks on one of the ``comparisons``.  ``triage`` has the tasks of ``refjs conform hunt``, which
 reports each cause once.  ``check`` has those of ``refjs conform trace``, which gives each trace a verdict.
+``command`` and ``trace_command`` parse the two command lines.
 """
 
 from __future__ import annotations

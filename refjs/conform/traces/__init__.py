@@ -5,5 +5,4 @@
   ``consumer_traces``, ``mixed_traces`` and ``restart_traces``.
 - Playing them: ``play`` (on schedule), ``lockstep`` (step by step), ``stage`` (many at once), ``run`` (on refjs).
 - Comparing replies: ``compare``, ``normalize`` and ``replay``.
-- ``command`` and ``campaign`` implement ``refjs conform trace`` on the engine in ``refjs.conform.hunting``.
 """

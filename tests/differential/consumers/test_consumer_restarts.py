@@ -10,8 +10,8 @@ import pytest
 from refjs.cli.main import main
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
+from refjs.conform.hunting.trace_command import describe
 from refjs.conform.matching import Json
-from refjs.conform.traces.command import describe
 from refjs.testing.peer import RealServer
 from refjs.types.units import MILLISECOND
 from tests.support.stream_scenario import Scenario

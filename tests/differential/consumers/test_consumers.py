@@ -10,7 +10,7 @@ import pytest
 
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.traces.command import describe
+from refjs.conform.hunting.trace_command import describe
 from refjs.conform.traces.run import Finding, play_here
 from refjs.testing.peer import RealServer
 from tests.differential.consumers.consumer_cases import CASES, Case

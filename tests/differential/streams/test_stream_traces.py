@@ -13,10 +13,10 @@ from typing import Final
 
 import pytest
 
+from refjs.conform.hunting.campaign import Campaign, CampaignState, load, save
 from refjs.conform.hunting.comparisons import Target
+from refjs.conform.hunting.trace_command import describe
 from refjs.conform.traces import trace
-from refjs.conform.traces.campaign import Campaign, CampaignState, load, save
-from refjs.conform.traces.command import describe
 from refjs.conform.traces.stream_traces import stream_trace
 from refjs.conform.traces.trace import TraceError
 from refjs.terminal import Progress

@@ -15,8 +15,8 @@ import pytest
 
 from refjs.conform.hunting.check import check, shrink_all
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
+from refjs.conform.hunting.trace_command import describe
 from refjs.conform.traces import trace
-from refjs.conform.traces.command import describe
 from refjs.conform.traces.mixed_traces import mixed_trace
 from refjs.conform.traces.run import play_here
 from refjs.conform.traces.trace import Trace

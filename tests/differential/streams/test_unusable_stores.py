@@ -19,6 +19,7 @@ import pytest
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
+from tests.support import missing_tools
 from tests.support.cluster_load import until
 from tests.support.requester import Requester
 
@@ -39,7 +40,7 @@ def _as_others() -> list[str]:
     """Return what begins a command that root runs with nobody's rights to files."""
     as_others = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
     if as_others and shutil.which(as_others[0]) is None:
-        pytest.skip("root may read and write everywhere, and there is no setpriv")
+        pytest.skip(missing_tools.reason("setpriv"))  # Without it, root ignores file permissions.
     return as_others
 
 

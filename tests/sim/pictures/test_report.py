@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -109,15 +108,17 @@ def test_the_page_needs_nothing_else() -> None:
     assert "<script>alert" not in markup
 
 
+@pytest.mark.needs("node")
 def test_the_scripts_logic() -> None:
     """Filter, zoom, axis and links do what they say, without a browser."""
-    node = shutil.which("node")
-    if node is None:
-        pytest.skip("node is not installed here")
     program = (Path(str(page.__file__)).parent / page.SCRIPTS[0]).read_text("utf-8") + LOGIC
     data = msgspec.json.encode(filmed()).decode()
     done = subprocess.run(
-        [node, "--input-type=module", "--eval", program, data], capture_output=True, text=True, timeout=60, check=False
+        ["node", "--input-type=module", "--eval", program, data],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
     )
 
     assert (done.stdout.strip(), done.stderr) == ("all is well", "")

@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import msgspec
 from rich.console import Console
 
+from refjs.conform.hunting.campaign import Campaign, Source
 from refjs.conform.hunting.check import shrink_all
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, restarter
 from refjs.conform.limits import MAX_SEED, whole_number
 from refjs.conform.owned import OwnedServer
 from refjs.conform.redaction import Secrets
 from refjs.conform.traces import trace
-from refjs.conform.traces.campaign import Campaign, Source
 from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.mixed_traces import mixed_trace
 from refjs.conform.traces.restart_traces import restart_trace
