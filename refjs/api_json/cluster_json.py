@@ -2,21 +2,10 @@
 
 from __future__ import annotations
 
-from hashlib import sha256
-from string import ascii_lowercase, ascii_uppercase, digits
-from typing import Final
-
 from refjs.api_json.config_json import placement_json
 from refjs.types.json_members import Members, array
+from refjs.types.peer_id import peer_id
 from refjs.types.records import DesiredInfo, GroupInfo, PeerInfo
-
-_LETTERS: Final = digits + ascii_uppercase + ascii_lowercase
-_ID_SIZE: Final = 8
-
-
-def peer_id(server: str) -> str:
-    """Return how a server is called among its peers: eight characters that depend on its name alone (CLU-INF-005)."""
-    return "".join([_LETTERS[byte % len(_LETTERS)] for byte in sha256(server.encode()).digest()[:_ID_SIZE]])
 
 
 def group_json(group: GroupInfo, *, shows_accounts: bool = True) -> str:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.api_json.fields import INT, TEXT, TEXTS, Record, Struct, decode_optional, is_empty_request
+from refjs.api_json.stream_config_request import PLACEMENT
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.lazy_dataclass import dataclass
 from refjs.types.config import Placement
 from refjs.types.profile import Profile
 
-_PLACEMENT: Final = Struct("server.Placement", {"cluster": TEXT, "tags": TEXTS, "preferred": TEXT})
-_STEP_DOWN: Final = Struct("server.JSApiLeaderStepdownRequest", {"placement": _PLACEMENT})
+_STEP_DOWN: Final = Struct("server.JSApiLeaderStepdownRequest", {"placement": PLACEMENT})
 _PEER: Final = Struct("server.JSApiStreamRemovePeerRequest", {"peer": TEXT})
 _SERVER: Final = {"peer": TEXT, "peer_id": TEXT}
 _REMOVE: Final = Struct("server.JSApiMetaServerRemoveRequest", _SERVER)

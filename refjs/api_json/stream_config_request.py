@@ -59,7 +59,7 @@ _SOURCE: Final = Struct(
         "consumer": _SOURCE_CONSUMER,
     },
 )
-_PLACEMENT: Final = Struct("server.Placement", {"cluster": TEXT, "tags": TEXTS, "preferred": TEXT})
+PLACEMENT: Final = Struct("server.Placement", {"cluster": TEXT, "tags": TEXTS, "preferred": TEXT})
 _REPUBLISH: Final = Struct("server.RePublish", {"src": TEXT, "dest": TEXT, "headers_only": FLAG})
 _LIMITS: Final = Struct("server.StreamConsumerLimits", {"inactive_threshold": DURATION, "max_ack_pending": INT})
 
@@ -82,7 +82,7 @@ STREAM_CONFIG: Final = Struct(
         "num_replicas": INT,
         "no_ack": FLAG,
         "duplicate_window": DURATION,
-        "placement": _PLACEMENT,
+        "placement": PLACEMENT,
         "mirror": _SOURCE,
         "sources": Structs(_SOURCE),
         "compression": CompressionWord("string"),

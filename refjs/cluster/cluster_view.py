@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from refjs.api_json.cluster_json import peer_id
 from refjs.cluster.group import Group
 from refjs.cluster.leader_queries import LeaderQueries
 from refjs.cluster.logs import META, ClusterLogs
@@ -23,6 +22,7 @@ from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.replica.metadata_entries import AssignStream
 from refjs.types.config import Placement, StorageKind, StreamConfig
+from refjs.types.peer_id import peer_id
 from refjs.types.plain import decode_stream_config
 from refjs.types.records import DesiredInfo, GroupInfo, PeerInfo
 from refjs.types.units import SECOND, Nanos, ServerId

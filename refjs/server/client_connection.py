@@ -41,12 +41,6 @@ class ClientConnection(SocketConnection):
 
     # -- coming and going ---------------------------------------------------------------------------------------
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Greet a client that came over plain TCP."""
-        assert isinstance(transport, Transport), "a TCP connection reads and writes"
-        self.arrived(transport)
-        self.greet(None)
-
     def arrived(self, transport: Transport) -> None:
         super().arrived(transport)
         self._debug("Client connection created")

@@ -12,7 +12,7 @@ from typing import Final, final
 
 from refjs.subject.functions import Fault, Places, find_call, is_call, parse_integer
 from refjs.subject.grammar import ANY_REST, ANY_TOKEN, is_valid_pattern, matches
-from refjs.subject.parts import Literal, Part, Random, Rest, Wildcard
+from refjs.subject.parts import Literal, Part, Rest, Wildcard
 from refjs.types.rng import Rng
 from refjs.types.units import Subject
 
@@ -33,11 +33,6 @@ class Transform:
         self.source = source
         self.destination = destination
         self.parts = list(parts)
-
-    @property
-    def is_random(self) -> bool:
-        """Whether the same subject may become different ones."""
-        return any(isinstance(part, Random) for part in self.parts)
 
     def matches(self, subject: Subject) -> bool:
         """Tell whether ``subject`` is one that the source matches."""

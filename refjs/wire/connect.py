@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from typing import Final, TypeAlias, final
 
-from refjs.types.json_syntax import clean
+from refjs.wire.record import Record, refuse_constant
 
 _Json: TypeAlias = "dict[str, object]"
 
@@ -72,7 +72,7 @@ def parse_connect(text: bytes, previous: ConnectOptions | None = None) -> Connec
     given = _read_object(text)
     if given is None:
         return None
-    reader = _Reader(given)
+    reader = Record(given)
     old = previous if previous is not None else ConnectOptions()
     new = ConnectOptions()
     new.verbose = reader.flag("verbose", default=old.verbose)
@@ -95,44 +95,12 @@ def parse_connect(text: bytes, previous: ConnectOptions | None = None) -> Connec
     new.new_account = reader.flag("new_account", default=old.new_account)
     reader.text("proxy_sig", "")
     reader.text("remote_account", "")
-    return None if reader.failed else new
+    return None if reader.failed or not -_INT64 <= new.protocol < _INT64 else new
 
 
 def is_json_object(text: bytes) -> bool:
     """Tell whether ``text`` is a JSON object, or ``null``, which counts as an empty one."""
     return _read_object(text) is not None
-
-
-@final
-class _Reader:
-    """Takes typed values out of a JSON object and remembers whether one had the wrong type."""
-
-    __slots__ = ("_given", "failed")
-
-    def __init__(self, given: _Json) -> None:
-        self._given = given
-        self.failed = False
-
-    def flag(self, key: str, *, default: bool) -> bool:
-        value = self._given.get(key)
-        if isinstance(value, bool):
-            return value
-        self.failed = self.failed or value is not None
-        return default
-
-    def number(self, key: str, default: int) -> int:
-        value = self._given.get(key)
-        if isinstance(value, int) and not isinstance(value, bool) and -_INT64 <= value < _INT64:
-            return value
-        self.failed = self.failed or value is not None
-        return default
-
-    def text(self, key: str, default: str) -> str:
-        value = self._given.get(key)
-        if isinstance(value, str):
-            return clean(value)
-        self.failed = self.failed or value is not None
-        return default
 
 
 def _read_object(text: bytes) -> _Json | None:
@@ -156,10 +124,5 @@ def _members(pairs: list[tuple[str, object]]) -> _Json:
     return members
 
 
-def _refuse(constant: str) -> object:
-    """Refuse NaN and the infinities, which Python would read and JSON does not know."""
-    raise ValueError(constant)
-
-
-_DECODER: Final = json.JSONDecoder(parse_constant=_refuse, object_pairs_hook=_members)
+_DECODER: Final = json.JSONDecoder(parse_constant=refuse_constant, object_pairs_hook=_members)
 """One for all: making one takes longer than most texts do."""

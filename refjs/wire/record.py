@@ -1,4 +1,4 @@
-"""A JSON object of the handshake between servers, read value by value.
+"""Reads typed values from the JSON object of a handshake.
 
 Keys are known in any case and the last of equal ones wins; unknown ones are ignored, ``null`` is like an absent value
 (PRO-CON-005).
@@ -26,29 +26,29 @@ class Record:
         """Tell whether there is a value."""
         return self._given.get(key) is not None
 
-    def text(self, key: str) -> str:
-        """Return a string, empty where there is none."""
+    def text(self, key: str, default: str = "") -> str:
+        """Return the string at ``key``, or ``default`` if there is none."""
         value = self._given.get(key)
         if isinstance(value, str):
             return clean(value)
         self.failed = self.failed or value is not None
-        return ""
+        return default
 
-    def flag(self, key: str) -> bool:
-        """Return a truth value, false where there is none."""
+    def flag(self, key: str, *, default: bool = False) -> bool:
+        """Return the boolean at ``key``, or ``default`` if there is none."""
         value = self._given.get(key)
         if isinstance(value, bool):
             return value
         self.failed = self.failed or value is not None
-        return False
+        return default
 
-    def number(self, key: str) -> int:
-        """Return an integer, 0 where there is none."""
+    def number(self, key: str, default: int = 0) -> int:
+        """Return the integer at ``key``, or ``default`` if there is none."""
         value = self._given.get(key)
         if isinstance(value, int) and not isinstance(value, bool):
             return value
         self.failed = self.failed or value is not None
-        return 0
+        return default
 
     def texts(self, key: str) -> list[str]:
         """Return an array of strings, empty where there is none."""
@@ -74,7 +74,9 @@ class Record:
 def read_record(text: bytes) -> Record | None:
     """Return the object, None where ``text`` is none."""
     try:
-        value: object = json.loads(text.decode("utf-8", "replace"), parse_constant=_refuse, object_pairs_hook=_members)
+        value: object = json.loads(
+            text.decode("utf-8", "replace"), parse_constant=refuse_constant, object_pairs_hook=_members
+        )
     except (ValueError, RecursionError):
         return None
     return Record(value) if isinstance(value, dict) else None
@@ -84,5 +86,6 @@ def _members(pairs: list[tuple[str, object]]) -> dict[str, object]:
     return {key.lower(): value for key, value in pairs}
 
 
-def _refuse(constant: str) -> object:
+def refuse_constant(constant: str) -> object:
+    """Reject NaN and the infinities.  Python accepts them, but they are not JSON."""
     raise ValueError(constant)

@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     SubParsers: TypeAlias = argparse._SubParsersAction[ArgumentParser]  # noqa: SLF001 - it has no public name
 
 BAD_INPUT: Final = 2
-INTERRUPTED: Final = 130
 SEEDS_MAX: Final = 10_000_000
 JOBS_MAX: Final = 1_024
 MINUTES_MAX: Final = 365 * 24 * 60

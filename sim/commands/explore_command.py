@@ -17,7 +17,7 @@ from refjs.terminal import Progress, make_console, printable
 from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import GRAVITY, Exit, Kind
-from sim.commands.campaign_command import termination_interrupts
+from sim.commands.campaign_command import INTERRUPTED, termination_interrupts
 from sim.commands.verdict_table import COLORS
 from sim.exploration.corpus import Corpus
 from sim.exploration.search import Execution, explore, plans, runnable
@@ -25,7 +25,6 @@ from sim.plans.seed_corpus import read_seed_corpus
 from sim.scenarios.shrink import size
 from sim.wording import counted
 
-INTERRUPTED: Final = 130
 _MINUTE: Final = 60
 
 

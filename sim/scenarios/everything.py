@@ -34,6 +34,7 @@ from sim.faults import (
     Swizzle,
 )
 from sim.plans.plan import Plan
+from sim.scenarios.drawn_fields import shuffled
 from sim.world.disk import Fate
 
 _FIRST_MS: Final = 12_000
@@ -91,7 +92,7 @@ def _part(rng: Rng, servers: tuple[str, ...], target: str, at: int, lasting: int
 
 def _swizzle(rng: Rng, servers: tuple[str, ...], target: str, at: int, lasting: int) -> Fault:
     del target
-    return Swizzle(at, lasting, _shuffled(rng, servers), _shuffled(rng, servers))
+    return Swizzle(at, lasting, shuffled(rng, servers), shuffled(rng, servers))
 
 
 def _some(rng: Rng, servers: tuple[str, ...]) -> tuple[str, ...]:
@@ -100,20 +101,13 @@ def _some(rng: Rng, servers: tuple[str, ...]) -> tuple[str, ...]:
     return chosen or (servers[0],)
 
 
-def _shuffled(rng: Rng, servers: tuple[str, ...]) -> tuple[str, ...]:
-    left, order = list(servers), list[str]()
-    while left:
-        order.append(left.pop(rng.below(len(left))))
-    return tuple(order)
-
-
 _TROUBLES: Final[tuple[Draw, ...]] = (
     lambda _rng, _all, one, at, ms: Kill(at, ms, one),
     lambda rng, some, _one, at, ms: PowerFailure(at, ms, _some(rng, some), list(Fate)[rng.below(len(Fate))]),
     lambda _rng, _all, one, at, ms: Pause(at, ms, one),
     _part,
     lambda rng, _all, _one, at, ms: BadWeather(at, ms, rng.below(300_000), rng.below(200_000), rng.below(20_000)),
-    lambda rng, some, _one, at, ms: RollingRestart(at, ms, _shuffled(rng, some), 1 + ms // 4, rng.below(2) == 0),
+    lambda rng, some, _one, at, ms: RollingRestart(at, ms, shuffled(rng, some), 1 + ms // 4, rng.below(2) == 0),
     lambda rng, _all, one, at, ms: LameDuck(at, ms, one, rng.below(3_000)),
     lambda rng, _all, one, at, ms: SlowProcess(at, ms, one, rng.below(10_000)),
     lambda _rng, _all, one, at, ms: Bridge(at, ms, one),

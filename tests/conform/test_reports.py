@@ -23,8 +23,9 @@ from refjs.cli.main import main
 from refjs.conform.deviation import Deviation
 from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.matching import Json
-from refjs.conform.reports.as_program import as_program
-from refjs.conform.reports.as_wire import as_wire
+from refjs.conform.reports.as_program import program_of
+from refjs.conform.reports.as_vector import as_vector
+from refjs.conform.reports.as_wire import wire_of
 from refjs.conform.reports.attribution import rules_for
 from refjs.conform.reports.baseline import with_current_ids
 from refjs.conform.reports.output import add_report_flags, print_deviation, write_reports
@@ -88,10 +89,10 @@ def test_scripts_keep_what_users_wrote() -> None:
     script.publish(text=text)
     script.api("STREAM.MSG.GET.%S", {"seq": 1})
     lane = str(getattr(script.trace().steps[-1], "lane", ""))
-    program = as_program(script.trace(), judged={lane})
+    program = program_of(as_vector(script.trace(), judged={lane}))
     told = [node.value for node in ast.walk(ast.parse(program)) if isinstance(node, ast.Constant)]
     assert text in told or text.encode() in told
-    assert "<- MSG _INBOX." in as_wire(script.trace())
+    assert "<- MSG _INBOX." in wire_of(as_vector(script.trace()))
 
 
 def test_a_program_says_what_a_server_does_otherwise(tmp_path: Path) -> None:
@@ -101,7 +102,7 @@ def test_a_program_says_what_a_server_does_otherwise(tmp_path: Path) -> None:
     script.api("STREAM.INFO.%S")
     lane = str(getattr(script.trace().steps[-1], "lane", ""))
     file = tmp_path / "shown.py"
-    file.write_text(as_program(script.trace(), judged={lane}))
+    file.write_text(program_of(as_vector(script.trace(), judged={lane})))
     with evening_server.running() as server:
         ran = subprocess.run([sys.executable, str(file), server.url], capture_output=True, timeout=60, check=True)
     assert "state.messages\n    got:      2\n    expected: 1" in ran.stdout.decode()

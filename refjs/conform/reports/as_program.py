@@ -5,15 +5,12 @@ from __future__ import annotations
 import json
 import re
 from base64 import b64decode
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from refjs.conform.matching import Json, is_matcher
-from refjs.conform.reports.as_vector import NoVectorError, as_vector
+from refjs.conform.reports.as_vector import NoVectorError
 from refjs.conform.reports.as_wire import SAMPLE
-from refjs.conform.traces.builder import Case
-from refjs.conform.traces.trace import Trace
-from refjs.types.profile import DEFAULT, Profile
 
 Object: TypeAlias = Mapping[str, Json]
 
@@ -87,11 +84,6 @@ _END: Final = """\
 
 asyncio.run(main())
 """
-
-
-def as_program(trace: Trace | Case, profile: Profile = DEFAULT, *, judged: Collection[str] | None = None) -> str:
-    """Return a program that does what ``trace`` does; ``judged`` as for ``as_vector``, which may raise."""
-    return program_of(as_vector(trace, profile, judged=judged))
 
 
 def program_of(script: Object) -> str:

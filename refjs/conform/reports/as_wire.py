@@ -11,9 +11,6 @@ from refjs.conform.inprocess import in_process
 from refjs.conform.interpreter import Conversation
 from refjs.conform.link import Arrival, Link
 from refjs.conform.matching import Json
-from refjs.conform.reports.as_vector import as_vector
-from refjs.conform.traces.builder import Case
-from refjs.conform.traces.trace import Trace
 from refjs.conform.vector import Need, Operation
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import Nanos
@@ -24,11 +21,6 @@ SAMPLE: Final = "REFJS001"
 _QUIET: Final = ("PING", "PONG", "+OK")
 _SENT: Final = "-> "
 _CAME: Final = "<- "
-
-
-def as_wire(trace: Trace | Case, profile: Profile = DEFAULT) -> str:
-    """Return the lines that both sides send in ``trace``; raise ``NoVectorError`` where it is no conversation."""
-    return wire_of(as_vector(trace, profile), profile)
 
 
 def wire_of(script: dict[str, Json], profile: Profile = DEFAULT) -> str:

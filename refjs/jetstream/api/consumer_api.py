@@ -65,7 +65,7 @@ class ConsumerApi:
         if error is not None:
             request.refuse(error)
             return
-        stream = self._stream(request)
+        stream = request.find_stream()
         if stream is None:
             return
         if self._comes_too_soon(stream, asked.config):
@@ -209,7 +209,7 @@ class ConsumerApi:
         if isinstance(offset, ApiError):
             request.refuse(offset)
             return
-        stream = self._stream(request)
+        stream = request.find_stream()
         if stream is None:
             return
         page, shown = page_of(_listed(stream), offset, NAMES_PAGE)
@@ -221,7 +221,7 @@ class ConsumerApi:
         if isinstance(offset, ApiError):
             request.refuse(offset)
             return
-        stream = self._stream(request)
+        stream = request.find_stream()
         if stream is None:
             return
         page, shown = page_of(_listed(stream), offset, LIST_PAGE)
@@ -250,7 +250,7 @@ class ConsumerApi:
         if isinstance(until, ApiError):
             request.refuse(until)
             return
-        stream = self._stream(request)
+        stream = request.find_stream()
         if stream is None:
             return
         if stream.pending_changes.busy(request.tokens[1]):
@@ -276,17 +276,11 @@ class ConsumerApi:
 
     # -- finding --------------------------------------------------------------------------------------------------
 
-    def _stream(self, request: ApiRequest) -> StreamHost | None:
-        host = self._streams.hosts.get(request.tokens[0])
-        if host is None:
-            request.refuse(table.STREAM_NOT_FOUND)
-        return host
-
     def _consumer(self, request: ApiRequest) -> ConsumerHost | None:
         if not is_empty_request(request.body):
             request.refuse(table.NOT_EMPTY_REQUEST)
             return None
-        stream = self._stream(request)
+        stream = request.find_stream()
         if stream is None:
             return None
         host = stream.consumers.get(request.tokens[1])

@@ -40,9 +40,8 @@ class ConsumerControl:
         if not is_group_name(group):
             request.refuse(table.CONSUMER_INVALID_GROUP_NAME)
             return
-        stream = self._streams.hosts.get(request.tokens[0])
+        stream = request.find_stream()
         if stream is None:
-            request.refuse(table.STREAM_NOT_FOUND)
             return
         host = stream.consumers.get(request.tokens[1])
         if host is None:

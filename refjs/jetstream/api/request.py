@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from typing import final
+from typing import TYPE_CHECKING, final
 
 from refjs.account.account import Account
 from refjs.api_json import answers
 from refjs.engine.engine import Engine
-from refjs.errors.table import ApiError
+from refjs.errors.table import STREAM_NOT_FOUND, ApiError
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.types.message import Message
+
+if TYPE_CHECKING:
+    from refjs.jetstream.streams.stream_host import StreamHost
 
 
 @final
@@ -51,6 +54,13 @@ class ApiRequest:
         self._streams.api_total += 1
         self._streams.api_errors += 1
         self._send(answers.refusal(self.kind, error))
+
+    def find_stream(self) -> StreamHost | None:
+        """Return the stream that the subject names.  If there is none, refuse the request and return None."""
+        host = self._streams.hosts.get(self.tokens[0])
+        if host is None:
+            self.refuse(STREAM_NOT_FOUND)
+        return host
 
     def _send(self, text: bytes, block: bytes = b"") -> None:
         if self.reply:

@@ -229,7 +229,7 @@ class StreamApi:
         if isinstance(asked, ApiError):
             request.refuse(asked)
             return
-        host = self._host(request)
+        host = request.find_stream()
         if host is None:
             return
         info = host.info()
@@ -261,7 +261,7 @@ class StreamApi:
         if isinstance(asked, ApiError):
             request.refuse(asked)
             return
-        host = self._host(request)
+        host = request.find_stream()
         if host is None:
             return
 
@@ -279,7 +279,7 @@ class StreamApi:
         if isinstance(asked, ApiError):
             request.refuse(asked)
             return
-        host = self._host(request)
+        host = request.find_stream()
         if host is None:
             return
         last_of, next_of = asked.last_by_subj.encode(), asked.next_by_subj.encode()
@@ -299,7 +299,7 @@ class StreamApi:
         if isinstance(asked, ApiError):
             request.refuse(asked)
             return
-        host = self._host(request)
+        host = request.find_stream()
         if host is None:
             return
 
@@ -313,12 +313,6 @@ class StreamApi:
                 request.answer(answers.refusal(request.kind, outcome.error))
 
         host.propose(DeleteMessage(asked.seq, host.stamp(), erases=not asked.no_erase), answer)
-
-    def _host(self, request: ApiRequest) -> StreamHost | None:
-        host = self._streams.hosts.get(request.tokens[0])
-        if host is None:
-            request.refuse(table.STREAM_NOT_FOUND)
-        return host
 
 
 def _subjects(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:

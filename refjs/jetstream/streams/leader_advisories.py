@@ -9,13 +9,14 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.account.account import Account
-from refjs.api_json.cluster_json import peer_id, replicas_json
+from refjs.api_json.cluster_json import replicas_json
 from refjs.consumer.config import replicas_of
 from refjs.consumer.consumer import Consumer
 from refjs.engine.engine import Engine
 from refjs.engine.event_header import begin_event, continue_event, new_event_id
 from refjs.replica.replica import Replica
 from refjs.types.log_line import Level
+from refjs.types.peer_id import peer_id
 from refjs.types.records import PeerInfo
 
 _PREFIX: Final = "$JS.EVENT.ADVISORY."

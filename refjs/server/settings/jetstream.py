@@ -20,7 +20,6 @@ _UNITS: Final = {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 _CIPHERS: Final = {"aes": "aes", "chacha": "chacha", "chachapoly": "chacha"}
 _IO: Final = (4, 8192)
 _SYNC_INTERVAL: Final = 2 * MINUTE
-_DEFAULTS: Final = JetStreamConfig()
 
 
 @final

@@ -9,9 +9,9 @@ from typing import Any, Final
 import pytest
 
 from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.api_json.cluster_json import peer_id
 from refjs.engine.events import LimitsChanged
 from refjs.engine.server_quota import JetStreamBounds
+from refjs.types.peer_id import peer_id
 from refjs.types.units import MINUTE, SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
 

@@ -128,12 +128,11 @@ def test_bad_arguments(call: bytes) -> None:
 
 @pytest.mark.req("STR-TRF-002")
 def test_random_is_below_its_bound() -> None:
-    """``random(n)`` draws every number below n, and no other; a transform tells that it is random."""
+    """``random(n)`` draws every number below n, and no other."""
     transform = parse_transform(b"a", b"b.{{random(-3)}}")
     rng = Rng(7)
 
     assert isinstance(transform, Transform)
-    assert transform.is_random
     assert {transform.apply(b"a", rng) for _ in range(100)} == {b"b.0", b"b.1", b"b.2"}
 
 
