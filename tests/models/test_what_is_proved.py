@@ -13,7 +13,7 @@ ROOT = Path(__file__).parents[2]
 def test_what_is_said_to_be_explored_is() -> None:
     """Each property that the catalogue calls exhaustively checked is one that ``refjs models`` asks for."""
     page = (ROOT / "docs" / "spec" / "properties.md").read_text()
-    said = re.search(r"Exhaustively, in small scopes, are checked:([^.]*)\.", page)
+    said = re.search(r"model-checked exhaustively within small bounds:([^.]*)\.", page)
 
     assert said is not None
     assert {*re.findall(r"[A-Z]\d+", said[1])} <= {*PROPERTIES}
