@@ -22,39 +22,39 @@ class Profile:
 
     release: str
     api_level: int
-    """What ``api.level`` says; 0 where the release does not say it (STR-API-020)."""
+    """The value of ``api.level``, or 0 if the release does not report it (STR-API-020)."""
     info_api_level: int
-    """What INFO says as ``api_lvl`` (PRO-INF-003); 0 where it does not."""
+    """The value of ``api_lvl`` in INFO, or 0 if the release does not report it (PRO-INF-003)."""
     newer_members: frozenset[str]
-    """The members of requests that only later releases know (STR-API-006)."""
+    """Request fields that are unknown until the release that adds them (STR-API-006)."""
     newer_requests: frozenset[str]
-    """The requests that only later releases answer; here they get nothing (CON-API-002)."""
+    """API requests that get no response until the release that adds them (CON-API-002)."""
     strict_json: bool
-    """Unknown fields of a request are refused (STR-API-006)."""
+    """The server rejects a request that has an unknown field (STR-API-006)."""
     invalid_json_reason: bool
-    """The refusal of broken JSON says what is wrong with it (ERR-GEN-008)."""
+    """The error for invalid JSON includes the reason (ERR-GEN-008)."""
     checks_required_api_level: bool
-    """``Nats-Required-Api-Level`` is obeyed (STR-API-011)."""
+    """The server enforces ``Nats-Required-Api-Level`` (STR-API-011)."""
     api_always_heard: bool
-    """No request to ``$JS.API`` gets the status 503, whether it has a receiver or not (CON-PUL-016, STR-DIR-001)."""
+    """A request to ``$JS.API`` never gets status 503, even if it has no responder (CON-PUL-016, STR-DIR-001)."""
     no_responders_subject: bool
-    """The 503 status names the subject (PRO-DLV-008)."""
+    """A no-responders status (503) includes the request's subject (PRO-DLV-008)."""
     dup_before_expected: bool
-    """Duplicates are found before expected sequences are compared (STR-PUB-009)."""
+    """The server checks for duplicates before it checks expected sequences (STR-PUB-009)."""
     expected_subject_needs_sequence: bool
-    """``Nats-Expected-Last-Subject-Sequence-Subject`` alone is refused (STR-EXP-004)."""
+    """The server rejects ``Nats-Expected-Last-Subject-Sequence-Subject`` without an expected sequence (STR-EXP-004)."""
     rollup_passes_discard_new: bool
-    """A rollup is let in where its subject is full (STR-LIM-007)."""
+    """The server accepts a rollup even if its subject has reached the per-subject limit (STR-LIM-007)."""
     max_waiting_heartbeat_silent: bool
-    """A pull with a heartbeat beyond ``max_waiting`` is dropped without an answer (CON-PUL-011)."""
+    """A pull request that has a heartbeat and exceeds ``max_waiting`` is dropped without a response (CON-PUL-011)."""
     direct_get_no_hdr: bool
-    """``no_hdr`` of a direct get is obeyed (STR-DIR-005)."""
+    """Direct get supports ``no_hdr`` (STR-DIR-005)."""
     default_max_consumers: int
-    """How many consumers a stream has at most that does not say it (STR-CFG-007); 0: no limit."""
+    """The consumer limit of a stream that sets no limit of its own, or 0 for unlimited (STR-CFG-007)."""
     per_message_ttl: bool
     """``allow_msg_ttl`` and ``Nats-TTL`` exist (STR-TTL)."""
     switches_ttl_on: bool
-    """An update can switch ``allow_msg_ttl`` on, and ``subject_delete_marker_ttl`` does (STR-CFG-029, STR-CFG-030)."""
+    """An update or ``subject_delete_marker_ttl`` can enable ``allow_msg_ttl`` (STR-CFG-029, STR-CFG-030)."""
     counters: bool
     """``allow_msg_counter`` and ``Nats-Incr`` exist (STR-CTR)."""
     atomic_batches: bool
@@ -68,19 +68,19 @@ class Profile:
     updates_max_consumers: bool
     """``max_consumers`` can be updated (STR-UPD-003)."""
     window_of_sources: bool
-    """A stream with sources has a duplicate window also where it asks for none (STR-DUP-005)."""
+    """A stream with sources gets a duplicate window even if it does not configure one (STR-DUP-005)."""
     source_tells_subject: bool
-    """``Nats-Stream-Source`` names the subject that the message had at its origin (STR-SRC-003)."""
+    """``Nats-Stream-Source`` includes the message's subject in the origin stream (STR-SRC-003)."""
     sources_tell_origin: bool
-    """``Nats-Stream-Source`` ends with the identity of the origin, and infos tell its sequence (STR-SRC-003)."""
+    """``Nats-Stream-Source`` ends with the origin's identity, and stream info reports its sequence (STR-SRC-003)."""
     promotes_mirrors: bool
-    """An update may make an ordinary stream of a mirror (STR-UPD-005)."""
+    """An update can turn a mirror into an ordinary stream (STR-UPD-005)."""
     refuses_stream_source: bool
-    """A publish that names a source of its own is refused (STR-SRC-011)."""
+    """The server rejects a client message that sets ``Nats-Stream-Source`` (STR-SRC-011)."""
     backs_up_memory: bool
     """Streams in memory can be backed up (STR-SNAP-003)."""
     shows_leader_since: bool
-    """The member ``cluster`` tells since when its leader leads, and whose account has the traffic (CLU-INF-001)."""
+    """Cluster info shows when the leader was elected and which account carries Raft traffic (CLU-INF-001)."""
 
     def refuses_api_level(self, demanded: bytes) -> bool:
         """Tell whether a client that demands ``demanded`` gets nothing from this release (STR-API-011)."""
