@@ -104,6 +104,7 @@ class ConsumerDraft(Draft):
         """Until when, at most."""
 
     def consumer(self) -> str:
+        """Return the name of a random existing consumer, or any name if none exists."""
         return self.chance.choice(list(self.consumers) or _NAMES)
 
     def may_have(self, name: str, key: str, value: Json = None) -> bool:
