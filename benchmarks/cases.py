@@ -152,7 +152,7 @@ def _start_up(reached: Callable[[int], bool]) -> Callable[[Setting], float]:
     return measure
 
 
-def _python_alone(_setting: Setting) -> float:
+def _bare_python_start(_setting: Setting) -> float:
     """Milliseconds in which Python starts and imports what any server on this event loop needs."""
     started = time.perf_counter()
     subprocess.run([sys.executable, "-c", "import asyncio, uvloop"], check=True)
@@ -272,7 +272,7 @@ CASES: Final = (
     Case("push to 50 subscribers", "deliveries/s", Better.HIGHER, _rate("push", BLOCK * 50 * 20, BLOCK * 50 * 5)),
     Case("start until the port is open", "ms", Better.LOWER, _start_up(_accepts)),
     Case("start until a client has INFO", "ms", Better.LOWER, _start_up(_says_info)),
-    Case("... `import asyncio, uvloop` alone, to compare", "ms", Better.LOWER, _python_alone),
+    Case("... `import asyncio, uvloop` alone, to compare", "ms", Better.LOWER, _bare_python_start),
     Case("... and 1,000,000 messages on disk are served", "ms", Better.LOWER, _recovery),
     Case("memory after the start", "MiB", Better.LOWER, _idle_memory),
     Case("memory per stored message of 128 B", "B", Better.LOWER, _memory),

@@ -31,7 +31,7 @@ from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 STREAM: Final = "FAILOVER"
 _TICK_SECONDS: Final = 0.002
 _POLL_SECONDS: Final = 0.05
-_PATIENCE_SECONDS: Final = 60.0
+_TIMEOUT_SECONDS: Final = 60.0
 
 
 def kinds() -> dict[str, Callable[..., ServerProcess]]:
@@ -72,7 +72,7 @@ def main() -> None:
 
 async def _ready(cluster: ClusterProcesses) -> None:
     """Wait until all servers are healthy and the stream is there."""
-    deadline = time.monotonic() + _PATIENCE_SECONDS
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
     client = await nats.connect(cluster.urls)
     while True:
         try:

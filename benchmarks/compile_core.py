@@ -25,7 +25,7 @@ TREE: Final = ROOT / "build" / "compiled"
 LINKED: Final = ("refjs/models", "refjs/conform/spec")
 """Folders that the package reaches by a link."""
 COPIED: Final = ("setup.py", "pyproject.toml", "LICENSE", "refjs", *LINKED, "sim", "benchmarks", "tests", "docs")
-STAMP: Final = ".compiled"
+BUILD_MARKER: Final = ".compiled"
 TESTED: Final = ("tests/unit", "tests/properties")
 
 
@@ -50,7 +50,7 @@ def build(*, trained: bool = False) -> Path:
         _compile("-fprofile-use -w")
     else:
         _compile()
-    (TREE / STAMP).touch()
+    (TREE / BUILD_MARKER).touch()
     print(f"compiled into {TREE.relative_to(ROOT)} in {time.monotonic() - started:.0f} s", flush=True)
     return TREE
 

@@ -19,7 +19,7 @@ _CONNECT: Final = b'CONNECT {"verbose":false,"pedantic":false,"headers":true,"no
 _API: Final = b"PUB $JS.API.%b answer %d\r\n%b\r\n"
 _BLOCK: Final = 1000
 _TIMES: Final = 300
-_HURRY: Final = 10
+_QUICK_DIVISOR: Final = 10
 _FEW: Final = 10
 _MESSAGES: Final = 1_000_000
 _SUBJECTS: Final = 100_000
@@ -94,7 +94,7 @@ def publish(subject: bytes) -> bytes:
 
 def costs(only: str, *, quick: bool) -> list[Cost]:
     """Return every row whose name contains ``only``."""
-    scale = _HURRY if quick else 1
+    scale = _QUICK_DIVISOR if quick else 1
     found = []
     rows: list[tuple[str, int, Callable[[int], dict[str, float]]]] = [
         ("stored messages", _MESSAGES // scale, _with_messages),
@@ -154,12 +154,12 @@ def _with_pending(count: int) -> dict[str, float]:
     stream.client.send(pull % (len(b"%d" % count), count))
     stream.client.receive()
     refuse = b"PUB $JS.ACK.COST.C.1.%d.%d.1700000000000000000.0 4\r\n-NAK\r\n"
-    settle = b"PUB $JS.ACK.COST.C.1.%d.%d.1700000000000000000.0 4\r\n+ACK\r\n"
+    ack = b"PUB $JS.ACK.COST.C.1.%d.%d.1700000000000000000.0 4\r\n+ACK\r\n"
     chosen = list(dict.fromkeys(1 + number * 7919 % count for number in range(_TIMES)))
     return {
         "pull": stream.microseconds([pull % (1, 1)] * (_TIMES // 2)),
         "refuse": stream.microseconds([refuse % (number, number) for number in chosen]),
-        "acknowledge": stream.microseconds([settle % (number, number) for number in chosen]),
+        "acknowledge": stream.microseconds([ack % (number, number) for number in chosen]),
     }
 
 

@@ -19,7 +19,7 @@ from typing import Final, final
 
 from benchmarks.cases import ROOT
 from refjs.raft import node
-from sim.cluster.many_servers import RATE, Crowd, Spent
+from sim.cluster.many_servers import RATE, LargeCluster, StepCost
 
 PAGE: Final = ROOT / "docs" / "cluster-costs.md"
 SIZES: Final = ((3, 10), (3, 100), (10, 100), (30, 300), (100, 1_000))
@@ -55,17 +55,17 @@ class Row:
     streams: int
     mebibytes: int
     placing: float
-    idle: Spent
-    load: Spent
+    idle: StepCost
+    load: StepCost
     failover: float
 
 
 def measure(servers: int, streams: int) -> Row:
     """Found a cluster, place the streams, and see what it takes to keep them, to publish, and to lose a server."""
-    crowd = Crowd(servers)
+    crowd = LargeCluster(servers)
     placing = process_time()
     for number in range(streams):
-        crowd.place(number)
+        crowd.create_stream(number)
     placing = (process_time() - placing) / streams
     crowd.run(5)
     idle = crowd.spend()
@@ -117,7 +117,7 @@ def main() -> None:
     for servers, streams in SIZES:
         command = [sys.executable, "-m", "benchmarks.crowd", "--size", str(servers), str(streams)]
         record = json.loads(subprocess.run(command, check=True, capture_output=True, text=True).stdout)
-        rows.append(Row(**(record | {name: Spent(**record[name]) for name in ("idle", "load")})))
+        rows.append(Row(**(record | {name: StepCost(**record[name]) for name in ("idle", "load")})))
         print(rows[-1], file=sys.stderr, flush=True)
     if arguments.write:
         PAGE.write_text(page(rows), encoding="utf-8")

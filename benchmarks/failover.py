@@ -33,14 +33,14 @@ from refjs.cluster.logs import META
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from refjs.types.units import MILLISECOND, SECOND, Nanos
-from sim.cluster.many_servers import Crowd
+from sim.cluster.many_servers import LargeCluster
 
 KINDS: Final[dict[str, Callable[..., ServerProcess]]] = {"refjs": RefjsServer, "nats-server": RealServer}
 TARGET: Final = ROOT / "notebooks" / "failover.json"
 PAGE: Final = ROOT / "docs" / "clusters.md"
 _SUBJECT: Final = "orders"
 _ELECTED: Final = "$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.ORDERS"
-_PATIENCE_SECONDS: Final = 60.0
+_TIMEOUT_SECONDS: Final = 60.0
 _TICK_SECONDS: Final = 0.01
 """How often something is published meanwhile."""
 _STORED: Final = 20
@@ -64,9 +64,9 @@ async def measure(kind: str, kills: int) -> Times:
         )
         await _create(client)
         for _ in range(kills):
-            leader = await _settled(client)
-            bystander = next(server for name, server in cluster.servers.items() if name != leader)
-            watcher = await nats.connect(bystander.url)
+            leader = await _wait_for_stable_leader(client)
+            surviving_server = next(server for name, server in cluster.servers.items() if name != leader)
+            watcher = await nats.connect(surviving_server.url)
             times["idle"] += [await _store(watcher) for _ in range(_STORED)]
             elected: asyncio.Future[float] = asyncio.get_running_loop().create_future()
 
@@ -76,7 +76,7 @@ async def measure(kind: str, kills: int) -> Times:
 
             await watcher.subscribe(_ELECTED, cb=note)
             killed, acknowledged = await pause(watcher, cluster.servers[leader], _SUBJECT, _TICK_SECONDS)
-            times["elected"].append(round(await asyncio.wait_for(elected, _PATIENCE_SECONDS) - killed, 3))
+            times["elected"].append(round(await asyncio.wait_for(elected, _TIMEOUT_SECONDS) - killed, 3))
             times["acknowledged"].append(round(acknowledged - killed, 3))
             await watcher.close()
             cluster.servers[leader].start()
@@ -97,7 +97,7 @@ async def _expected(error: Exception) -> None:
 
 async def _create(client: Client) -> None:
     """Create the stream, as soon as the cluster has somebody to do it."""
-    until = monotonic() + _PATIENCE_SECONDS
+    until = monotonic() + _TIMEOUT_SECONDS
     while True:
         try:
             await client.jetstream().add_stream(name="ORDERS", subjects=[_SUBJECT], num_replicas=3)
@@ -109,9 +109,9 @@ async def _create(client: Client) -> None:
             return
 
 
-async def _settled(client: Client) -> str:
+async def _wait_for_stable_leader(client: Client) -> str:
     """Wait until the stream has a leader whom both others follow closely; return its name."""
-    until = monotonic() + _PATIENCE_SECONDS
+    until = monotonic() + _TIMEOUT_SECONDS
     while monotonic() < until:
         await asyncio.sleep(1)
         try:
@@ -133,8 +133,8 @@ def predict(kind: str, kills: int, idle: float) -> Times:
     work = _calibrated(idle)
     times: Times = {"elected": [], "acknowledged": []}
     for seed in range(1, kills + 1):
-        crowd = Crowd(3, seed)
-        crowd.place(0)
+        crowd = LargeCluster(3, seed)
+        crowd.create_stream(0)
         crowd.run(2)
         crowd.slow_down(work)
         elected, acknowledged = _fail_over(crowd, noticed=noticed)
@@ -145,8 +145,8 @@ def predict(kind: str, kills: int, idle: float) -> Times:
 
 def _calibrated(idle: float) -> Nanos:
     """Return how long a simulated server must take over an event, so that a publish takes ``idle`` seconds."""
-    crowd = Crowd(3)
-    crowd.place(0)
+    crowd = LargeCluster(3)
+    crowd.create_stream(0)
     crowd.run(2)
     took = []
     for work in (0, MILLISECOND):
@@ -156,24 +156,24 @@ def _calibrated(idle: float) -> Nanos:
     return max(0, round((idle - took[0]) / (took[1] - took[0]) * MILLISECOND))
 
 
-def _simulated_store(crowd: Crowd) -> float:
+def _simulated_store(crowd: LargeCluster) -> float:
     """Return how many seconds a publish takes in the simulator, at a server that does not lead the stream."""
     began, answers = crowd.world.now, crowd.answers
-    crowd.machines[_bystander(crowd)].ask("s.0", b"x")
+    crowd.machines[_surviving_server(crowd)].ask("s.0", b"x")
     while crowd.answers == answers:
         crowd.run(0.0002)
     return (crowd.world.now - began) / SECOND
 
 
-def _bystander(crowd: Crowd) -> str:
+def _surviving_server(crowd: LargeCluster) -> str:
     leaders = [leader for group, leader in crowd.leaders().items() if group != META]
     return next(name for name in crowd.names if name not in leaders)
 
 
-def _fail_over(crowd: Crowd, *, noticed: bool) -> tuple[float, float]:
+def _fail_over(crowd: LargeCluster, *, noticed: bool) -> tuple[float, float]:
     """Kill the stream's leader; return the seconds until there is another, and until a publish is acknowledged."""
     (group, leader) = next((group, leader) for group, leader in crowd.leaders().items() if group != META)
-    other = _bystander(crowd)
+    other = _surviving_server(crowd)
     killed, answers, elected = crowd.world.now, crowd.answers, 0.0
     crowd.lose(leader, noticed=noticed)
     while crowd.answers == answers:

@@ -21,9 +21,9 @@ from refjs.testing.virtual import VirtualServer
 
 _CONNECT = b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\n'
 _STEPS = 20_000
-_HURRY = 10
+_QUICK_DIVISOR = 10
 _STATES = 100_000
-_PATIENCE = 60.0
+_TIMEOUT = 60.0
 """For so many seconds the simulator's figures are taken anew; the best is told, as others use the machine, too."""
 
 
@@ -37,7 +37,7 @@ class Figure(NamedTuple):
     """The same with the compiled core, where there is one."""
 
 
-def figures(only: str, *, quick: bool, patience: float = _PATIENCE) -> list[Figure]:
+def figures(only: str, *, quick: bool, timeout: float = _TIMEOUT) -> list[Figure]:
     """Return every figure that can be taken here and whose name contains ``only``."""
     rows: list[tuple[str, str, Callable[[bool], float | None]]] = [
         ("broker, one core publish a step", "steps/s", _core_steps),
@@ -46,7 +46,7 @@ def figures(only: str, *, quick: bool, patience: float = _PATIENCE) -> list[Figu
     ]
     taken = [(name, unit, measure(quick)) for name, unit, measure in rows if only in name]
     core = [Figure(name, unit, value) for name, unit, value in taken if value is not None]
-    return core + _simulator(only, 0 if quick else patience)
+    return core + _simulator(only, 0 if quick else timeout)
 
 
 def with_compiled(taken: list[Figure], tree: Path, only: str, *, quick: bool) -> list[Figure]:
@@ -75,7 +75,7 @@ def _stream_steps(quick: bool) -> float:  # noqa: FBT001 (one signature for all 
 
 
 def _steps(step: Callable[[], None], drain: Callable[[], bytes], *, quick: bool) -> float:
-    count = _STEPS // _HURRY if quick else _STEPS
+    count = _STEPS // _QUICK_DIVISOR if quick else _STEPS
     started = time.perf_counter()
     for _ in range(count):
         step()
@@ -84,12 +84,12 @@ def _steps(step: Callable[[], None], drain: Callable[[], bytes], *, quick: bool)
     return count / taken
 
 
-def _simulator(only: str, patience: float) -> list[Figure]:
+def _simulator(only: str, timeout: float) -> list[Figure]:
     """Return the simulator's own figures, whose names say their unit first."""
     measured = _module("sim.commands.benchmark")
     if measured is None or only not in "simulator":
         return []
-    end = time.monotonic() + patience
+    end = time.monotonic() + timeout
     taken = [measured.measure()]
     while time.monotonic() < end:
         taken.append(measured.measure())
@@ -103,7 +103,7 @@ def _explored(quick: bool) -> float | None:  # noqa: FBT001 (one signature for a
         return None
     model = small.RaftModel(scopes.LARGE_SCOPES[0])
     started = time.perf_counter()
-    explored = explorer.explore(model, states_max=_STATES // _HURRY if quick else _STATES)
+    explored = explorer.explore(model, states_max=_STATES // _QUICK_DIVISOR if quick else _STATES)
     return float(explored.states) / (time.perf_counter() - started)
 
 
@@ -115,6 +115,6 @@ def _module(name: str) -> ModuleType | None:
 
 
 if __name__ == "__main__":
-    wanted, *hurried = sys.argv[1:]
-    found = figures(wanted, quick=bool(hurried), patience=_PATIENCE)
+    wanted, *quick = sys.argv[1:]
+    found = figures(wanted, quick=bool(quick), timeout=_TIMEOUT)
     print(json.dumps({figure.name: figure.value for figure in found}))

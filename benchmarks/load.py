@@ -24,7 +24,7 @@ BLOCK: Final = 512
 WINDOW: Final = 4096  # publishes in flight: below what nats-server buffers before it refuses
 BATCH: Final = 500
 STREAM: Final = "BENCH"
-CROWD: Final = 50
+MANY_CLIENTS: Final = 50
 _SMALL_BLOCK: Final = 64
 _SUBJECT: Final = b"bench.subject"
 _BEGINNING: Final = b"MSG %b 1 " % _SUBJECT
@@ -59,13 +59,13 @@ def core_50(port: int, count: int) -> float:
     message = b"PUB bench.%02d %d\r\n%b\r\n"
     frame = len(b"MSG bench.00 1 %d\r\n%b\r\n" % (len(PAYLOAD), PAYLOAD))
     with ExitStack() as stack:
-        clients = [stack.enter_context(Client(port)) for _ in range(CROWD)]
+        clients = [stack.enter_context(Client(port)) for _ in range(MANY_CLIENTS)]
         for number, client in enumerate(clients):
             client.send(b"SUB bench.%02d 1\r\n" % number)
             client.flush()
-        blocks = [message % (number, len(PAYLOAD), PAYLOAD) * BLOCK for number in range(CROWD)]
-        times = count // BLOCK // CROWD
-        return _flood(list(zip(clients, blocks, strict=True)), clients, times, times * CROWD * BLOCK * frame)
+        blocks = [message % (number, len(PAYLOAD), PAYLOAD) * BLOCK for number in range(MANY_CLIENTS)]
+        times = count // BLOCK // MANY_CLIENTS
+        return _flood(list(zip(clients, blocks, strict=True)), clients, times, times * MANY_CLIENTS * BLOCK * frame)
 
 
 def fan_out(port: int, count: int) -> float:
@@ -75,13 +75,13 @@ def fan_out(port: int, count: int) -> float:
         publisher = stack.enter_context(Client(port))
         subscribers = _subscribers(stack, port, _SUBJECT)
         frame = len(b"MSG %b 1 %d\r\n%b\r\n" % (_SUBJECT, len(PAYLOAD), PAYLOAD))
-        times = count // CROWD // _SMALL_BLOCK
-        missing = times * _SMALL_BLOCK * CROWD * frame
+        times = count // MANY_CLIENTS // _SMALL_BLOCK
+        missing = times * _SMALL_BLOCK * MANY_CLIENTS * frame
         return _flood([(publisher, message * _SMALL_BLOCK)], subscribers, times, missing)
 
 
 def _subscribers(stack: ExitStack, port: int, subject: bytes) -> list[Client]:
-    clients = [stack.enter_context(Client(port)) for _ in range(CROWD)]
+    clients = [stack.enter_context(Client(port)) for _ in range(MANY_CLIENTS)]
     for client in clients:
         client.send(b"SUB %b 1\r\n" % subject)
         client.flush()
@@ -116,12 +116,12 @@ def push(port: int, count: int) -> float:
     with ExitStack() as stack:
         client = stack.enter_context(Client(port))
         _make_stream(client)
-        _publish(client, count // CROWD // BLOCK * BLOCK)
+        _publish(client, count // MANY_CLIENTS // BLOCK * BLOCK)
         subscribers = _subscribers(stack, port, b"push")
         config = {"durable_name": "P", "ack_policy": "none", "deliver_subject": "push"}
         request = json.dumps({"stream_name": STREAM, "config": config}).encode()
         create = b"PUB $JS.API.CONSUMER.CREATE.%b.P none %d\r\n%b\r\n" % (STREAM.encode(), len(request), request)
-        taken = _count_messages(client, create, subscribers, count // CROWD // BLOCK * BLOCK * CROWD)
+        taken = _count_messages(client, create, subscribers, count // MANY_CLIENTS // BLOCK * BLOCK * MANY_CLIENTS)
         client.request(f"STREAM.DELETE.{STREAM}", {})
     return taken
 
@@ -285,7 +285,7 @@ CASES: Final[dict[str, Callable[[int, int], float]]] = {
     "fan_out": fan_out,
     "push": push,
     "request": lambda port, count: median_request(port, 1, count),
-    "request_50": lambda port, count: median_request(port, CROWD, count),
+    "request_50": lambda port, count: median_request(port, MANY_CLIENTS, count),
     "publish": publish,
     "publish_to_file": publish_to_file,
     "replicated": replicated,

@@ -31,7 +31,7 @@ def median_request(port: int, askers: int, count: int) -> float:
         for number, client in enumerate(clients):
             client.send(b"SUB _INBOX.%02d 2\r\n" % number)
             client.flush()
-        times = _alternate(answerer, clients[0], count) if askers == 1 else _crowd(answerer, clients, count)
+        times = _alternate(answerer, clients[0], count) if askers == 1 else _many_clients(answerer, clients, count)
     return statistics.median(times)
 
 
@@ -54,7 +54,7 @@ def _take(client: Client, size: int) -> None:
     assert size == 0, "one message at a time"
 
 
-def _crowd(answerer: Client, clients: list[Client], count: int) -> list[float]:
+def _many_clients(answerer: Client, clients: list[Client], count: int) -> list[float]:
     questions = {client.socket.fileno(): _QUESTION % number for number, client in enumerate(clients)}
     asked: dict[int, float] = {}
     times: list[float] = []

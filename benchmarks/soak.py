@@ -17,16 +17,16 @@ from pathlib import Path
 from random import Random
 from typing import Final, final
 
-from benchmarks.vandals import HELLO, Address, rampage
+from benchmarks.vandals import HELLO, Address, run_bad_clients
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
 CONFIG: Final = 'websocket {\n listen: "127.0.0.1:-1"\n no_tls: true\n}\n'
 """A second door for vandals."""
 
 _WEBSOCKET_PORT: Final = re.compile(r"Listening for websocket clients on \S+:(\d+)")
-_PATIENCE_SECONDS: Final = 60.0
+_TIMEOUT_SECONDS: Final = 60.0
 _PACE_SECONDS: Final = 0.002
-_GLANCE_SECONDS: Final = 0.05
+_POLL_SECONDS: Final = 0.05
 _STEADY: Final = 60
 """For so many glances nothing must change: the server gives memory back a moment after the last one has left."""
 
@@ -93,17 +93,17 @@ async def soak(server: ServerProcess, plan: Plan) -> Report:
     before = memory(server.pid)
     healthy = Healthy(address)
     rounds: list[Round] = []
-    vandals = 0
+    bad_clients = 0
     await healthy.connect()
     for _ in range(plan.rounds):
-        rounds.append(await _crowd(server, plan))
+        rounds.append(await _many_clients(server, plan))
         keeping = asyncio.create_task(healthy.keep_talking())
-        vandals += await rampage(listeners, rng, plan.seconds / plan.rounds)
+        bad_clients += await run_bad_clients(listeners, rng, plan.seconds / plan.rounds)
         await healthy.stop(keeping)
     await _emptied(server)
     await healthy.close()
     return Report(
-        before, tuple(rounds), vandals, healthy.sent, healthy.lost, tuple(healthy.errors), healthy.slowest,
+        before, tuple(rounds), bad_clients, healthy.sent, healthy.lost, tuple(healthy.errors), healthy.slowest,
         memory(server.pid),
     )  # fmt: skip
 
@@ -142,7 +142,7 @@ class Healthy:
             body = b"%d" % self.sent
             started = time.monotonic()
             self._writer.write(b"PUB healthy.x %d\r\n%b\r\n" % (len(body), body))
-            await asyncio.wait_for(self._receive(body), _PATIENCE_SECONDS)
+            await asyncio.wait_for(self._receive(body), _TIMEOUT_SECONDS)
             self.slowest = max(self.slowest, time.monotonic() - started)
             await asyncio.sleep(_PACE_SECONDS)
 
@@ -176,7 +176,7 @@ class Healthy:
 # -- the crowd -------------------------------------------------------------------------------------------------------
 
 
-async def _crowd(server: ServerProcess, plan: Plan) -> Round:
+async def _many_clients(server: ServerProcess, plan: Plan) -> Round:
     """Connect everybody, deliver one message to each subscription, and let everybody go."""
     address = (server.host, server.port)
     started = time.monotonic()
@@ -201,7 +201,7 @@ async def _join(address: Address, lines: bytes) -> Member:
     reader, writer = await asyncio.open_connection(*address)
     await reader.readline()
     writer.write(HELLO + lines + b"PING\r\n")
-    while not (line := await asyncio.wait_for(reader.readline(), _PATIENCE_SECONDS)).startswith(b"PONG"):
+    while not (line := await asyncio.wait_for(reader.readline(), _TIMEOUT_SECONDS)).startswith(b"PONG"):
         if not line:
             raise ConnectionError("a member of the crowd was cut off")
     return reader, writer
@@ -216,7 +216,7 @@ async def _deliver(members: Sequence[Member], plan: Plan) -> int:
     async def take(reader: asyncio.StreamReader) -> int:
         count = 0
         while count < len(chosen):
-            line = await asyncio.wait_for(reader.readline(), _PATIENCE_SECONDS)
+            line = await asyncio.wait_for(reader.readline(), _TIMEOUT_SECONDS)
             if not line:
                 raise ConnectionError("a member of the crowd was cut off")
             count += line == b"hi\r\n"
@@ -229,7 +229,7 @@ async def _emptied(server: ServerProcess) -> None:
     """Wait while the server still lets go of what it had for those who are gone: until it sleeps and stays as it is."""
     steady, last = 0, 0
     while steady < _STEADY:
-        await asyncio.sleep(_GLANCE_SECONDS)
+        await asyncio.sleep(_POLL_SECONDS)
         now = memory(server.pid)
         steady, last = (steady + 1 if now == last and _sleeps(server.pid) else 0), now
 

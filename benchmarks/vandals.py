@@ -27,8 +27,8 @@ _UPGRADE: Final = (
 )
 _MASK: Final = b"\x01\x02\x03\x04"
 _WAIT_SECONDS: Final = 0.2
-_GLANCE_SECONDS: Final = 0.002
-_PATIENCE_SECONDS: Final = 10.0
+_POLL_SECONDS: Final = 0.002
+_TIMEOUT_SECONDS: Final = 10.0
 
 Address = tuple[str, int]
 
@@ -40,7 +40,7 @@ async def noise(address: Address, rng: Random) -> None:
         if writer.is_closing():
             break
         writer.write(rng.randbytes(rng.randrange(1, 2000)))
-        await _settle(reader)
+        await _drain_replies(reader)
     await _leave(writer, rng)
 
 
@@ -57,11 +57,11 @@ async def halves(address: Address, rng: Random) -> None:
         cut = rng.randrange(len(line) + 1) if _maybe(rng, 3) else len(line)
         writer.write(bytes(line[:cut]))
         if _maybe(rng, 3):
-            await _settle(reader)
+            await _drain_replies(reader)
     await _leave(writer, rng)
 
 
-async def sloth(address: Address, rng: Random) -> None:
+async def slow_reader(address: Address, rng: Random) -> None:
     """Subscribe to what everybody says, and read a little of it, or nothing."""
     connection = socket.socket()
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -88,14 +88,14 @@ async def dropper(address: Address, rng: Random) -> None:
     await _leave(writer, rng)
 
 
-async def surfer(address: Address, rng: Random) -> None:
+async def http_client(address: Address, rng: Random) -> None:
     """Speak HTTP and WebSocket, more or less; to a port that speaks neither it is noise."""
     reader, writer = await asyncio.open_connection(*address)
     request = bytearray(_UPGRADE)
     if _maybe(rng, 3):
         request[rng.randrange(len(request))] = rng.randrange(256)
     writer.write(bytes(request))
-    await _settle(reader)
+    await _drain_replies(reader)
     for _ in range(rng.randrange(1, 20)):
         if writer.is_closing():
             break
@@ -104,7 +104,7 @@ async def surfer(address: Address, rng: Random) -> None:
         frame = bytes((first, 0x80 | len(body))) + _MASK + body
         writer.write(frame[: rng.randrange(len(frame))] if _maybe(rng, 2) else frame)
         if _maybe(rng, 5):
-            await _settle(reader)
+            await _drain_replies(reader)
     await _leave(writer, rng)
 
 
@@ -115,30 +115,30 @@ async def visitor(address: Address, rng: Random) -> None:
     await _leave(writer, rng)
 
 
-VANDALS: Final[Sequence[Callable[[Address, Random], Awaitable[None]]]] = (
+BAD_CLIENTS: Final[Sequence[Callable[[Address, Random], Awaitable[None]]]] = (
     noise,
     halves,
-    sloth,
+    slow_reader,
     dropper,
-    surfer,
+    http_client,
     visitor,
 )
 
 
-async def rampage(addresses: Sequence[Address], rng: Random, seconds: float, *, at_once: int = 8) -> int:
+async def run_bad_clients(addresses: Sequence[Address], rng: Random, seconds: float, *, at_once: int = 8) -> int:
     """Let ``at_once`` vandals at a time at the server's listeners for ``seconds``; return how many there were."""
     loop = asyncio.get_running_loop()
     end = loop.time() + seconds
     count = 0
 
-    async def gang(chance: Random) -> None:
+    async def run_worker(chance: Random) -> None:
         nonlocal count
         while loop.time() < end:
             count += 1
             with suppress(OSError, TimeoutError):  # the server has closed first, which is its right
-                await asyncio.wait_for(chance.choice(VANDALS)(chance.choice(addresses), chance), _PATIENCE_SECONDS)
+                await asyncio.wait_for(chance.choice(BAD_CLIENTS)(chance.choice(addresses), chance), _TIMEOUT_SECONDS)
 
-    await asyncio.gather(*(gang(Random(rng.random())) for _ in range(at_once)))
+    await asyncio.gather(*(run_worker(Random(rng.random())) for _ in range(at_once)))
     return count
 
 
@@ -146,10 +146,10 @@ def _maybe(rng: Random, of_ten: int) -> bool:
     return rng.randrange(10) < of_ten
 
 
-async def _settle(reader: asyncio.StreamReader) -> None:
+async def _drain_replies(reader: asyncio.StreamReader) -> None:
     """Let the server answer, and throw the answer away."""
     with suppress(TimeoutError):
-        await asyncio.wait_for(reader.read(1 << 16), _GLANCE_SECONDS)
+        await asyncio.wait_for(reader.read(1 << 16), _POLL_SECONDS)
 
 
 async def _leave(writer: asyncio.StreamWriter, rng: Random) -> None:

@@ -34,7 +34,7 @@ _PACE: Final = 0.001
 _REST: Final = 0.25
 """Seconds for which waits are taken before and after each thing: some is done when its answer is out."""
 _ACKS: Final = b"_INBOX.bench.acks"
-_PATIENCE_SECONDS: Final = 60
+_TIMEOUT_SECONDS: Final = 60
 """So long one thing may take: nats-server's time for a limit of each subject in memory grows with the square of the
 messages, and is half an hour here."""
 _RUN_SECONDS: Final = 900
@@ -285,14 +285,14 @@ def main() -> int:
     )
     found: dict[str, Waits] = {}
     with Client(port) as client:
-        client.socket.settimeout(_PATIENCE_SECONDS)
+        client.socket.settimeout(_TIMEOUT_SECONDS)
         large = _Large(client, storage, count, subjects)
         for name, work in THINGS.items():
             if only in name:
                 if not found or name in _ON_A_FULL_STREAM:
                     large.fill()
                 found[name] = _while_pinging(port, partial(work, large))
-                if found[name].taken >= 1000 * _PATIENCE_SECONDS:
+                if found[name].taken >= 1000 * _TIMEOUT_SECONDS:
                     break  # the server is still busy with it
     print(json.dumps(found))
     return 0

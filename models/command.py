@@ -22,7 +22,7 @@ from typing import Final, TypeAlias, final
 
 from refjs.models.every_scope import LARGE_SCOPES, MUTANTS, PROPERTIES, SCOPES, EveryScope, explored, title
 from refjs.models.explorer import Exploration, Progress, Violation, explore
-from refjs.models.kept_levels import KeptLevels
+from refjs.models.kept_levels import SavedLevels
 from refjs.models.raft_scopes import plan_of
 from refjs.models.raft_small import RaftModel, Scope
 from refjs.models.specification import spin_report
@@ -109,7 +109,7 @@ def explore_scope(scope: EveryScope, expected: str, states_max: int = STATES_MAX
     if kept is not None and isinstance(scope, Scope):
         seen = _explore_with_checkpoints(scope, states_max, kept, progress)
     else:
-        seen = explored(scope, states_max=states_max, tell=progress)
+        seen = explored(scope, states_max=states_max, on_progress=progress)
     milliseconds = (time.perf_counter_ns() - begin) // 1_000_000
     found = seen.violation.property_id if seen.violation else ""
     right = found == expected and (bool(expected) or seen.complete)
@@ -122,11 +122,11 @@ def _explore_with_checkpoints(scope: Scope, states_max: int, kept: Path, progres
     """Explore a Raft scope, resuming from the checkpoint file ``kept``."""
     model = RaftModel(scope)
     try:
-        keeper = KeptLevels(kept, model, progress.log)
+        keeper = SavedLevels(kept, model, progress.log)
     except OSError as error:
         progress.log(f"cannot use {kept} ({error.strerror}), so this exploration will not be resumable")
-        return explore(model, states_max=states_max, tell=progress)
-    seen = explore(model, states_max=states_max, tell=progress, keeper=keeper)
+        return explore(model, states_max=states_max, on_progress=progress)
+    seen = explore(model, states_max=states_max, on_progress=progress, store=keeper)
     keeper.close(done=seen.complete or seen.violation is not None)
     return seen
 

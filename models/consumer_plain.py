@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, TypeAlias, final
 
-from refjs.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Refuse
+from refjs.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Nak
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.replica.entries import CreateConsumer, ForConsumer
 from refjs.replica.replica import Replica
@@ -20,7 +20,7 @@ from refjs.types.profile import DEFAULT
 
 ConsumerView: TypeAlias = tuple[tuple[int, int], ...]
 """For each message its condition and its deliveries, and at the end the ack floor with a 0."""
-_NEW, _PENDING, _DUE, _SETTLED = range(4)
+_NEW, _PENDING, _DUE, _ACKED = range(4)
 _NAME: Final = "c"
 _Sent: TypeAlias = tuple[int, ...]
 """The messages that were sent, in the order of consumer sequences."""
@@ -68,7 +68,7 @@ def _entries(replica: Replica, sent: _Sent, sends: int) -> list[tuple[ConsumerEn
     if message is not None and len(sent) < sends:
         found.append((Deliver([message.seq], 0, consumer.revision), (message.seq,)))
     for consumer_seq, seq in enumerate(sent, 1):
-        found += [(Acknowledge(seq, consumer_seq, 0), ()), (Refuse(seq, 0, 0), ())]
+        found += [(Acknowledge(seq, consumer_seq, 0), ()), (Nak(seq, 0, 0), ())]
     return found
 
 
@@ -80,6 +80,6 @@ def _view(replica: Replica, messages: int, sent: _Sent) -> ConsumerView:
         if seq in consumer.pending:
             condition = _DUE if seq in due else _PENDING
         else:
-            condition = _NEW if seq >= consumer.next_seq else _SETTLED
+            condition = _NEW if seq >= consumer.next_seq else _ACKED
         conditions.append((condition, sent.count(seq)))
     return (*conditions, (consumer.ack_floor.stream_seq, 0))

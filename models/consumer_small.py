@@ -15,7 +15,16 @@ from dataclasses import dataclass, field, replace
 from typing import Final, final
 
 from refjs.consumer.consumer import SHORTEST_WAIT_NS, Applied, Consumer
-from refjs.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Extend, GiveUp, PassTime, Refuse, Terminate
+from refjs.consumer.entries import (
+    Acknowledge,
+    AdvanceTime,
+    ConsumerEntry,
+    Deliver,
+    ExhaustDeliveries,
+    InProgress,
+    Nak,
+    Terminate,
+)
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.models.explorer import Model
 from refjs.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
@@ -70,7 +79,7 @@ class Client:
     """What one consumer's client was sent, by consumer sequence, what it settled, and what was given up on it."""
 
     sent: tuple[Seq, ...] = ()
-    settled: frozenset[Seq] = frozenset()
+    acked: frozenset[Seq] = frozenset()
     given_up: frozenset[Seq] = frozenset()
     floor: tuple[Seq, Seq] = (0, 0)
 
@@ -109,9 +118,9 @@ class Known:
         self.views = [self._view(consumer) for consumer in self.replica.consumers.values()]
         try:
             self.replica.check_invariants()
-            self.sound = True
+            self.valid = True
         except AssertionError:
-            self.sound = False
+            self.valid = False
 
     def _view(self, consumer: Consumer) -> View:
         open_here = [seq for seq in self.stored if seq in consumer.pending or seq >= consumer.next_seq]
@@ -172,7 +181,7 @@ class ConsumerModel(Model[State]):
             message = order.peek()
         after = state
         for seq in order.exhausted:
-            after = self._entry(after, which, name, GiveUp(seq, state.now))
+            after = self._entry(after, which, name, ExhaustDeliveries(seq, state.now))
         after = self._entry(after, which, name, Deliver(seqs, state.now, replica.consumers[name].revision))
         return replace(after, step=f"{name} is sent {seqs}")
 
@@ -183,10 +192,10 @@ class ConsumerModel(Model[State]):
             consumer_seq = index + 1
             entries: list[tuple[str, ConsumerEntry]] = [
                 ("acks", Acknowledge(seq, consumer_seq, state.now)),
-                ("naks", Refuse(seq, 0, state.now)),
+                ("naks", Nak(seq, 0, state.now)),
             ]
             if self.scope.extends:
-                entries.append(("is at work on", Extend(seq, state.now)))
+                entries.append(("is at work on", InProgress(seq, state.now)))
             if self.scope.terminates:
                 entries.append(("terminates", Terminate(seq, consumer_seq, state.now)))
             for verb, entry in entries:
@@ -204,17 +213,17 @@ class ConsumerModel(Model[State]):
     def _what_time_does(self, state: State, name: str) -> list[ConsumerEntry]:
         """Return what is proposed when time has passed; a mutant proposes something else for what is due."""
         if not self.scope.mutant:
-            return [PassTime(state.now)]
+            return [AdvanceTime(state.now)]
         pending = self._known[state.replica].replica.consumers[name].pending.items()
         late = [(seq, held.consumer_seq) for seq, held in pending if held.deadline <= state.now]
         if self.scope.mutant == "settles on timeout":
             return [Acknowledge(seq, consumer_seq, state.now) for seq, consumer_seq in late]
-        return [GiveUp(seq, state.now) for seq, _ in late]
+        return [ExhaustDeliveries(seq, state.now) for seq, _ in late]
 
     def _delete(self, state: State, seq: Seq) -> State:
         number, _ = self._apply(state.replica, DeleteMessage(seq, state.now))
         after = replace(state, replica=number, deleted=state.deleted | {seq})
-        return replace(self._judged(after), step=f"{seq} is deleted")
+        return replace(self._checked(after), step=f"{seq} is deleted")
 
     def _entry(self, state: State, which: int, name: str, entry: ConsumerEntry, *, by_client: bool = False) -> State:
         """Apply ``entry``, and write down what the client learns, and what it says where it is ``by_client``."""
@@ -222,7 +231,7 @@ class ConsumerModel(Model[State]):
         assert applied is not None
         client, fault = state.clients[which], ""
         for delivery in applied.deliveries:
-            if self.scope.acks is AckPolicy.EXPLICIT and delivery.seq in client.settled:
+            if self.scope.acks is AckPolicy.EXPLICIT and delivery.seq in client.acked:
                 fault = "C6"
             sent = (*client.sent, delivery.seq)
             if (delivery.consumer_seq, delivery.deliveries) != (len(sent), sent.count(delivery.seq)):
@@ -232,10 +241,10 @@ class ConsumerModel(Model[State]):
         if by_client and isinstance(entry, Acknowledge | Terminate):
             below = {seq for seq in client.sent[: entry.consumer_seq] if seq <= entry.seq}
             said = sorted(below) if self.scope.acks is AckPolicy.ALL else [entry.seq]
-        client = replace(client, settled=client.settled.union(said), given_up=client.given_up.union(applied.exhausted))
+        client = replace(client, acked=client.acked.union(said), given_up=client.given_up.union(applied.exhausted))
         clients = (*state.clients[:which], client, *state.clients[which + 1 :])
         after = replace(state, replica=number, clients=clients)
-        return replace(after, fault=fault) if fault else self._judged(after)
+        return replace(after, fault=fault) if fault else self._checked(after)
 
     def _number(self, data: bytes) -> int:
         number = self._numbers.setdefault(data, len(self._known))
@@ -258,14 +267,14 @@ class ConsumerModel(Model[State]):
     def broken(self, state: State) -> str:
         return state.fault
 
-    def _judged(self, state: State) -> State:
+    def _checked(self, state: State) -> State:
         """Return ``state`` with the property that it breaks, and with the floors from which the next step goes on."""
         known = self._known[state.replica]
-        if not known.sound:
+        if not known.valid:
             return replace(state, fault=ASSERTIONS)
         clients: list[Client] = []
         for view, client in zip(known.views, state.clients, strict=True):
-            done = client.settled | client.given_up
+            done = client.acked | client.given_up
             spent = all(client.sent.count(seq) == self.scope.max_deliver for seq in client.given_up)
             if not spent or not known.stored - view.open <= done:
                 return replace(state, fault="C4")
@@ -280,8 +289,8 @@ class ConsumerModel(Model[State]):
         if self.scope.retention is Retention.LIMITS:
             return ""
         everything = set(range(1, self.scope.messages + 1)) - state.deleted
-        settled_by_all = frozenset.intersection(*[client.settled for client in state.clients])
-        if stored == everything - settled_by_all:
+        acked_by_all = frozenset.intersection(*[client.acked for client in state.clients])
+        if stored == everything - acked_by_all:
             return ""
         return "W1" if self.scope.retention is Retention.WORK_QUEUE else "W2"
 

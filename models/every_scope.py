@@ -54,21 +54,21 @@ PROPERTIES: Final = {
 """What holds in every state, by its name in the catalogue."""
 
 
-def explored(scope: EveryScope, *, states_max: int, tell: Callable[[Progress], None] = ignore) -> Exploration:
+def explored(scope: EveryScope, *, states_max: int, on_progress: Callable[[Progress], None] = ignore) -> Exploration:
     """Visit the states of ``scope``, about ``states_max`` of them at most."""
     match scope:
         case Scope():
-            return explore(RaftModel(scope), states_max=states_max, tell=tell)
+            return explore(RaftModel(scope), states_max=states_max, on_progress=on_progress)
         case membership_small.Scope():
-            return explore(membership_small.MembershipModel(scope), states_max=states_max, tell=tell)
+            return explore(membership_small.MembershipModel(scope), states_max=states_max, on_progress=on_progress)
         case stream_small.Scope():
-            return explore(stream_small.SmallStream(scope), states_max=states_max, tell=tell)
+            return explore(stream_small.SmallStream(scope), states_max=states_max, on_progress=on_progress)
         case consumer_small.Scope():
-            return explore(consumer_small.ConsumerModel(scope), states_max=states_max, tell=tell)
+            return explore(consumer_small.ConsumerModel(scope), states_max=states_max, on_progress=on_progress)
         case replicas_small.Scope():
-            return explore(replicas_small.ReplicasModel(scope), states_max=states_max, tell=tell)
+            return explore(replicas_small.ReplicasModel(scope), states_max=states_max, on_progress=on_progress)
         case pull_small.Scope():
-            return explore(pull_small.PullsModel(scope), states_max=states_max, tell=tell)
+            return explore(pull_small.PullsModel(scope), states_max=states_max, on_progress=on_progress)
 
 
 def title(scope: EveryScope) -> str:

@@ -36,7 +36,7 @@ class Level(Generic[S]):
     transitions: int
 
 
-class Keeper(ABC, Generic[S]):
+class LevelStore(ABC, Generic[S]):
     """Remembers the levels of an exploration, so that another process can go on with it."""
 
     @abstractmethod
@@ -124,17 +124,21 @@ def ignore(progress: Progress) -> None:
 
 
 def explore(
-    model: Model[S], *, states_max: int, tell: Callable[[Progress], None] = ignore, keeper: Keeper[S] | None = None
+    model: Model[S],
+    *,
+    states_max: int,
+    on_progress: Callable[[Progress], None] = ignore,
+    store: LevelStore[S] | None = None,
 ) -> Exploration:
     """Visit the states of ``model`` in order of their distance, about ``states_max`` of them at most.
 
-    Now and then ``tell`` learns how far this is.  What ``keeper`` has kept is not explored again.
+    Now and then ``on_progress`` learns how far this is.  What ``store`` has kept is not explored again.
     """
     start = model.initial()
     seen = {start}
     levels = [[start]]
     transitions = 0
-    for known in [] if keeper is None else keeper.levels():
+    for known in [] if store is None else store.levels():
         seen.update(known.states)
         levels.append(known.states)
         transitions += known.transitions
@@ -143,24 +147,24 @@ def explore(
         level, found, before = levels[-1], list[S](), transitions
         levels.append(found)
         for at in range(0, len(level), PORTION):
-            news = model.expand(level[at : at + PORTION], seen)
-            found += news.states
-            transitions += news.transitions
-            bad = news.bad
-            tell(Progress(len(seen), len(levels) - 1, len(level) - at + len(found)))
+            added = model.expand(level[at : at + PORTION], seen)
+            found += added.states
+            transitions += added.transitions
+            bad = added.bad
+            on_progress(Progress(len(seen), len(levels) - 1, len(level) - at + len(found)))
             if bad is not None or len(seen) >= states_max:
                 break
         else:
-            if keeper is not None:
-                keeper.add(Level(found, transitions - before))
+            if store is not None:
+                store.add(Level(found, transitions - before))
     complete = not levels[-1] and bad is None
     if not levels[-1]:
         del levels[-1]
-    violation = None if bad is None else Violation(model.broken(bad), _way(model, levels, bad))
+    violation = None if bad is None else Violation(model.broken(bad), _path_to(model, levels, bad))
     return Exploration(len(seen), transitions, len(levels) - 1, complete, violation)
 
 
-def _way(model: Model[S], levels: list[list[S]], bad: S) -> tuple[str, ...]:
+def _path_to(model: Model[S], levels: list[list[S]], bad: S) -> tuple[str, ...]:
     """Return the steps to ``bad``, which is in the last of ``levels``: back from it, by what first led there."""
     steps: list[str] = []
     after = bad

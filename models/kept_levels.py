@@ -18,10 +18,10 @@ from typing import BinaryIO, Final, TypeAlias, final
 from zlib import crc32
 
 import refjs.raft
-from refjs.models.explorer import Keeper, Level
+from refjs.models.explorer import Level, LevelStore
 from refjs.models.raft_small import RaftModel
 
-Tell: TypeAlias = Callable[[str], None]
+OnProgress: TypeAlias = Callable[[str], None]
 
 _FORMAT: Final = 1
 _DIGITS: Final = 8
@@ -30,10 +30,10 @@ _NUMBER: Final = re.compile(rb"[0-9a-f]{8}")
 
 
 @final
-class KeptLevels(Keeper[int]):
+class SavedLevels(LevelStore[int]):
     """Keeps the levels of one exploration in a file, which no other process may use meanwhile."""
 
-    def __init__(self, path: Path, model: RaftModel, tell: Tell) -> None:
+    def __init__(self, path: Path, model: RaftModel, on_progress: OnProgress) -> None:
         """Begin the file, or go on with it; raise ``OSError`` where that is not possible.
 
         A file of another scope, or of code that has changed, is begun anew, and so is what is damaged in it.
@@ -53,7 +53,7 @@ class KeptLevels(Keeper[int]):
         head, found = _head(model), self._file.readline()
         if found != head:
             if found:
-                tell(f"{path} was saved for another scope or by different code, so the exploration restarts")
+                on_progress(f"{path} was saved for another scope or by different code, so the exploration restarts")
             self._file.truncate(0)
             self._file.write(head)
             self._file.flush()
@@ -75,23 +75,23 @@ class KeptLevels(Keeper[int]):
         data = self._file.read(int(size, 16)) if _NUMBER.fullmatch(size) else b""
         if checksum != b"%08x" % crc32(data, crc32(text)):
             return None
-        told = json.loads(text)
-        self._model.repeat(told["asked"], told["cells"])
+        saved = json.loads(text)
+        self._model.repeat(saved["asked"], saved["cells"])
         self._note_tables()
         states = array("Q")
         states.frombytes(data)
-        return Level(states.tolist(), told["transitions"])
+        return Level(states.tolist(), saved["transitions"])
 
     def add(self, level: Level[int]) -> None:
         """Keep one more level, which is complete."""
         data = array("Q", level.states).tobytes()
-        told = {
+        saved = {
             "transitions": level.transitions,
             "asked": self._model.asked[self._asked :],
-            "cells": self._model.table.cells_behind(self._cells),
+            "cells": self._model.table.cells_after(self._cells),
         }
         self._note_tables()
-        text = json.dumps(told, separators=(",", ":")).encode() + b"\n"
+        text = json.dumps(saved, separators=(",", ":")).encode() + b"\n"
         self._file.write(b"%08x%08x%b%b" % (len(data), crc32(data, crc32(text)), text, data))
         self._file.flush()
 

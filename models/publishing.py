@@ -20,8 +20,8 @@ class Claim(NamedTuple):
 
 def keeps_the_order(sent: Mapping[str, Sequence[str]], stored: Sequence[str]) -> bool:
     """Tell whether what each connection sent is stored in the order of its sending (P5)."""
-    place = {payload: index for index, payload in enumerate(stored)}
-    orders = ([place[payload] for payload in payloads if payload in place] for payloads in sent.values())
+    position = {payload: index for index, payload in enumerate(stored)}
+    orders = ([position[payload] for payload in payloads if payload in position] for payloads in sent.values())
     return all(order == sorted(order) for order in orders)
 
 

@@ -16,8 +16,8 @@ from typing import Final, TypeAlias, final
 
 from refjs import reference
 from refjs.consumer.consumer import Applied, Consumer
-from refjs.consumer.entries import Acknowledge, ConsumerEntry, Deliver, GiveUp, PassTime, PutBack, Refuse
-from refjs.consumer.request_queue import PullRequest, Wish
+from refjs.consumer.entries import Acknowledge, AdvanceTime, ConsumerEntry, Deliver, ExhaustDeliveries, Nak, Requeue
+from refjs.consumer.request_queue import PriorityOptions, PullRequest
 from refjs.jetstream.consumers.delivery import Changes, Decision, Status
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.jetstream.consumers.pull_plan import Waiting, plan, status
@@ -70,9 +70,9 @@ class Pulls:
     """One stream, one consumer and its waiting requests, in both the core and the reference."""
 
     def __init__(
-        self, policy: reference_config.PriorityPolicy, *, room: int = -1, most: int = -1, obeys: str = ""
+        self, policy: reference_config.PriorityPolicy, *, room: int = -1, most: int = -1, core_rules: str = ""
     ) -> None:
-        """``room`` is ``max_ack_pending``, ``most`` is ``max_deliver``, and ``obeys`` overrides the core's policy."""
+        """``room`` is ``max_ack_pending``, ``most`` is ``max_deliver``, and ``core_rules`` injects a bug."""
         self.now: Nanos = T0
         self.replica = Replica(_STREAM, T0, DEFAULT)
         self.changes = Changes()
@@ -94,7 +94,7 @@ class Pulls:
         )
         self.model.add_consumer("c", rules)
         self.queue = self.model.queues["c"]
-        obeyed = obeys or policy
+        obeyed = core_rules or policy
         self.config = ConsumerConfig(
             ack_policy=AckPolicy.EXPLICIT,
             ack_wait=ACK_WAIT,
@@ -142,11 +142,11 @@ class Pulls:
                 self.pins[f"pin-{len(self.pins) + 1}"] = said.pin
             else:
                 self._hear(said)
-        entries: list[ConsumerEntry] = [GiveUp(seq, self.now) for seq in decision.order.exhausted]
+        entries: list[ConsumerEntry] = [ExhaustDeliveries(seq, self.now) for seq in decision.order.exhausted]
         if decision.messages:
             entries.append(Deliver([each.seq for each in decision.messages], self.now, self.consumer.revision))
         if decision.put_back:
-            entries.append(PutBack(decision.put_back, self.now))
+            entries.append(Requeue(decision.put_back, self.now))
         delivered = [each for entry in entries for each in self._apply(entry).deliveries]
         for target, each in zip(decision.targets, delivered, strict=True):
             delivery = reference.Delivery("c", each.seq, each.consumer_seq, each.deliveries, each.pending)
@@ -205,7 +205,7 @@ class Pulls:
 
     def _request(self, asking: Asking) -> PullRequest:
         """Return the same request for the queue."""
-        wish = Wish(
+        wish = PriorityOptions(
             "" if self.config.priority_policy is PriorityPolicy.NONE else "g",
             min_pending=asking.min_pending,
             min_ack_pending=asking.min_ack_pending,
@@ -220,7 +220,7 @@ class Pulls:
             bytes_left=-1,
             heartbeat=0,
             now=self.now,
-            wish=wish,
+            priority_options=wish,
             ranked=self.config.priority_policy is PriorityPolicy.PRIORITIZED,
         )
 
@@ -232,7 +232,7 @@ class Pulls:
             self._apply(Acknowledge(seq, 0, self.now))
         else:
             self.model.nak(delivery)
-            self._apply(Refuse(seq, 0, self.now))
+            self._apply(Nak(seq, 0, self.now))
         self._compare()
 
     def unpin(self) -> None:
@@ -256,7 +256,7 @@ class Pulls:
             self.now = min(time for time in [end, *self.queue.deadlines()] if time > self.now)
             self.model.advance(self.now - self.model.now)
             if self.consumer.next_deadline() is not None:
-                self._apply(PassTime(self.now))
+                self._apply(AdvanceTime(self.now))
             self._compare()
 
     def fingerprint(self) -> tuple[object, ...]:
@@ -266,7 +266,7 @@ class Pulls:
         owners = {each.id: name for name, each in reversed(self.requests.items()) if each.id}
         names = {core_id: owners.get(model_id, "") for model_id, core_id in self.pins.items()}
         queue = [
-            (request.reply, request.batch, request.delivered, names.get(request.wish.pin, ""))
+            (request.reply, request.batch, request.delivered, names.get(request.priority_options.pin, ""))
             for request in self.waiting.queue.all()
         ]
         flags = (changes.request_joined, changes.request_due, changes.retry, changes.pin_over, changes.last_seq)
@@ -280,17 +280,17 @@ class Pulls:
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """How much may happen: which requests may come, each once and at any time; one that ``obeys`` must be found out."""
+    """The requests that may arrive, each once and at any time.  ``core_rules`` injects a bug to be detected."""
 
     name: str
     policy: reference_config.PriorityPolicy
     requests: tuple[Asking, ...]
     messages: int = 2
     time_max: int = 2
-    room: int = -1
+    capacity: int = -1
     refuses: bool = False
     pauses: bool = False
-    obeys: str = ""
+    core_rules: str = ""
 
 
 @final
@@ -299,7 +299,7 @@ class PullsModel(Model[int]):
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
-        self._ways: list[tuple[Event, ...]] = []
+        self._transitions: list[tuple[Event, ...]] = []
         self._faults: list[str] = []
         self._numbers: dict[tuple[object, ...], int] = {}
         self._fresh: dict[int, Pulls] = {}  # what led to a state may go on from there, once
@@ -310,13 +310,13 @@ class PullsModel(Model[int]):
     def successors(self, state: int) -> list[int]:
         if self._faults[state]:
             return []
-        way, found = self._ways[state], list[int]()
-        pulls = self._fresh.pop(state, None) or self._after(way)
+        transition, found = self._transitions[state], list[int]()
+        pulls = self._fresh.pop(state, None) or self._after(transition)
         events = self._possible(pulls)
         for event in events:
-            subject = pulls if event is events[-1] else self._after(way)
+            subject = pulls if event is events[-1] else self._after(transition)
             self._happen(subject, event)
-            found.append(self._number((*way, event), subject))
+            found.append(self._number((*transition, event), subject))
         return [successor for successor in found if successor != state]
 
     def _possible(self, pulls: Pulls) -> list[Event]:
@@ -335,10 +335,10 @@ class PullsModel(Model[int]):
             events.append(("is paused", 0))
         return events
 
-    def _after(self, way: tuple[Event, ...]) -> Pulls:
+    def _after(self, transition: tuple[Event, ...]) -> Pulls:
         """Return what is after so many events."""
-        pulls = Pulls(self.scope.policy, room=self.scope.room, obeys=self.scope.obeys)
-        for event in way:
+        pulls = Pulls(self.scope.policy, room=self.scope.capacity, core_rules=self.scope.core_rules)
+        for event in transition:
             self._happen(pulls, event)
         return pulls
 
@@ -364,10 +364,10 @@ class PullsModel(Model[int]):
         pin = list(pulls.pins)[-1] if request.pin and pulls.pins else ""
         return replace(request, pin=pin)
 
-    def _number(self, way: tuple[Event, ...], pulls: Pulls) -> int:
-        number = self._numbers.setdefault(pulls.fingerprint(), len(self._ways))
-        if number == len(self._ways):
-            self._ways.append(way)
+    def _number(self, transition: tuple[Event, ...], pulls: Pulls) -> int:
+        number = self._numbers.setdefault(pulls.fingerprint(), len(self._transitions))
+        if number == len(self._transitions):
+            self._transitions.append(transition)
             self._faults.append(pulls.fault)
             self._fresh[number] = pulls
         return number
@@ -377,7 +377,7 @@ class PullsModel(Model[int]):
 
     def explain(self, before: int, after: int) -> str:
         del before
-        what, which = self._ways[after][-1]
+        what, which = self._transitions[after][-1]
         match what:
             case "asks":
                 return f"{self.scope.requests[which].name} asks"
@@ -393,11 +393,11 @@ class PullsModel(Model[int]):
 
 _ONE: Final = Asking("one", 1)
 _TWO: Final = Asking("two", 2, expires=TICK)
-_IMPATIENT: Final = Asking("impatient", 1, no_wait=True)
+_NO_WAIT: Final = Asking("impatient", 1, no_wait=True)
 
 SCOPES: Final = (
-    Scope("turns: one, two with a time, one that does not wait", "none", (_ONE, _TWO, _IMPATIENT)),
-    Scope("room: for one open ack; naks", "none", (_ONE, _TWO), room=1, refuses=True),
+    Scope("turns: one, two with a time, one that does not wait", "none", (_ONE, _TWO, _NO_WAIT)),
+    Scope("room: for one open ack; naks", "none", (_ONE, _TWO), capacity=1, refuses=True),
     Scope("pauses: two with a time", "none", (_TWO,), pauses=True),
     Scope(
         "overflow: one without a wish, two with one",
@@ -425,8 +425,8 @@ LARGE_SCOPES: Final = (
     ),
 )
 MUTANTS: Final = (
-    replace(SCOPES[3], name="overflow is served by turns", obeys="none"),
-    replace(SCOPES[4], name="priorities are served by turns", obeys="none"),
-    replace(SCOPES[5], name="a pin does not count", obeys="prioritized"),
+    replace(SCOPES[3], name="overflow is served by turns", core_rules="none"),
+    replace(SCOPES[4], name="priorities are served by turns", core_rules="none"),
+    replace(SCOPES[5], name="a pin does not count", core_rules="prioritized"),
 )
 """Consumers that obey another policy than they should: a request gets what another one had to (C5)."""

@@ -16,7 +16,7 @@ from operator import or_
 from typing import Final, TypeAlias, final
 
 from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import Ballot, NullStore, Recovered
+from refjs.raft.durable_state import HardState, NullStore, Recovered
 from refjs.raft.encoding import encode
 from refjs.raft.messages import Message
 from refjs.raft.node import Raft
@@ -66,7 +66,7 @@ class PlainRaft:
         self._steps: dict[tuple[int, int], _Step] = {}
         self._moves: dict[int, list[_Step]] = {}
         self._known_options: dict[tuple[int, int], tuple[int, list[_Step]]] = {}
-        self._heeded: list[int] = []  # all messages but those that neither change the server nor make it answer
+        self._accepted: list[int] = []  # all messages but those that neither change the server nor make it answer
         self.states = 0
         """How many states there are by all that the code keeps, whatever is under way."""
 
@@ -83,20 +83,20 @@ class PlainRaft:
             servers, network = waiting.popleft()
             if network not in known[servers]:
                 continue  # more was under way another time
-            for after, under_way in self._successors(servers, network):
+            for after, in_flight in self._successors(servers, network):
                 others = known.setdefault(after, [])
-                if not any(under_way & ~other == 0 for other in others):
-                    others[:] = [other for other in others if other & ~under_way]
-                    others.append(under_way)
-                    waiting.append((after, under_way))
+                if not any(in_flight & ~other == 0 for other in others):
+                    others[:] = [other for other in others if other & ~in_flight]
+                    others.append(in_flight)
+                    waiting.append((after, in_flight))
         self.states = len(known)
         shown = [self._view(raft) for raft in self._servers]
         return {tuple([shown[server] for server in servers]) for servers in known}
 
     def _successors(self, servers: _Servers, network: int) -> Iterator[tuple[_Servers, int]]:
-        for place, server in enumerate(servers):
+        for index, server in enumerate(servers):
             for after, sent in self._options(server, network)[1]:
-                others = (*servers[:place], after, *servers[place + 1 :])
+                others = (*servers[:index], after, *servers[index + 1 :])
                 yield others, self._filled(others, network | sent)
 
     def _filled(self, servers: _Servers, network: int) -> int:
@@ -110,7 +110,7 @@ class PlainRaft:
 
     def _options(self, server: int, network: int) -> tuple[int, list[_Step]]:
         """Return what a server can send while it stays as it is, and the steps that change it."""
-        heard = network & self._heeded[server]
+        heard = network & self._accepted[server]
         options = self._known_options.get((server, heard))
         if options is None:
             steps = self._moves_of(server) + self._arriving(server, heard)
@@ -132,7 +132,7 @@ class PlainRaft:
                 step = self._step(server, partial(_hear, message)) if mine else (server, 0)
                 self._steps[server, bit] = step
                 if step == (server, 0):
-                    self._heeded[server] &= ~bit
+                    self._accepted[server] &= ~bit
             steps.append(step)
         return steps
 
@@ -155,9 +155,9 @@ class PlainRaft:
         """Return what one event does to one server; its disk writes at once."""
         raft = self._servers[server].fork(NullStore())
         event(raft)
-        return self._settled(raft)
+        return self._stabilized(raft)
 
-    def _settled(self, raft: Raft) -> _Step:
+    def _stabilized(self, raft: Raft) -> _Step:
         sent = 0
         while True:
             ready = raft.ready()
@@ -170,14 +170,14 @@ class PlainRaft:
     def _started(self, name: ServerId, recovered: Recovered) -> Raft:
         config = RaftConfig(name, self._names, prevote=False, sticky=False, quorum_check=0, window=1, batch_entries=1)
         raft = Raft.start(config, NullStore(), recovered, Rng(0), 0)
-        self._settled(raft)
+        self._stabilized(raft)
         return raft
 
     def _number(self, raft: Raft) -> int:
         number = self._numbers.setdefault((raft.me, *raft.fingerprint()), len(self._servers))
         if number == len(self._servers):
             self._servers.append(raft)
-            self._heeded.append(-1)
+            self._accepted.append(-1)
         return number
 
     def _bit(self, message: Message) -> int:
@@ -187,7 +187,7 @@ class PlainRaft:
         return bit
 
     def _view(self, raft: Raft) -> View:
-        vote = raft.state.ballot.vote
+        vote = raft.state.hard_state.vote
         voted = self._names.index(vote) if vote else NOBODY
         log = raft.state.memory_log
         return raft.term, voted, _ROLES[raft.role], log.last_index, log.last_term, raft.commit
@@ -195,7 +195,9 @@ class PlainRaft:
 
 def _on_disk(raft: Raft) -> Recovered:
     log = raft.state.memory_log
-    return Recovered(raft.state.ballot, None, log.slice(1, log.last_index), fresh=raft.state.ballot == Ballot())
+    return Recovered(
+        raft.state.hard_state, None, log.slice(1, log.last_index), fresh=raft.state.hard_state == HardState()
+    )
 
 
 def _hear(message: Message, raft: Raft) -> None:

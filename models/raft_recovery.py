@@ -40,7 +40,7 @@ class Recovery:
 
     def __init__(self, names: list[ServerId], absent: tuple[int, ...] = ()) -> None:
         self._names = names
-        self._present = [place for place in range(len(names)) if place not in absent]
+        self._present = [index for index in range(len(names)) if index not in absent]
         self._servers: list[Server] = []
         self._numbers: dict[tuple[object, ...], int] = {}
         self._heard: dict[tuple[int, bytes], tuple[int, list[Message]]] = {}
@@ -66,27 +66,27 @@ class Recovery:
 
     def _after(self, group: Group, order: tuple[int, ...]) -> str:
         """Return what is still missing when deadlines have come in ``order`` a few times, or nothing."""
-        for place in order * ROUNDS:
-            group = self._beaten(group)
+        for position in order * ROUNDS:
+            group = self._after_heartbeats(group)
             if not self._missing(group):
-                return self._missing(self._beaten(self._proposed(group)))
-            group = self._at_deadline(group, place)
-        return self._missing(self._beaten(group))
+                return self._missing(self._after_heartbeats(self._proposed(group)))
+            group = self._at_deadline(group, position)
+        return self._missing(self._after_heartbeats(group))
 
-    def _beaten(self, group: Group) -> Group:
+    def _after_heartbeats(self, group: Group) -> Group:
         """Return the group when its leaders' heartbeats change nothing any more."""
         for _ in range(BEATS):
             before = group
-            for place in self._present:
-                if self._raft(group, place).role is Role.LEADER:
-                    group = self._at_deadline(group, place)
+            for position in self._present:
+                if self._raft(group, position).role is Role.LEADER:
+                    group = self._at_deadline(group, position)
             if group == before:
                 break
         return group
 
     def _missing(self, group: Group) -> str:
         """Return what keeps the group from being well."""
-        rafts = [self._raft(group, place) for place in self._present]
+        rafts = [self._raft(group, position) for position in self._present]
         leaders = [raft for raft in rafts if raft.leads()]
         leader = max(leaders, key=lambda raft: raft.term, default=None)
         if leader is None or leader.commit < leader.last_index:
@@ -103,37 +103,37 @@ class Recovery:
 
     # --- steps -------------------------------------------------------------------------------------------------
 
-    def _raft(self, group: Group, place: int) -> Raft:
-        return self._servers[group[place]].raft
+    def _raft(self, group: Group, position: int) -> Raft:
+        return self._servers[group[position]].raft
 
     def _proposed(self, group: Group) -> Group:
-        place = next(place for place in self._present if self._raft(group, place).leads())
-        subject = self._servers[group[place]].fork()
+        position = next(position for position in self._present if self._raft(group, position).leads())
+        subject = self._servers[group[position]].fork()
         subject.raft.propose(b"new")
-        return self._delivered(group, place, subject)
+        return self._delivered(group, position, subject)
 
-    def _at_deadline(self, group: Group, place: int) -> Group:
+    def _at_deadline(self, group: Group, position: int) -> Group:
         """Return the group after one server's deadline has come, and everything that this led to."""
-        known = self._due.get((group, place))
+        known = self._due.get((group, position))
         if known is None:
-            subject = self._servers[group[place]].fork()
+            subject = self._servers[group[position]].fork()
             due = subject.raft.next_deadline()
             if due is not None:
                 subject.raft.advance(max(due, subject.raft.state.now))
-            known = self._due[group, place] = self._delivered(group, place, subject)
+            known = self._due[group, position] = self._delivered(group, position, subject)
         return known
 
-    def _delivered(self, group: Group, place: int, subject: Server) -> Group:
+    def _delivered(self, group: Group, position: int, subject: Server) -> Group:
         """Return the group after ``subject`` took its place, and every message has arrived that follows from that."""
-        under_way = deque(subject.take())
+        in_flight = deque(subject.take())
         after = list(group)
-        after[place] = self._number(subject)
-        while under_way:
-            message = under_way.popleft()
+        after[position] = self._number(subject)
+        while in_flight:
+            message = in_flight.popleft()
             target = self._names.index(message.target)
             if target in self._present:
                 after[target], answers = self._hear(after[target], message)
-                under_way += answers
+                in_flight += answers
         return tuple(after)
 
     def _hear(self, server: int, message: Message) -> tuple[int, list[Message]]:

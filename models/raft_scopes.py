@@ -17,7 +17,7 @@ from refjs.models.explorer import Violation
 from refjs.models.raft_small import Scope
 from refjs.raft.config import RaftRules
 
-JUDGED: Final = ("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R8")
+CHECKED: Final = ("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R8")
 """What the simulator looks for when servers take single steps."""
 STEP_MS: Final = 10_000
 """Longer than a server waits for a leader: whatever is due may happen with the next step."""
@@ -62,7 +62,7 @@ SCOPES: Final = (
         "state elsewhere: a, then b campaigns", log_max=1, candidates="ab", compacts=True, stored=True, elsewhere=True
     ),
 )
-_BACK: Final = Scope("", eager=True, recovers=True, newborn=True)
+_BACK: Final = Scope("", eager=True, recovers=True, is_new_group=True)
 RECOVERIES: Final = (
     replace(_BACK, name="back: two terms, two entries", crash=False),
     replace(_BACK, name="back from power failures: a, then b campaigns; one entry", log_max=1, candidates="ab"),
@@ -97,8 +97,8 @@ class Mutant:
     @property
     def scope(self) -> Scope:
         """That scope, with the broken rule."""
-        [sound] = [scope for scope in SCOPES if scope.name.startswith(f"{self.within}:")]
-        return replace(sound, name=self.name, rules=self.rules)
+        [valid] = [scope for scope in SCOPES if scope.name.startswith(f"{self.within}:")]
+        return replace(valid, name=self.name, rules=self.rules)
 
 
 MUTANTS: Final = (
@@ -114,7 +114,7 @@ MUTANTS: Final = (
 
 def plan_of(scope: Scope, violation: Violation) -> str:
     """Return the plan (YAML) of a counterexample; none where simulated servers cannot take its steps, or be judged."""
-    if violation.property_id not in JUDGED or scope.compacts or scope.stored or scope.window > 1:
+    if violation.property_id not in CHECKED or scope.compacts or scope.stored or scope.window > 1:
         return ""
     lines = [f"# {violation.property_id} does not hold. Played by: refjs sim run --plan FILE", "scenario: raft_steps"]
     lines += ["seed: 1", "clients:"]

@@ -6,7 +6,7 @@ from functools import cache
 from typing import TypeAlias, final
 
 from refjs.models.drive import LOG, Drive, Files, opened
-from refjs.raft.durable_state import Ballot, NullStore, Recovered
+from refjs.raft.durable_state import HardState, NullStore, Recovered
 from refjs.raft.encoding import decode_entry, encode, encode_entry
 from refjs.raft.messages import (
     AppendAccepted,
@@ -46,8 +46,8 @@ class Server:
         """Return what tells this state from others."""
         raft, durable = self.raft, self.durable
         held = tuple(sorted({(wait, encode(message)) for wait, message in raft.state.outbox.held()}))
-        newborn = raft.state.newborn and raft.last_index == 0
-        known = (raft.me, raft.fingerprint(), newborn, held, self.waits_for_disk())
+        is_new_group = raft.state.is_new_group and raft.last_index == 0
+        known = (raft.me, raft.fingerprint(), is_new_group, held, self.waits_for_disk())
         snapshot = (_key(raft.state.snapshot), raft.state.snapshot_wanted)
         log = b"" if self.drive is None else self.drive.read(LOG)  # ballots are appended, and only the last one counts
         return (*known, self.applied, *snapshot, log, kept(durable), *self.after_power_failure())
@@ -92,11 +92,15 @@ class Server:
         """Return what the server has written so far."""
         if self.drive is not None:
             return opened(self.drive.fork())[1]
-        ballot, memory_log, snapshot = self.raft.state.ballot, self.raft.state.memory_log, self.raft.state.snapshot
+        hard_state, memory_log, snapshot = (
+            self.raft.state.hard_state,
+            self.raft.state.memory_log,
+            self.raft.state.snapshot,
+        )
         first = snapshot.index + 1 if snapshot is not None else 1
         entries = memory_log.slice(first, memory_log.last_index)
-        newborn = self.raft.state.newborn and self.raft.last_index == 0 and ballot.fence == 0
-        return Recovered(ballot, snapshot, entries, fresh=ballot == Ballot(), newborn=newborn)
+        is_new_group = self.raft.state.is_new_group and self.raft.last_index == 0 and hard_state.fence == 0
+        return Recovered(hard_state, snapshot, entries, fresh=hard_state == HardState(), is_new_group=is_new_group)
 
     def compact(self) -> None:
         """Put the state machine in the place of the log that led to it."""
@@ -169,9 +173,9 @@ def _kept_in(files: frozenset[tuple[str, bytes]]) -> tuple[object, ...]:
 
 def kept(recovered: Recovered) -> tuple[object, ...]:
     """Return what tells this from other things that a store remembers."""
-    ballot, entries = recovered.ballot, [(entry.term, entry.data) for entry in recovered.entries]
-    how = (recovered.fresh, recovered.damage, recovered.ballot_lost, recovered.newborn)
-    return (ballot.term, ballot.vote, ballot.fence, *entries, _key(recovered.snapshot), how)
+    hard_state, entries = recovered.hard_state, [(entry.term, entry.data) for entry in recovered.entries]
+    how = (recovered.fresh, recovered.damage, recovered.hard_state_lost, recovered.is_new_group)
+    return (hard_state.term, hard_state.vote, hard_state.fence, *entries, _key(recovered.snapshot), how)
 
 
 def _line(entry: Entry) -> Line:

@@ -89,7 +89,7 @@ class Scope:
     collect: bool = True
     eager: bool = False  # whatever only sends something is done at once: fewer states, and the same verdict
     recovers: bool = False  # whether the group must come back from every state of its servers (``raft_recovery``)
-    newborn: bool = False  # whether servers know that their group has just begun, as they do in a cluster
+    is_new_group: bool = False  # whether servers know that their group has just begun, as they do in a cluster
     rules: RaftRules = field(default_factory=RaftRules)
 
 
@@ -120,7 +120,7 @@ class RaftModel(Model[int]):
         self._durable: list[tuple[Line, ...]] = []
         self._server_ids: dict[tuple[object, ...], int] = {}
         self._messages: list[list[Message]] = [[] for _ in self.names]  # by the place that they are for
-        self._message_places: dict[bytes, tuple[int, int]] = {}
+        self._message_positions: dict[bytes, tuple[int, int]] = {}
         self._histories: list[tuple[Committed, bool]] = [((), False)]
         self._history_ids: dict[tuple[Committed, bool], int] = {((), False): 0}
         self.asked: list[tuple[int, ...]] = []
@@ -129,7 +129,7 @@ class RaftModel(Model[int]):
         self._matching: dict[tuple[int, int], bool] = {}
         self.table = GroupTable(
             scope.servers,
-            Behaviour(self._receive, self._possible_moves, self._extended, self._judge),
+            Behaviour(self._receive, self._possible_moves, self._extended, self._check),
             symmetric=not (scope.candidates or scope.members or scope.fed),
             eager=scope.eager,
         )
@@ -141,7 +141,7 @@ class RaftModel(Model[int]):
         servers = [
             self._started(
                 name,
-                Recovered(newborn=self.scope.newborn),
+                Recovered(is_new_group=self.scope.is_new_group),
                 Drive({}, state_elsewhere=self.scope.elsewhere) if stored else None,
             )
             for name in self.names
@@ -164,7 +164,7 @@ class RaftModel(Model[int]):
     def describe(self, state: int) -> Description:
         """Return what ``state`` is, comparable with states of other models."""
         cells = self.table.cells_of(state)
-        messages = [self._messages[place][at] for place, cell in enumerate(cells) for at in numbers_in(cell.inbox)]
+        messages = [self._messages[index][at] for index, cell in enumerate(cells) for at in numbers_in(cell.inbox)]
         servers = tuple(self._servers[cell.server].fingerprint() for cell in cells)
         return Description(servers, self._histories[self.table.history_of(state)][0], frozenset(map(encode, messages)))
 
@@ -186,7 +186,7 @@ class RaftModel(Model[int]):
 
     def _receive(self, server: int, number: int) -> Step:
         self.asked.append((server, number))
-        message = self._messages[self.table.place_of[server]][number]
+        message = self._messages[self.table.position_of[server]][number]
 
         def receive(subject: Server) -> Server:
             subject.raft.step(message, subject.raft.state.now)
@@ -246,8 +246,8 @@ class RaftModel(Model[int]):
         for message in subject.take(slow_sync=self.scope.slow_sync):
             if fed and isinstance(message, AppendEntries) and message.target not in fed:
                 continue
-            place, number = self._intern_message(message)
-            sent[place] |= 1 << number
+            position, number = self._intern_message(message)
+            sent[position] |= 1 << number
         return self.table.add_set(tuple(sent))
 
     def _started(self, name: ServerId, recovered: Recovered, drive: Drive | None = None) -> Server:
@@ -255,9 +255,9 @@ class RaftModel(Model[int]):
         scope = self.scope
         store: Store = NullStore()
         if drive is not None:
-            is_new = recovered.newborn
+            is_new = recovered.is_new_group
             store, recovered = opened(drive)
-            recovered.newborn = recovered.newborn or (is_new and recovered.fresh)
+            recovered.is_new_group = recovered.is_new_group or (is_new and recovered.fresh)
             assert not recovered.damage, "no power failure damages a log"
         config = RaftConfig(
             name,
@@ -289,7 +289,7 @@ class RaftModel(Model[int]):
         return self._started(subject.raft.me, subject.on_disk(), subject.drive)
 
     def _damage(self, subject: Server) -> Server:
-        return self._started(subject.raft.me, Recovered(subject.durable.ballot, fresh=False, damage="a hole"))
+        return self._started(subject.raft.me, Recovered(subject.durable.hard_state, fresh=False, damage="a hole"))
 
     # --- interning ---------------------------------------------------------------------------------------------
 
@@ -297,9 +297,9 @@ class RaftModel(Model[int]):
         fingerprint = server.fingerprint()
         known = self._server_ids.get(fingerprint)
         if known is None:
-            place = self.names.index(server.raft.me)
-            stale = sum([self._stale_bit(server, message, at) for at, message in enumerate(self._messages[place])])
-            known = self._server_ids[fingerprint] = self.table.add_server(place, stale, server.raft.commit)
+            position = self.names.index(server.raft.me)
+            stale = sum([self._stale_bit(server, message, at) for at, message in enumerate(self._messages[position])])
+            known = self._server_ids[fingerprint] = self.table.add_server(position, stale, server.raft.commit)
             self._servers.append(server)
             self._logs.append(server.log())
             self._durable.append(server.durable_log() if self.scope.slow_sync else ())
@@ -308,22 +308,22 @@ class RaftModel(Model[int]):
     def _intern_message(self, message: Message) -> tuple[int, int]:
         """Return the place that a message is for, and its number there."""
         key = encode(message)
-        known = self._message_places.get(key)
+        known = self._message_positions.get(key)
         if known is None:
             source, target = self.names.index(message.source), self.names.index(message.target)
             number = self.table.add_message(source, target, "R6" if isinstance(message, VoteReply) else "R1")
-            known = self._message_places[key] = target, number
-            for place, messages in enumerate(self._messages):
+            known = self._message_positions[key] = target, number
+            for index, messages in enumerate(self._messages):
                 for at, other in enumerate(messages):
-                    if _rival(message, other):
-                        self.table.add_rivals(known, (place, at))
+                    if _conflicts_with(message, other):
+                        self.table.add_conflicts(known, (index, at))
             self._messages[target].append(message)
             for at, server in enumerate(self._servers):
                 self.table.stale[at] |= self._stale_bit(server, message, number)
         return known
 
     def _stale_bit(self, server: Server, message: Message, number: int) -> int:
-        stale = self.scope.collect and _never_heeded(message, server)
+        stale = self.scope.collect and _always_ignored(message, server)
         return 1 << number if stale else 0
 
     def _extended(self, history: int, server: int, damages: bool) -> int:  # noqa: FBT001 - asked by the table
@@ -331,8 +331,8 @@ class RaftModel(Model[int]):
         self.asked.append((history, server, int(damages)))
         committed, damaged = self._histories[history]
         raft = self._servers[server].raft
-        news = self._logs[server][len(committed) : raft.commit]
-        longer = (*committed, *((term, entry, raft.term) for term, entry in news))
+        added = self._logs[server][len(committed) : raft.commit]
+        longer = (*committed, *((term, entry, raft.term) for term, entry in added))
         after = longer, damaged or damages
         known = self._history_ids.get(after)
         if known is None:
@@ -342,13 +342,13 @@ class RaftModel(Model[int]):
 
     # --- the properties ----------------------------------------------------------------------------------------
 
-    def _judge(self, servers: list[int], history: int) -> str:
+    def _check(self, servers: list[int], history: int) -> str:
         """Judge the servers' states, each beside the history, and each two of them."""
-        for place, server in enumerate(servers):
+        for index, server in enumerate(servers):
             unfit = self._compared(history, server)
             if unfit:
                 return unfit
-            if not all(self._match(other, server) for other in servers[:place]):
+            if not all(self._match(other, server) for other in servers[:index]):
                 return "R3"
         if self.scope.slow_sync and not self._is_stored(servers, history):
             return "R8"
@@ -414,7 +414,7 @@ def _sync(subject: Server) -> Server:
     return subject
 
 
-def _rival(one: Message, other: Message) -> bool:
+def _conflicts_with(one: Message, other: Message) -> bool:
     """Tell whether no correct group sends both messages: two leaders of a term, or two votes of a server in one."""
     if one.term != other.term:
         return False
@@ -426,9 +426,9 @@ def _rival(one: Message, other: Message) -> bool:
     return False
 
 
-def _never_heeded(message: Message, server: Server) -> bool:
+def _always_ignored(message: Message, server: Server) -> bool:
     """Tell whether ``message`` is an answer to what this server has left behind, even if its power fails."""
-    raft, term = server.raft, server.durable.ballot.term
+    raft, term = server.raft, server.durable.hard_state.term
     if message.target != raft.me or message.term > term:
         return False
     match message:

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final, final
 
 from refjs.consumer.consumer import SHORTEST_WAIT_NS, Applied
-from refjs.consumer.entries import Acknowledge, Deliver, PassTime
+from refjs.consumer.entries import Acknowledge, AdvanceTime, Deliver
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.models.consumer_small import Known
 from refjs.models.explorer import Model
@@ -57,7 +57,7 @@ class Scope:
     sends: int = 2
     expiries: int = 1
     changes: int = 1
-    under_way: int = 2
+    in_flight: int = 2
     retention: Retention = Retention.LIMITS
     mutant: str = ""
 
@@ -70,7 +70,7 @@ class Client:
     stored: tuple[tuple[int, Seq], ...] = ()
     sent: tuple[Seq, ...] = ()
     heard: frozenset[Seq] = frozenset()
-    settled: frozenset[Seq] = frozenset()
+    acked: frozenset[Seq] = frozenset()
     confirmed: frozenset[Seq] = frozenset()
     floor: tuple[Seq, Seq] = (0, 0)
 
@@ -82,7 +82,7 @@ class State:
 
     servers: tuple[int, ...]
     newest: int
-    under_way: tuple[bytes, ...] = ()
+    in_flight: tuple[bytes, ...] = ()
     client: Client = Client()
     published: int = 0
     expired: int = 0
@@ -100,15 +100,15 @@ class ReplicasModel(Model[State]):
         self._codec = GroupCodec()
         self._numbers: dict[bytes, int] = {}
         self._known: list[Known] = []
-        self._ways: list[tuple[bytes, ...]] = []  # the entries that first led to a state
+        self._transitions: list[tuple[bytes, ...]] = []  # the entries that first led to a state
         self._grown: list[bool] = []  # whether a replica that applies all of them comes to it, too
         self._applied: dict[tuple[int, bytes], tuple[int, GroupOutcome]] = {}
 
     def initial(self) -> State:
-        first = self._number(self._founded().snapshot(), ())
+        first = self._number(self._bootstrapped().snapshot(), ())
         return State((first,) * 3, first)
 
-    def _founded(self) -> Replica:
+    def _bootstrapped(self) -> Replica:
         stream = StreamConfig(name="S", subjects=["s"], retention=self.scope.retention, duplicate_window=SECOND)
         replica = Replica(stream, 0, DEFAULT)
         replica.apply(
@@ -122,10 +122,10 @@ class ReplicasModel(Model[State]):
         if state.fault:
             return []
         found: list[State] = []
-        if len(state.under_way) < self.scope.under_way:
+        if len(state.in_flight) < self.scope.in_flight:
             found += self._publishes(state)
             found += self._for_consumer(state)
-        if state.under_way:
+        if state.in_flight:
             found.append(self._commit(state))
         for server in sorted(set(state.servers[1:]) - {state.newest}):
             others = _without(state.servers[1:], server)
@@ -148,16 +148,16 @@ class ReplicasModel(Model[State]):
     def _for_consumer(self, state: State) -> list[State]:
         """Send what comes first, or send again what was not acknowledged in time; one of each at a time."""
         replica, client, now = self._known[state.servers[0]].replica, state.client, state.expired * ACK_WAIT
-        entries = map(self._codec.decode, state.under_way)
+        entries = map(self._codec.decode, state.in_flight)
         kinds = [type(entry.entry) for entry in entries if isinstance(entry, ForConsumer)]
         found = self._acks(state)
         message = DeliveryOrder(replica.consumers[NAME], replica.stream.store, now).peek()
         if Deliver not in kinds and len(client.sent) < self.scope.sends and message is not None:
             entry = ForConsumer(NAME, Deliver([message.seq], now, replica.consumers[NAME].revision))
             found.append(self._propose(state, entry, f"{message.seq} is to be sent"))
-        if PassTime not in kinds and state.expired < self.scope.expiries:
+        if AdvanceTime not in kinds and state.expired < self.scope.expiries:
             late = replace(state, expired=state.expired + 1)
-            found.append(self._propose(late, ForConsumer(NAME, PassTime(now + ACK_WAIT)), "an ack wait is over"))
+            found.append(self._propose(late, ForConsumer(NAME, AdvanceTime(now + ACK_WAIT)), "an ack wait is over"))
         return found
 
     def _acks(self, state: State) -> list[State]:
@@ -166,19 +166,19 @@ class ReplicasModel(Model[State]):
         for consumer_seq in sorted(client.heard):
             seq = client.sent[consumer_seq - 1]
             ack = ForConsumer(NAME, Acknowledge(seq, consumer_seq, state.expired * ACK_WAIT))
-            if self._codec.encode(ack) not in state.under_way:
-                said = replace(state, client=replace(client, settled=client.settled | {seq}))
+            if self._codec.encode(ack) not in state.in_flight:
+                said = replace(state, client=replace(client, acked=client.acked | {seq}))
                 found.append(self._propose(said, ack, f"the client acks {seq} (delivery {consumer_seq})"))
         return found
 
     def _propose(self, state: State, entry: GroupEntry, label: str) -> State:
         data = self._codec.encode(entry)
-        after = replace(state, under_way=(*state.under_way, data), step=label)
+        after = replace(state, in_flight=(*state.in_flight, data), step=label)
         if self.scope.mutant == UNSURE:
             number = state.newest
-            for earlier in state.under_way:
+            for earlier in state.in_flight:
                 number, _ = self._apply(number, earlier)
-            client, fault = self._told(state.client, data, self._apply(number, data)[1], hears=True)
+            client, fault = self._client_after_commit(state.client, data, self._apply(number, data)[1], hears=True)
             return replace(after, client=replace(client, sent=state.client.sent), fault=fault)
         return after
 
@@ -186,19 +186,19 @@ class ReplicasModel(Model[State]):
         """Commit the first entry that is under way: the leader applies it, and tells the client."""
         after = self._committed(state, hears=True)
         after = replace(after, servers=(after.newest, *state.servers[1:]), step="an entry is committed")
-        return self._judged(after)
+        return self._checked(after)
 
     def _committed(self, state: State, *, hears: bool) -> State:
-        data = state.under_way[0]
+        data = state.in_flight[0]
         newest, outcome = self._apply(state.newest, data)
-        client, fault = self._told(state.client, data, outcome, hears=hears)
-        return replace(state, newest=newest, under_way=state.under_way[1:], client=client, fault=fault)
+        client, fault = self._client_after_commit(state.client, data, outcome, hears=hears)
+        return replace(state, newest=newest, in_flight=state.in_flight[1:], client=client, fault=fault)
 
     def _new_leaders(self, state: State) -> list[State]:
         """Let each other server lead, with as much as it may have of what was under way."""
         found: list[State] = []
         after = state
-        for kept in range(len(state.under_way) + 1):
+        for kept in range(len(state.in_flight) + 1):
             after = self._committed(after, hears=False) if kept else after
             if after.fault:
                 return [*found, after]
@@ -206,11 +206,13 @@ class ReplicasModel(Model[State]):
                 leader = server if self.scope.mutant == TOO_EARLY else after.newest
                 servers = (leader, *sorted((state.servers[0], *_without(state.servers[1:], server))))
                 label = f"another server leads; of what was under way it has {kept}"
-                led = replace(after, servers=servers, under_way=(), changed=state.changed + 1, step=label)
-                found.append(self._judged(led))
+                led = replace(after, servers=servers, in_flight=(), changed=state.changed + 1, step=label)
+                found.append(self._checked(led))
         return found
 
-    def _told(self, client: Client, data: bytes, outcome: GroupOutcome, *, hears: bool) -> tuple[Client, str]:
+    def _client_after_commit(
+        self, client: Client, data: bytes, outcome: GroupOutcome, *, hears: bool
+    ) -> tuple[Client, str]:
         """Return what the client knows after an entry was committed, and what that breaks."""
         entry = self._codec.decode(data)
         if isinstance(entry, Publish) and isinstance(outcome, Stored | Duplicate):
@@ -239,17 +241,17 @@ class ReplicasModel(Model[State]):
         if known is None:
             replica = Replica.restore(self._known[number].data, DEFAULT)
             outcome = replica.apply(self._codec.decode(data))
-            after = self._number(replica.snapshot(), (*self._ways[number], data))
+            after = self._number(replica.snapshot(), (*self._transitions[number], data))
             known = self._applied[number, data] = after, outcome
         return known
 
-    def _number(self, data: bytes, way: tuple[bytes, ...]) -> int:
+    def _number(self, data: bytes, transition: tuple[bytes, ...]) -> int:
         number = self._numbers.setdefault(data, len(self._known))
         if number == len(self._known):
             self._known.append(Known(data))
-            self._ways.append(way)
-            replica = self._founded()
-            for entry in way:
+            self._transitions.append(transition)
+            replica = self._bootstrapped()
+            for entry in transition:
                 replica.apply(self._codec.decode(entry))
             self._grown.append(replica.snapshot() == data)
         return number
@@ -259,23 +261,23 @@ class ReplicasModel(Model[State]):
     def broken(self, state: State) -> str:
         return state.fault
 
-    def _judged(self, state: State) -> State:
+    def _checked(self, state: State) -> State:
         """Return ``state`` with what the client finds wrong with its leader, and with the ack floor that it shows."""
         if state.fault:
             return state
         known, client = self._known[state.servers[0]], state.client
         view, store = known.views[0], known.replica.stream.store
-        if not known.sound:
+        if not known.valid:
             return replace(state, fault=ASSERTIONS)
         for number, seq in client.stored:
             message = store.get(seq)
-            if message is None and (self.scope.retention is Retention.LIMITS or seq not in client.settled):
+            if message is None and (self.scope.retention is Retention.LIMITS or seq not in client.acked):
                 return replace(state, fault="P3")
             if message is not None and message.body != _block(number):
                 return replace(state, fault="P2")
-        if not known.stored - view.open <= client.settled:
+        if not known.stored - view.open <= client.acked:
             return replace(state, fault="C4")
-        if view.floor < client.floor or not set(range(1, view.floor[1] + 1)) <= client.settled:
+        if view.floor < client.floor or not set(range(1, view.floor[1] + 1)) <= client.acked:
             return replace(state, fault="C3")
         if not self._grown[state.servers[0]]:
             return replace(state, fault="R11")
@@ -302,7 +304,7 @@ def _without(servers: tuple[int, ...], server: int) -> tuple[int, ...]:
 SCOPES: Final = (
     Scope("publishes: two messages, three times; two new leaders", publishes=3, sends=0, expiries=0, changes=2),
     Scope("deliveries: one message, sent twice; two new leaders", ids=1, publishes=1, expiries=1, changes=2),
-    Scope("both: two messages, two deliveries; a new leader", sends=2, publishes=2, under_way=1, expiries=0),
+    Scope("both: two messages, two deliveries; a new leader", sends=2, publishes=2, in_flight=1, expiries=0),
     Scope("work queue: one message, sent twice", ids=1, publishes=1, retention=Retention.WORK_QUEUE),
 )
 LARGE_SCOPES: Final = (

@@ -40,7 +40,7 @@ WINDOW: Final = 2 * TICK
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The bounds of an exploration. In a mutant, the core gets the configuration ``obeys`` instead of ``rules``."""
+    """The bounds of an exploration. In a mutant, the core gets ``core_rules`` instead of ``rules``."""
 
     name: str
     rules: StreamConfig
@@ -48,7 +48,7 @@ class Scope:
     time_max: int = 2
     ids: tuple[str, ...] = ("",)
     removes: bool = False
-    obeys: StreamConfig | None = None
+    core_rules: StreamConfig | None = None
 
 
 @final
@@ -73,7 +73,7 @@ class SmallStream(Model[int]):
         self._numbers: dict[tuple[object, ...], int] = {}
 
     def initial(self) -> int:
-        stream = Stream(config_of(self.scope.obeys or self.scope.rules), 0, DEFAULT)
+        stream = Stream(config_of(self.scope.core_rules or self.scope.rules), 0, DEFAULT)
         return self._number(Known(_bytes_of(stream), reference.Stream(self.scope.rules), 0, "", ""))
 
     def successors(self, state: int) -> list[int]:
@@ -165,13 +165,13 @@ SCOPES: Final = (
     Scope("age: two ticks", StreamConfig(max_age=2 * TICK, duplicate_window=TICK), time_max=4, removes=True),
 )
 MUTANTS: Final = (
-    (Scope("keeps one more than it may", _OLD, obeys=replace(_OLD, max_msgs=3)), "P8"),
-    (Scope("forgets an ID too soon", _OLD, ids=("1",), obeys=replace(_OLD, duplicate_window=TICK)), "P6"),
+    (Scope("keeps one more than it may", _OLD, core_rules=replace(_OLD, max_msgs=3)), "P8"),
+    (Scope("forgets an ID too soon", _OLD, ids=("1",), core_rules=replace(_OLD, duplicate_window=TICK)), "P6"),
     (
         Scope(
             "keeps messages too long",
             StreamConfig(max_age=TICK, duplicate_window=TICK),
-            obeys=StreamConfig(duplicate_window=TICK),
+            core_rules=StreamConfig(duplicate_window=TICK),
         ),
         "P8",
     ),

@@ -14,7 +14,7 @@ CORE: Final = "compiled" if COMPILED else "interpreted"
 def why_interpreted() -> str:
     """Return what kept the core from being compiled when refjs was installed; nothing in a clone."""
     try:
-        with open(f"{_HERE}/interpreted.txt", encoding="utf-8") as told:  # noqa: PTH123
-            return told.read()
+        with open(f"{_HERE}/interpreted.txt", encoding="utf-8") as reported:  # noqa: PTH123
+            return reported.read()
     except FileNotFoundError:
         return ""

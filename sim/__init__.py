@@ -22,14 +22,14 @@ from sim import former_names
 if TYPE_CHECKING:
     from refjs.testing.durations import milliseconds
     from sim import actions, analysis, faults, gallery, histories, pictures
-    from sim.checkers.catalogue import judge
+    from sim.checkers.catalogue import check_history, judge
     from sim.clients.recorder import Servers, record
     from sim.cluster.jetstream_cluster import JetStreamCluster
     from sim.cluster.profiles import SAFE
     from sim.cluster.raft_group import RaftGroup
     from sim.plans.plan import Plan, load_plan
     from sim.scenarios.registry import SCENARIOS
-    from sim.scenarios.scenario import Run, Scenario, draw_plan, run
+    from sim.scenarios.scenario import Run, Scenario, draw_plan, generate_plan, run
     from sim.workbench import RefusedError, Workbench, seconds
     from sim.world.releases import Release
     from sim.world.setup import Setup
@@ -43,14 +43,14 @@ else:
         {
             __name__: ("actions", "analysis", "faults", "gallery", "histories", "pictures"),
             "refjs.testing.durations": ("milliseconds",),
-            "sim.checkers.catalogue": ("judge",),
+            "sim.checkers.catalogue": ("check_history", "judge"),
             "sim.clients.recorder": ("Servers", "record"),
             "sim.cluster.jetstream_cluster": ("JetStreamCluster",),
             "sim.cluster.profiles": ("SAFE",),
             "sim.cluster.raft_group": ("RaftGroup",),
             "sim.plans.plan": ("Plan", "load_plan"),
             "sim.scenarios.registry": ("SCENARIOS",),
-            "sim.scenarios.scenario": ("Run", "Scenario", "draw_plan", "run"),
+            "sim.scenarios.scenario": ("Run", "Scenario", "draw_plan", "generate_plan", "run"),
             "sim.workbench": ("RefusedError", "Workbench", "seconds"),
             "sim.world.releases": ("Release",),
             "sim.world.setup": ("Setup",),
@@ -74,9 +74,11 @@ __all__ = [
     "Workbench",
     "actions",
     "analysis",
+    "check_history",
     "draw_plan",
     "faults",
     "gallery",
+    "generate_plan",
     "histories",
     "judge",
     "load_plan",

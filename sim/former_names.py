@@ -17,7 +17,7 @@ from types import CodeType, ModuleType
 from typing import Final, NamedTuple
 
 
-class Place(NamedTuple):
+class NewHome(NamedTuple):
     """Where a module is now, and from where programs import its names, if not from there."""
 
     module: str
@@ -25,25 +25,25 @@ class Place(NamedTuple):
 
 
 MOVED: Final = {
-    "sim.checkers.search": Place("sim.checkers.linearization"),
-    "sim.disk": Place("sim.world.disk"),
-    "sim.failover": Place("sim.analysis.failover", "sim.analysis"),
-    "sim.fates": Place("sim.analysis.fates", "sim.analysis"),
-    "sim.figures": Place("sim.pictures.figures", "sim.pictures"),
-    "sim.findings": Place("sim.scenarios.findings", "sim.gallery"),
-    "sim.gallery_page": Place("sim.commands.gallery_page"),
-    "sim.jetstream_cluster": Place("sim.cluster.jetstream_cluster", "sim"),
-    "sim.lanes": Place("sim.analysis.lanes", "sim.analysis"),
-    "sim.plan": Place("sim.plans.plan", "sim"),
-    "sim.processes": Place("sim.world.processes"),
-    "sim.profiles": Place("sim.cluster.profiles", "sim"),
-    "sim.raft_group": Place("sim.cluster.raft_group", "sim"),
-    "sim.recorder": Place("sim.clients.recorder", "sim"),
-    "sim.records": Place("sim.histories.records"),
-    "sim.scenario": Place("sim.scenarios.scenario", "sim"),
-    "sim.setup": Place("sim.world.setup", "sim"),
-    "sim.timeline": Place("sim.pictures.timeline", "sim.pictures"),
-    "sim.topology": Place("sim.world.topology", "sim"),
+    "sim.checkers.search": NewHome("sim.checkers.linearization"),
+    "sim.disk": NewHome("sim.world.disk"),
+    "sim.failover": NewHome("sim.analysis.failover", "sim.analysis"),
+    "sim.fates": NewHome("sim.analysis.fates", "sim.analysis"),
+    "sim.figures": NewHome("sim.pictures.figures", "sim.pictures"),
+    "sim.findings": NewHome("sim.scenarios.findings", "sim.gallery"),
+    "sim.gallery_page": NewHome("sim.commands.gallery_page"),
+    "sim.jetstream_cluster": NewHome("sim.cluster.jetstream_cluster", "sim"),
+    "sim.lanes": NewHome("sim.analysis.lanes", "sim.analysis"),
+    "sim.plan": NewHome("sim.plans.plan", "sim"),
+    "sim.processes": NewHome("sim.world.processes"),
+    "sim.profiles": NewHome("sim.cluster.profiles", "sim"),
+    "sim.raft_group": NewHome("sim.cluster.raft_group", "sim"),
+    "sim.recorder": NewHome("sim.clients.recorder", "sim"),
+    "sim.records": NewHome("sim.histories.records"),
+    "sim.scenario": NewHome("sim.scenarios.scenario", "sim"),
+    "sim.setup": NewHome("sim.world.setup", "sim"),
+    "sim.timeline": NewHome("sim.pictures.timeline", "sim.pictures"),
+    "sim.topology": NewHome("sim.world.topology", "sim"),
 }
 """The name that a module had, and its place today."""
 
@@ -51,14 +51,14 @@ MOVED: Final = {
 class _Loader(InspectLoader):
     """Loads a module under the name that it has now."""
 
-    def __init__(self, place: Place) -> None:
-        self._place = place
+    def __init__(self, home: NewHome) -> None:
+        self._home = home
         self._spec: ModuleSpec | None = None
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        told = f"{spec.name} has moved: import from {self._place.offered or self._place.module} (docs/python-api.md)"
-        warnings.warn(told, DeprecationWarning, stacklevel=2)
-        module = import_module(self._place.module)
+        message = f"{spec.name} has moved: import from {self._home.offered or self._home.module} (docs/python-api.md)"
+        warnings.warn(message, DeprecationWarning, stacklevel=2)
+        module = import_module(self._home.module)
         self._spec = module.__spec__
         return module
 
@@ -71,9 +71,9 @@ class _Loader(InspectLoader):
 
     def get_code(self, fullname: str) -> CodeType | None:
         """Return the code for ``python -m`` with the old name."""
-        spec = find_spec(self._place.module)
+        spec = find_spec(self._home.module)
         loader = None if spec is None else spec.loader
-        return loader.get_code(self._place.module) if isinstance(loader, InspectLoader) else None
+        return loader.get_code(self._home.module) if isinstance(loader, InspectLoader) else None
 
 
 class _Finder(MetaPathFinder):
@@ -82,8 +82,8 @@ class _Finder(MetaPathFinder):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        place = MOVED.get(fullname)
-        return None if place is None else ModuleSpec(fullname, _Loader(place))
+        home = MOVED.get(fullname)
+        return None if home is None else ModuleSpec(fullname, _Loader(home))
 
 
 def install() -> None:

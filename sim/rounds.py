@@ -12,8 +12,8 @@ from typing import Final
 from refjs.types.rng import Rng
 from sim.plans.actions import Play
 from sim.plans.plan import Plan
-from sim.scenarios.anything import one_conversation
-from sim.scenarios.drawing import CALM_MS
+from sim.scenarios.anything import single_vector
+from sim.scenarios.drawing import FAULT_FREE_MS
 from sim.scenarios.drawn_fields import one
 from sim.world.setup import Setup, Weather
 
@@ -37,7 +37,7 @@ def conversations() -> list[Plan]:
     """Return a plan for each conversation."""
     from sim.clients.examiner import held_here  # noqa: PLC0415 - it takes a second to read the corpus
 
-    return [one_conversation(entry.vector.id, len(entry.vector.servers) or 1) for entry in held_here()]
+    return [single_vector(entry.vector.id, len(entry.vector.servers) or 1) for entry in held_here()]
 
 
 def _scripts(rng: Rng, scenarios: list[str]) -> list[Plan]:
@@ -45,7 +45,7 @@ def _scripts(rng: Rng, scenarios: list[str]) -> list[Plan]:
 
     scripts, plans = iter(sorted(all_recorded(), key=lambda _script: rng.next64())), list[Plan]()
     while some := list(islice(scripts, _TOGETHER)):
-        playing = Play(CALM_MS, "x1", tuple(script.name for script in some), replicas=1)
-        end_ms = 3 * CALM_MS + sum(script.trace.end + _BETWEEN_MS for script in some)
+        playing = Play(FAULT_FREE_MS, "x1", tuple(script.name for script in some), replicas=1)
+        end_ms = 3 * FAULT_FREE_MS + sum(script.trace.end + _BETWEEN_MS for script in some)
         plans.append(Plan(1, end_ms, (), (playing,), _ALONE, one(rng, scenarios), rng.below(1 << 32)))
     return plans

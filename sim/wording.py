@@ -8,7 +8,7 @@ from typing import Final
 
 from sim.limits import PATTERNS
 
-_HISSING: Final = ("s", "x", "ch", "sh")
+_SIBILANTS: Final = ("s", "x", "ch", "sh")
 _MISMATCHES: Final = (
     (r"Object missing required field", "missing field"),
     (r"Object contains unknown field", "unknown field"),
@@ -31,7 +31,7 @@ def plural(noun: str) -> str:
     """Return the plural of a regular noun, or of a phrase that ends in one."""
     if noun.endswith("y") and noun[-2:-1] not in "aeiou":
         return f"{noun[:-1]}ies"
-    return f"{noun}es" if noun.endswith(_HISSING) else f"{noun}s"
+    return f"{noun}es" if noun.endswith(_SIBILANTS) else f"{noun}s"
 
 
 def listed(names: Iterable[str]) -> str:

@@ -82,9 +82,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Have the newest nats-server built where a chosen test needs it; else the tests make do with an older one."""
     if shutil.which("go") and any(item.get_closest_marker("peer") for item in session.items):
-        complaint = build_nats_server()
-        if complaint:
-            warnings.warn(f"{complaint} Tests use {find_nats_server() or 'none'}.", stacklevel=1)
+        error_text = build_nats_server()
+        if error_text:
+            warnings.warn(f"{error_text} Tests use {find_nats_server() or 'none'}.", stacklevel=1)
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
@@ -131,11 +131,11 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
     if _HAS_FAILED in item.stash:
         for name in ("last_type", "last_value", "last_traceback"):  # which hold its frames
             vars(sys).pop(name, None)
-        told, sys.unraisablehook = sys.unraisablehook, lambda _unraisable: None
+        reported, sys.unraisablehook = sys.unraisablehook, lambda _unraisable: None
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")
             gc.collect()
-        sys.unraisablehook = told
+        sys.unraisablehook = reported
     return done
 
 

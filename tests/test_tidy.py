@@ -26,7 +26,7 @@ Rule = Callable[[Source], Iterator[str]]
 
 def broken(rule: Rule, files: list[Source]) -> str:
     """Return what ``rule`` complains about, a line each."""
-    return "\n".join(complaint for source in files for complaint in rule(source))
+    return "\n".join(error_text for source in files for error_text in rule(source))
 
 
 @pytest.mark.parametrize("rule", [tidy.size, tidy.module_docstring], ids=lambda rule: rule.__name__)

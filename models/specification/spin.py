@@ -142,11 +142,13 @@ def why_refused(servers: int, transitions: Sequence[str]) -> str:
     if "admitted" in said:
         return ""
     failed = re.search(r"text of failed assertion: (.*)", said)
-    place = re.search(r"\((history_\d+):1\) history.pml:(\d+)", said)
-    if failed is None or place is None:
+    position = re.search(r"\((history_\d+):1\) history.pml:(\d+)", said)
+    if failed is None or position is None:
         raise SpinError(said[-2000:])
-    refused = int(place[2]) - 1  # what comes next is the line that SPIN names
-    number = int(place[1].partition("_")[2]) * _HISTORY_PART + refused - written.index(f"proctype {place[1]}() {{") - 1
+    refused = int(position[2]) - 1  # what comes next is the line that SPIN names
+    number = (
+        int(position[1].partition("_")[2]) * _HISTORY_PART + refused - written.index(f"proctype {position[1]}() {{") - 1
+    )
     return f"{failed[1]} fails at transition {number}, {transitions[number - 1]}"
 
 

@@ -9,7 +9,15 @@ from dataclasses import asdict, dataclass
 from typing import Final, final
 
 from refjs.models.specification import spin
-from refjs.models.specification.spin_scopes import ALONE, LARGE, MUTANTS, SHARED, SharedScope, SpinMutant, SpinScope
+from refjs.models.specification.spin_scopes import (
+    LARGE,
+    MUTANTS,
+    SHARED,
+    SPECIFICATION_ONLY,
+    SharedScope,
+    SpinMutant,
+    SpinScope,
+)
 
 _HEADS: Final = {
     "compared": "specification compared with refjs",
@@ -47,7 +55,7 @@ def compared_row(shared: SharedScope) -> Row:
     return Row("compared", scope.name, states, compared.both, wrong or "holds, with the same views", not wrong)
 
 
-def alone_row(scope: SpinScope) -> Row:
+def specification_row(scope: SpinScope) -> Row:
     """Explore a scope in the specification; raise ``SpinError``."""
     explored = spin.explore(scope)
     wrong = _wrong(scope, explored)
@@ -69,7 +77,7 @@ def _wrong(scope: SpinScope, explored: spin.Explored) -> str:
 
 def _rows(*, full: bool) -> Iterator[Row]:
     yield from map(compared_row, SHARED)
-    yield from map(alone_row, (*ALONE, *LARGE) if full else ALONE)
+    yield from map(specification_row, (*SPECIFICATION_ONLY, *LARGE) if full else SPECIFICATION_ONLY)
     yield from map(mutant_row, MUTANTS)
 
 

@@ -73,7 +73,7 @@ FIGURE_8: Final = SpinScope("Figure 8: four terms by turns, entries reach one se
 SLOW_DISKS: Final = SpinScope("slow disks, power fails: one term", "TERMS=1 PROPOSALS=2 SLOW_DISK CRASH", 12_820)
 CHANGES: Final = SpinScope("voters change twice: two terms by turns", "PROPOSALS=3 TURNS CHANGES", 103_426)
 CONSUMER: Final = SpinScope("a consumer on three servers, of which any may lead", "", 77_151, "consumer.pml")
-ALONE: Final = (
+SPECIFICATION_ONLY: Final = (
     TWO_TERMS,
     FIGURE_8,
     SpinScope("snapshots, power fails: two servers, two terms", "SERVERS=2 PROPOSALS=2 SNAPSHOTS CRASH", 4_871),

@@ -22,7 +22,7 @@ Observer: TypeAlias = Callable[[Subscription, int], None]
 
 _ROUTES_MAX: Final = 8192
 _COMMON_MAX: Final = 4
-_ROOMY: Final = 4
+_SHRINK_FACTOR: Final = 4
 
 
 @final
@@ -155,7 +155,7 @@ class Account:
             self._interest.remove(subject, subscription)
             del self._all[subscription]
             self._forget_routes_of(subject)
-        if len(self._all) < self._most // _ROOMY:
+        if len(self._all) < self._most // _SHRINK_FACTOR:
             self._all = dict(self._all)
             self._most = len(self._all)
         self.removes += len(subscriptions)
@@ -183,7 +183,7 @@ class Account:
         for observer in self.shadow_observers:
             observer(shadow, -shadow.weight)
 
-    def reweigh(self, subscription: Subscription, weight: int) -> None:
+    def set_weight(self, subscription: Subscription, weight: int) -> None:
         """Let ``subscription``, one of the account's, stand for ``weight`` from now on."""
         delta = weight - subscription.weight
         if not delta:

@@ -26,11 +26,11 @@ _BUCKETS: Final = ("$KV.>", "$OBJ.>")
 class Mapping:
     """One source with its destinations, each for the messages whose draw is below its bound."""
 
-    __slots__ = ("_bounds", "place", "source")
+    __slots__ = ("_bounds", "position", "source")
 
-    def __init__(self, source: Subject, place: int, choices: Iterable[tuple[Transform, int]]) -> None:
+    def __init__(self, source: Subject, position: int, choices: Iterable[tuple[Transform, int]]) -> None:
         self.source = source
-        self.place = place
+        self.position = position
         self._bounds: list[tuple[int, Transform]] = []
         total = 0
         for transform, weight in choices:
@@ -66,12 +66,12 @@ class Mappings:
         found = self._found.match(subject)
         if not found:
             return subject
-        first = found[0] if len(found) == 1 else min(found, key=_place)
+        first = found[0] if len(found) == 1 else min(found, key=_position)
         return first.rewrite(subject, rng)
 
 
-def _place(mapping: Mapping) -> int:
-    return mapping.place
+def _position(mapping: Mapping) -> int:
+    return mapping.position
 
 
 def make_mappings(configs: Sequence[MappingConfig], cluster: str) -> Mappings | None:
@@ -80,7 +80,7 @@ def make_mappings(configs: Sequence[MappingConfig], cluster: str) -> Mappings | 
     A file with faults is refused before it comes here; claims are not, and what is wrong in them does nothing.
     """
     made: list[Mapping] = []
-    for place, config in enumerate(configs):
+    for position, config in enumerate(configs):
         if find_mapping_fault(config):
             continue
         source = config.source.encode()
@@ -90,7 +90,7 @@ def make_mappings(configs: Sequence[MappingConfig], cluster: str) -> Mappings | 
             transform = parse_transform(source, target.subject.encode())
             assert isinstance(transform, Transform), transform
             choices.append((transform, target.weight))
-        made.append(Mapping(source, place, choices))
+        made.append(Mapping(source, position, choices))
     return Mappings(made) if made else None
 
 

@@ -97,7 +97,7 @@ _CONFIG: Final = Struct(
     "server.StreamConfig", {name: kind for name, kind in STREAM_CONFIG.fields.items() if name != "pedantic"}
 )
 _RESTORE: Final = Struct("server.JSApiStreamRestoreRequest", {"config": _CONFIG, "state": _STATE})
-_PLACE: Final = Struct("server.SequencePair", {"consumer_seq": UINT64, "stream_seq": UINT64})
+_SEQUENCE_FIELDS: Final = Struct("server.SequencePair", {"consumer_seq": UINT64, "stream_seq": UINT64})
 _PENDING: Final = Struct("server.Pending", {"Sequence": UINT64, "Timestamp": INT64})
 _CONSUMER: Final = Struct(
     "server.ConsumerBackup",
@@ -105,7 +105,12 @@ _CONSUMER: Final = Struct(
         "config": CONSUMER_CONFIG,
         "state": Struct(
             "server.ConsumerState",
-            {"delivered": _PLACE, "ack_floor": _PLACE, "pending": _ByName(_PENDING), "redelivered": _COUNTS},
+            {
+                "delivered": _SEQUENCE_FIELDS,
+                "ack_floor": _SEQUENCE_FIELDS,
+                "pending": _ByName(_PENDING),
+                "redelivered": _COUNTS,
+            },
         ),
     },
 )
@@ -172,7 +177,9 @@ def read_consumer(text: bytes) -> ConsumerBackup | str:
         return record
     config = consumer_config_of(record.record("config") or Record())
     state = record.record("state") or Record()
-    backup = ConsumerBackup(config, _place(state.record("delivered")), _place(state.record("ack_floor")))
+    backup = ConsumerBackup(
+        config, _sequence_info(state.record("delivered")), _sequence_info(state.record("ack_floor"))
+    )
     for each in state.records("pending"):
         key = each.text("key")
         seq = u64_of(key)
@@ -187,7 +194,7 @@ def read_consumer(text: bytes) -> ConsumerBackup | str:
     return backup
 
 
-def _place(record: Record | None) -> SequenceInfo:
+def _sequence_info(record: Record | None) -> SequenceInfo:
     return (
         SequenceInfo() if record is None else SequenceInfo(record.integer("consumer_seq"), record.integer("stream_seq"))
     )
@@ -196,8 +203,8 @@ def _place(record: Record | None) -> SequenceInfo:
 def consumer_json(backup: ConsumerBackup) -> str:
     """Return the record of a consumer."""
     state = Members()
-    state.raw("delivered", _place_json(backup.delivered))
-    state.raw("ack_floor", _place_json(backup.ack_floor))
+    state.raw("delivered", _sequence_json(backup.delivered))
+    state.raw("ack_floor", _sequence_json(backup.ack_floor))
     if backup.pending:
         waiting = [f'"{seq}":{{"Sequence":{first},"Timestamp":{since}}}' for seq, first, since in backup.pending]
         state.raw("pending", "{" + ",".join(waiting) + "}")
@@ -211,5 +218,5 @@ def consumer_json(backup: ConsumerBackup) -> str:
     return members.done()
 
 
-def _place_json(place: SequenceInfo) -> str:
-    return f'{{"consumer_seq":{place.consumer_seq},"stream_seq":{place.stream_seq}}}'
+def _sequence_json(sequences: SequenceInfo) -> str:
+    return f'{{"consumer_seq":{sequences.consumer_seq},"stream_seq":{sequences.stream_seq}}}'

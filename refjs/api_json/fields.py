@@ -102,7 +102,7 @@ class Kind(ABC):
 
     def mismatch(self, node: Json, path: str) -> FieldError:
         """Return the fault of a value of another kind."""
-        return FieldError(f"json: cannot unmarshal {node.kind} into {_place(path)} of type {self.go_type}")
+        return FieldError(f"json: cannot unmarshal {node.kind} into {_location_text(path)} of type {self.go_type}")
 
 
 @final
@@ -151,7 +151,9 @@ class Integer(Kind):
         return value
 
     def _bad_number(self, node: Json, path: str) -> FieldError:
-        return FieldError(f"json: cannot unmarshal number {node.text} into {_place(path)} of type {self.go_type}")
+        return FieldError(
+            f"json: cannot unmarshal number {node.text} into {_location_text(path)} of type {self.go_type}"
+        )
 
 
 @final
@@ -404,7 +406,7 @@ def _folded(name: str) -> str:
     return name.lower().replace("\u017f", "s")
 
 
-def _place(path: str) -> str:
+def _location_text(path: str) -> str:
     """Return nats-server's words for the place of a value: the whole, a field, or an element of a list."""
     if not path:
         return "Go value"

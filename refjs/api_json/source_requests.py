@@ -108,7 +108,7 @@ def decode_copy_answer(body: bytes) -> CopyAnswer:
     if not record.text("name"):
         return CopyAnswer(ApiError(500, 0, "the answer names no consumer"))
     delivered = record.record("delivered")
-    behind = (0, 0) if delivered is None else (delivered.integer("consumer_seq"), delivered.integer("stream_seq"))
+    after = (0, 0) if delivered is None else (delivered.integer("consumer_seq"), delivered.integer("stream_seq"))
     config = record.record("config")
     flow_control = config is not None and config.text("ack_policy") == "flow_control"
-    return CopyAnswer(None, record.text("name"), *behind, record.integer("num_pending"), flow_control)
+    return CopyAnswer(None, record.text("name"), *after, record.integer("num_pending"), flow_control)

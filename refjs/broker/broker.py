@@ -57,7 +57,7 @@ from refjs.engine.events import (
 from refjs.engine.logs import LocalLogs, Logs
 from refjs.engine.options import BrokerOptions
 from refjs.engine.process_info import NoProcessInfo, ProcessInfo
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.disk import Disk, DiskError
 from refjs.storage.memory import MemoryDisk
@@ -125,13 +125,15 @@ class Broker:
             from refjs.broker.monitoring.claim_requests import ClaimRequests  # noqa: PLC0415 - for operator mode alone
 
             ClaimRequests(self.engine, info, self.identities.claimed)
-        self._sync_alarm = Alarm(self._sync)
+        self._sync_timer = Timer(self._sync)
         self._sync_ticket = 0
         self._awaited_ticket = 0
         """Of the sync after which the logs can give space back; others may have begun before it."""
         self._effects: list[Effect] = []
-        if options.jetstream and options.sync_interval and self.engine.cluster_view.is_alone:  # groups ask for syncs
-            self.engine.timers.set(self._sync_alarm, now + options.sync_interval)
+        if (
+            options.jetstream and options.sync_interval and self.engine.cluster_view.is_standalone
+        ):  # groups ask for syncs
+            self.engine.timers.set(self._sync_timer, now + options.sync_interval)
         self._has_started = True
 
     def _hooks(self) -> Hooks:
@@ -155,7 +157,7 @@ class Broker:
     def step(self, event: Event, now: Nanos) -> list[Effect]:
         """Handle ``event`` at ``now``, which never falls, and return what is to be done about it."""
         self.take(event, now)
-        self.settle()
+        self.run_until_idle()
         return self.flush()
 
     def begin(self, now: Nanos) -> None:
@@ -195,7 +197,7 @@ class Broker:
             case SecurityChanged() | LimitsChanged() | JetStreamSwitched():
                 self._change(event)
             case Reloaded() | Stopping():
-                self._tell_system(event)
+                self._notify_system(event)
             case LeafReceived() | LeafOpened() | HubReached():
                 self._take_of_leaf(event)
             case _:
@@ -245,7 +247,7 @@ class Broker:
             self.leafnodes.reconsider()
         else:
             text = "a reload that changes operators or the auth callout is not supported by refjs"
-            self.engine.tell(Level.ERROR, f"Failed to reload server configuration: {text}")
+            self.engine.log(Level.ERROR, f"Failed to reload server configuration: {text}")
 
     def _change_limits(self, limits: LimitsChanged) -> None:
         options = self.options
@@ -283,33 +285,33 @@ class Broker:
             self.requests.serve_purges()
         self.source.jetstream = self.jetstream
         syncs = options.jetstream and options.sync_interval
-        self.engine.timers.set(self._sync_alarm, self.engine.now + options.sync_interval if syncs else None)
+        self.engine.timers.set(self._sync_timer, self.engine.now + options.sync_interval if syncs else None)
 
-    def _tell_system(self, event: Reloaded | Stopping) -> None:
+    def _notify_system(self, event: Reloaded | Stopping) -> None:
         match event:
             case Reloaded():
                 self.requests.reloaded(event.ticket, event.error)
             case Stopping():
-                self.events.farewell("SHUTDOWN")
+                self.events.publish_shutdown("SHUTDOWN")
                 if self.jetstream is not None:
-                    self.jetstream.say_farewell()
+                    self.jetstream.notify_shutdown()
             case _:
                 assert_never(event)
 
     def _announce(self, announcement: Announcement) -> None:
         if announcement.lame_duck:
-            self.events.farewell("LAMEDUCK")
+            self.events.publish_shutdown("LAMEDUCK")
         self.sharing.cluster_named()
         self.clients.announce(announcement)
         if announcement.leafnode_urls:
             self.leafnodes.announce(announcement.leafnode_urls)
 
-    def settle(self) -> None:
+    def run_until_idle(self) -> None:
         """Do what follows, and ring what is due, until nothing is left to do."""
         engine = self.engine
         self._work()
         if engine.now >= engine.timers.quiet_until:
-            engine.timers.ring(engine.now)
+            engine.timers.fire_due(engine.now)
             self._work()
 
     def _work(self) -> None:
@@ -394,7 +396,7 @@ class Broker:
         if self.jetstream is not None and self.jetstream.fault:
             return  # the disk is lost
         self._ask_for_sync()
-        self.engine.timers.set(self._sync_alarm, now + self.options.sync_interval)
+        self.engine.timers.set(self._sync_timer, now + self.options.sync_interval)
 
     def _ask_for_sync(self) -> None:
         self._sync_ticket += 1
@@ -416,7 +418,7 @@ class Broker:
         """Serve JetStream no more; everything else goes on, but for a server that only starts."""
         if not self._has_started:
             raise error
-        self.engine.tell(Level.ERROR, f"JetStream cannot write, and is disabled until a restart: {error}")
+        self.engine.log(Level.ERROR, f"JetStream cannot write, and is disabled until a restart: {error}")
         self.engine.logs.end()
         self.engine.router.drop_posts()
         if self.jetstream is not None:

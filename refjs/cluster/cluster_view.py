@@ -13,7 +13,7 @@ from refjs.cluster.recovery.quorum_override import begin
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.roster import Roster
 from refjs.engine.cluster_state import GroupView, MemberView
-from refjs.engine.cluster_view import ClusterView, Told
+from refjs.engine.cluster_view import ClusterView, ReplyCallback
 from refjs.engine.options import BrokerOptions
 from refjs.errors import table
 from refjs.errors.table import ApiError
@@ -105,8 +105,8 @@ class GroupedClusterView(ClusterView):
         votes = peer in raft.state.members.at(raft.commit).voters  # until then the group may need those it had before
         return PeerInfo(peer, lag == 0 and votes and not offline, offline, now - progress.heard_at, lag)
 
-    def ask(self, account: str, about: str, streams: list[str], told: Told) -> None:
-        self._leader_queries.ask(account, about, streams, told, self._logs.now)
+    def ask(self, account: str, about: str, streams: list[str], reported: ReplyCallback) -> None:
+        self._leader_queries.ask(account, about, streams, reported, self._logs.now)
 
     def find(self, server: str) -> str:
         members = self._logs.groups[META].raft.members.everybody()
@@ -204,7 +204,7 @@ class GroupedClusterView(ClusterView):
         meta.touch()
         return None
 
-    def tell_dismissals(self) -> None:
+    def announce_removals(self) -> None:
         """Say which removals of servers are committed; of those that another leader has undone nothing is said.
 
         A leader that has removed itself leads no more once that is committed.
@@ -247,7 +247,7 @@ def _view_of(group: Group, now: Nanos) -> GroupView:
         quorum=state.members.quorum,
         rescued=state.members.lowered > 0,
         term=raft.term,
-        vote=state.ballot.vote,
+        vote=state.hard_state.vote,
         committed=raft.commit,
         applied=state.applied,
         first_index=state.memory_log.base_index + 1,

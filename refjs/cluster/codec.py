@@ -10,9 +10,9 @@ from typing import Final, assert_never, final
 
 from refjs.cluster.messages import (
     GroupAbandoned,
+    GroupMembersFinal,
     GroupMessage,
-    GroupSettled,
-    InterestBeacon,
+    InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
     InterestUpdate,
@@ -34,18 +34,18 @@ from refjs.types.units import ServerId
 _ROUTE: Final = 1
 _GROUP: Final = 2
 _UPDATE: Final = 3
-_BEACON: Final = 4
+_INTEREST_HEARTBEAT: Final = 4
 _REQUEST: Final = 5
 _SNAPSHOT: Final = 6
 _STATUS: Final = 7
 _LEADER_QUERY: Final = 8
 _LEADER_REPLY: Final = 9
-_SETTLED: Final = 10
+_MEMBERS_FINAL: Final = 10
 _ABANDONED: Final = 11
 
 
 @final
-class Way:
+class LastTarget:
     """To which server and account the last client's message went: the next one mostly goes there, too."""
 
     __slots__ = ("account", "encoded", "peer")
@@ -66,10 +66,10 @@ class Way:
         self.encoded = out.done()
 
 
-def encode(message: PeerMessage, way: Way | None = None) -> bytes:
-    """Return the canonical bytes of ``message``; sooner where ``way`` is that of the messages before it."""
+def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes:
+    """Return the canonical bytes of ``message``; sooner where ``last_target`` is that of the messages before it."""
     if isinstance(message, RouteTo):
-        return _encode_routed(message, way or Way())
+        return _encode_routed(message, last_target or LastTarget())
     out = Writer()
     match message:
         case GroupMessage():
@@ -83,8 +83,8 @@ def encode(message: PeerMessage, way: Way | None = None) -> bytes:
             out.u64(message.version)
             _write_interest(out, message.added)
             _write_interest(out, message.removed)
-        case InterestBeacon():
-            out.u64(_BEACON)
+        case InterestHeartbeat():
+            out.u64(_INTEREST_HEARTBEAT)
             out.text(message.sender)
             out.u64(message.birth)
             out.u64(message.version)
@@ -97,17 +97,17 @@ def encode(message: PeerMessage, way: Way | None = None) -> bytes:
             out.u64(message.birth)
             out.u64(message.version)
             _write_interest(out, message.interest)
-        case ServerStatus() | LeaderQuery() | LeaderReply() | GroupSettled() | GroupAbandoned():
+        case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned():
             _write_of_servers(out, message)
         case _:
             assert_never(message)
     return out.done()
 
 
-def pieces_of(message: PeerMessage, way: Way) -> list[bytes]:
+def pieces_of(message: PeerMessage, last_target: LastTarget) -> list[bytes]:
     """Return what ``encode`` does, in pieces where it is long."""
     if not isinstance(message, GroupMessage) or not isinstance(message.message, AppendEntries):
-        return [encode(message, way)]
+        return [encode(message, last_target)]
     pieces = encoding.pieces_of(message.message)
     out = Writer()
     out.u64(_GROUP)
@@ -117,7 +117,7 @@ def pieces_of(message: PeerMessage, way: Way) -> list[bytes]:
 
 
 def _write_of_servers(
-    out: Writer, message: ServerStatus | LeaderQuery | LeaderReply | GroupSettled | GroupAbandoned
+    out: Writer, message: ServerStatus | LeaderQuery | LeaderReply | GroupMembersFinal | GroupAbandoned
 ) -> None:
     """Write what servers tell each other of themselves and of the streams that they lead."""
     match message:
@@ -126,8 +126,8 @@ def _write_of_servers(
             out.text(message.sender)
             out.text(message.cluster)
             out.texts(message.tags)
-            out.i64(message.storage_room)
-            out.i64(message.memory_room)
+            out.i64(message.free_storage)
+            out.i64(message.free_memory)
             out.flag(message.leaving)
             out.text(message.leader)
             out.texts(message.asleep)
@@ -145,8 +145,8 @@ def _write_of_servers(
             for stream, text in message.known:
                 out.text(stream)
                 out.blob(text)
-        case GroupSettled():
-            out.u64(_SETTLED)
+        case GroupMembersFinal():
+            out.u64(_MEMBERS_FINAL)
             out.text(message.sender)
             out.text(message.group)
             out.u64(message.revision)
@@ -159,10 +159,10 @@ def _write_of_servers(
             assert_never(message)
 
 
-def decode(data: bytes, way: Way | None = None) -> PeerMessage:
+def decode(data: bytes, last_target: LastTarget | None = None) -> PeerMessage:
     """Return the message that ``data`` encodes, as ``encode`` does it; raise ``CorruptData`` where it encodes none."""
     reader = Reader(data)
-    message = _read(reader, way or Way())
+    message = _read(reader, last_target or LastTarget())
     reader.end()
     return message
 
@@ -174,9 +174,9 @@ def parties(message: PeerMessage) -> tuple[str, str]:
             return "", message.peer
         case GroupMessage():
             return message.message.source, message.message.target
-        case InterestUpdate() | InterestBeacon() | InterestRequest() | InterestSnapshot():
+        case InterestUpdate() | InterestHeartbeat() | InterestRequest() | InterestSnapshot():
             return message.sender, ""
-        case ServerStatus() | LeaderQuery() | LeaderReply() | GroupSettled() | GroupAbandoned():
+        case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned():
             return message.sender, ""
         case _:
             assert_never(message)
@@ -193,20 +193,20 @@ def strays(messages: list[PeerMessage], sender: str, receiver: str) -> str:
     return ""
 
 
-def _read(reader: Reader, way: Way) -> PeerMessage:
-    if way.encoded and reader.skip(way.encoded):
-        return _read_routed(reader, way)
+def _read(reader: Reader, last_target: LastTarget) -> PeerMessage:
+    if last_target.encoded and reader.skip(last_target.encoded):
+        return _read_routed(reader, last_target)
     tag = reader.u64()
     if tag == _ROUTE:
-        way.turn(reader.text(), reader.text())
-        return _read_routed(reader, way)
+        last_target.turn(reader.text(), reader.text())
+        return _read_routed(reader, last_target)
     if tag == _GROUP:
         return GroupMessage(reader.text(), _without_gap(encoding.decode(reader.blob())))
     if tag == _UPDATE:
         sender, birth, version = ServerId(reader.text()), reader.u64(), reader.u64()
         return InterestUpdate(sender, birth, version, _read_interest(reader), _read_interest(reader))
-    if tag == _BEACON:
-        return InterestBeacon(ServerId(reader.text()), reader.u64(), reader.u64())
+    if tag == _INTEREST_HEARTBEAT:
+        return InterestHeartbeat(ServerId(reader.text()), reader.u64(), reader.u64())
     if tag == _REQUEST:
         return InterestRequest(ServerId(reader.text()))
     if tag == _SNAPSHOT:
@@ -215,7 +215,7 @@ def _read(reader: Reader, way: Way) -> PeerMessage:
 
 
 def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:
-    if tag not in (_STATUS, _LEADER_QUERY, _LEADER_REPLY, _SETTLED, _ABANDONED):
+    if tag not in (_STATUS, _LEADER_QUERY, _LEADER_REPLY, _MEMBERS_FINAL, _ABANDONED):
         raise CorruptData(f"no message between servers has the tag {tag}")
     sender = ServerId(reader.text())
     if tag == _STATUS:
@@ -224,8 +224,8 @@ def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:
             sender,
             cluster,
             tags,
-            storage_room=storage_room,
-            memory_room=memory_room,
+            free_storage=storage_room,
+            free_memory=memory_room,
             leaving=reader.flag(),
             leader=ServerId(reader.text()),
             asleep=reader.texts(),
@@ -236,13 +236,13 @@ def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:
         return LeaderReply(sender, reader.u64(), [(reader.text(), reader.blob()) for _ in range(reader.count())])
     if tag == _ABANDONED:
         return GroupAbandoned(sender, reader.text())
-    return GroupSettled(sender, reader.text(), reader.u64(), reader.u64())
+    return GroupMembersFinal(sender, reader.text(), reader.u64(), reader.u64())
 
 
-def _encode_routed(message: RouteTo, way: Way) -> bytes:
+def _encode_routed(message: RouteTo, last_target: LastTarget) -> bytes:
     """Encode a client's message; where both subjects are the same, as they mostly are, the second is empty."""
-    if message.peer != way.peer or message.account != way.account or not way.encoded:
-        way.turn(message.peer, message.account)
+    if message.peer != last_target.peer or message.account != last_target.account or not last_target.encoded:
+        last_target.turn(message.peer, message.account)
     published = message.message
     target, reply, body = published.target, published.reply, published.body
     subject = b"" if published.subject == target else published.subject
@@ -252,7 +252,7 @@ def _encode_routed(message: RouteTo, way: Way) -> bytes:
         out.blobs(message.queues)
         queues = out.done()
     return b"%b%b%b%b%b%b%b%b%b%b%b" % (
-        way.encoded,
+        last_target.encoded,
         varint(len(target)),
         target,
         varint(len(subject)),
@@ -266,7 +266,7 @@ def _encode_routed(message: RouteTo, way: Way) -> bytes:
     )
 
 
-def _read_routed(reader: Reader, way: Way) -> RouteTo:
+def _read_routed(reader: Reader, last_target: LastTarget) -> RouteTo:
     """Read what follows the way of a client's message."""
     target, subject, reply, header_size = reader.blob(), reader.blob(), reader.blob(), reader.u64()
     queues, body = reader.blobs(), reader.blob()
@@ -276,7 +276,7 @@ def _read_routed(reader: Reader, way: Way) -> RouteTo:
         raise CorruptData(f"headers of {header_size} bytes do not fit into a message of {len(body)}")
     published = Message(subject or target, reply, header_size, body)
     published.target = target
-    return RouteTo(way.peer, way.account, published, queues)
+    return RouteTo(last_target.peer, last_target.account, published, queues)
 
 
 def _write_interest(out: Writer, interest: list[PeerInterest]) -> None:

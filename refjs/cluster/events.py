@@ -63,7 +63,7 @@ class PeerLost:
 
 @final
 @dataclass(slots=True)
-class ClusterFounded:
+class ClusterBootstrapped:
     """The servers ``members`` have agreed to be a JetStream cluster (``cluster.founding``)."""
 
     members: tuple[ServerId, ...]
@@ -86,6 +86,6 @@ class SendPeer:
         self.message = message
 
 
-PeerEvent: TypeAlias = PeerFound | PeerLost | ClusterFounded | Retiring
+PeerEvent: TypeAlias = PeerFound | PeerLost | ClusterBootstrapped | Retiring
 NodeEvent: TypeAlias = Event | PeerReceived | PeersReceived | SyncsDone | PeerEvent
 NodeEffect: TypeAlias = Effect | SendPeer

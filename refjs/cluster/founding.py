@@ -18,14 +18,14 @@ from refjs.cluster.hello import Hello
 
 
 @final
-class Founding:
+class Bootstrap:
     """What a server without a cluster knows about whom it could found one with."""
 
     def __init__(self, me: str) -> None:
         self._me = me
-        self.founders: tuple[str, ...] = (me,)
+        self.initial_members: tuple[str, ...] = (me,)
         """Whom we would found the cluster with, sorted."""
-        self.waits_alone = False
+        self.waits_for_peers = False
         """Whether the configured routes lead to this server alone, so that the others have to come."""
 
     def consider(self, connected: Iterable[Hello], configured: Iterable[Hello | None]) -> tuple[str, ...]:
@@ -35,16 +35,22 @@ class Founding:
         that is known.
         """
         others = {hello.name: hello for hello in connected if hello.jetstream}
-        places = list(configured)
-        wanted = {self._me, *self.founders, *others}
-        wanted.update(hello.name for hello in places if hello is not None and hello.jetstream)
+        positions = list(configured)
+        wanted = {self._me, *self.initial_members, *others}
+        wanted.update(hello.name for hello in positions if hello is not None and hello.jetstream)
         for hello in others.values():
-            wanted.update(hello.founders)
-        self.founders = tuple(sorted(wanted))
-        if None in places or any(hello.founded for hello in others.values()):
+            wanted.update(hello.initial_members)
+        self.initial_members = tuple(sorted(wanted))
+        if None in positions or any(hello.bootstrapped for hello in others.values()):
             return ()
-        self.waits_alone = wanted == {self._me} and all(hello is None or hello.name == self._me for hello in places)
-        if self.waits_alone:
+        self.waits_for_peers = wanted == {self._me} and all(
+            hello is None or hello.name == self._me for hello in positions
+        )
+        if self.waits_for_peers:
             return ()
-        agreed = all(name in others and others[name].founders == self.founders for name in wanted if name != self._me)
-        return self.founders if agreed else ()
+        agreed = all(
+            name in others and others[name].initial_members == self.initial_members
+            for name in wanted
+            if name != self._me
+        )
+        return self.initial_members if agreed else ()

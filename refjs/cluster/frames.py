@@ -26,7 +26,7 @@ _HEAD: Final = 4
 _END: Final = b"\r\n"
 _PING: Final = 0x70
 _PONG: Final = 0x71
-_NEWS: Final = 0x72
+_HELLO_UPDATE: Final = 0x72
 
 
 @final
@@ -77,7 +77,7 @@ class RouteViolation:
 
 
 @final
-class Told:
+class MessageBatch:
     """Messages for the node that came in a row, and how many bytes they took."""
 
     __slots__ = ("messages", "size")
@@ -88,7 +88,7 @@ class Told:
 
 
 @final
-class News:
+class HelloUpdate:
     """What the other side says of itself has changed."""
 
     __slots__ = ("hello",)
@@ -112,7 +112,7 @@ class RoutePong:
 
 
 Operation: TypeAlias = (
-    Greeted | Answered | Welcomed | RouteRefused | RouteViolation | Told | News | RoutePing | RoutePong
+    Greeted | Answered | Welcomed | RouteRefused | RouteViolation | MessageBatch | HelloUpdate | RoutePing | RoutePong
 )
 
 WELCOME: Final = b"+OK\r\n"
@@ -135,9 +135,9 @@ def refusal(reason: str) -> bytes:
     return f"-ERR '{reason}'\r\n".encode()
 
 
-def news(hello: Hello) -> bytes:
+def hello_update(hello: Hello) -> bytes:
     """Return the frame that tells what we are now."""
-    return _framed(bytes((_NEWS,)) + hello.encode())
+    return _framed(bytes((_HELLO_UPDATE,)) + hello.encode())
 
 
 def frame(message: PeerMessage) -> bytes:
@@ -163,24 +163,24 @@ class Outgoing:
 def split(effects: Sequence[NodeEffect]) -> tuple[list[Effect], dict[ServerId, Outgoing]]:
     """Part what a turn asks for: what is to be done here, and what each server is told."""
     here: list[Effect] = []
-    told: dict[ServerId, Outgoing] = {}
-    way = codec.Way()
+    batch: dict[ServerId, Outgoing] = {}
+    last_target = codec.LastTarget()
     last: PeerMessage | None = None
     pieces: list[bytes] = []
     for effect in effects:
         if isinstance(effect, SendPeer):
             if effect.message is not last:  # else it goes to several servers
                 last = effect.message
-                pieces = codec.pieces_of(last, way)
+                pieces = codec.pieces_of(last, last_target)
                 pieces.insert(0, sum([len(piece) for piece in pieces]).to_bytes(_HEAD, "big"))
-            outgoing = told.get(effect.peer)
+            outgoing = batch.get(effect.peer)
             if outgoing is None:
-                outgoing = told[effect.peer] = Outgoing()
+                outgoing = batch[effect.peer] = Outgoing()
             outgoing.count += 1
             outgoing.pieces += pieces
         else:
             here.append(effect)
-    return here, told
+    return here, batch
 
 
 @final
@@ -191,7 +191,7 @@ class RouteParser:
         self._buffer = bytearray()
         self._needed = 0
         """How long the buffer must be for its first frame to be there."""
-        self._way = codec.Way()
+        self._last_target = codec.LastTarget()
         self._framed = False
         self._over = False
 
@@ -240,7 +240,7 @@ class RouteParser:
     def _frames(self, data: bytes, operations: list[Operation]) -> None:
         """Read all frames that are whole, and keep the rest."""
         at, size = 0, len(data)
-        told: Told | None = None
+        batch: MessageBatch | None = None
         self._needed = 0
         while size - at >= _HEAD:
             length = data[at] << 24 | data[at + 1] << 16 | data[at + 2] << 8 | data[at + 3]
@@ -254,17 +254,17 @@ class RouteParser:
             content = data[at + _HEAD : end]
             if content[0] < _PING:
                 try:
-                    message = codec.decode(content, self._way)
+                    message = codec.decode(content, self._last_target)
                 except CorruptData as error:
                     operations.append(self._violated(str(error)))
                     return
-                if told is None:
-                    told = Told()
-                    operations.append(told)
-                told.messages.append(message)
-                told.size += length + _HEAD
+                if batch is None:
+                    batch = MessageBatch()
+                    operations.append(batch)
+                batch.messages.append(message)
+                batch.size += length + _HEAD
             else:
-                told = None
+                batch = None
                 operations.append(self._rare(content))
                 if self._over:
                     return
@@ -276,9 +276,9 @@ class RouteParser:
             return RoutePing()
         if content == b"\x71":
             return RoutePong()
-        if content[0] == _NEWS:
+        if content[0] == _HELLO_UPDATE:
             hello = parse_hello(content[1:])
-            return News(hello) if hello is not None else self._violated("news that say nothing that can be read")
+            return HelloUpdate(hello) if hello is not None else self._violated("news that say nothing that can be read")
         return self._violated(f"no frame begins with {content[0]}")
 
     def _violated(self, reason: str) -> RouteViolation:

@@ -11,7 +11,7 @@ from typing import Final, Generic, TypeVar, final
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.membership_change import CAUGHT_UP, MembershipProgress
 from refjs.cluster.replica_health import ReplicaHealth
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.raft.durable_state import NOBODY
 from refjs.raft.messages import Entry, EntryKind, Message, Peers, Snapshot
 from refjs.raft.node import Raft
@@ -29,18 +29,17 @@ _LARGE_INDEX: Final = 16 << 20
 
 @final
 class Group:
-    """One Raft group on this server; its ``alarm`` rings when Raft wants to go on."""
+    """One Raft group on this server; its ``timer`` rings when Raft wants to go on."""
 
     __slots__ = (
         "_all_touched",
-        "alarm",
         "applying",
         "body_store",
         "committed",
         "dropped",
         "erased",
-        "has_news",
-        "is_damage_told",
+        "has_changes",
+        "is_damage_logged",
         "lacks_quorum",
         "led_since",
         "led_until",
@@ -52,6 +51,7 @@ class Group:
         "revision",
         "snapshot",
         "state_health",
+        "timer",
         "touched",
         "wanted",
         "was_leading",
@@ -60,13 +60,13 @@ class Group:
     def __init__(self, name: str, raft: Raft, all_touched: list[Group]) -> None:
         self.name = name
         self.raft = raft
-        self.alarm = Alarm(self._ring)
+        self.timer = Timer(self._on_timeout)
         self.touched = False
         self.snapshot: Snapshot | None = None
         """The state that the log has yet to hand out, which goes before what is ``committed``."""
         self.committed: list[Entry] = []
         """The state machine's entries that the log has yet to hand out."""
-        self.has_news = False
+        self.has_changes = False
         """Whether Raft had something committed, or a snapshot, when it was last asked what is ready."""
         self.applying = 0
         """The first of the entries that were committed together and are being applied."""
@@ -93,7 +93,7 @@ class Group:
         """Removed messages that no file may keep."""
         self.state_health = ReplicaHealth.WHOLE
         """What the disk has of the state alone: it is whole, ``INCOMPLETE`` or ``BROKEN``."""
-        self.is_damage_told = False
+        self.is_damage_logged = False
         """Whether the operator knows of damage, and not yet that it is healed."""
         self.was_leading = False
         """Whether it led, with a whole replica, when it was last followed: a change of that is work, too."""
@@ -126,18 +126,18 @@ class Group:
             self.touched = True
             self._all_touched.append(self)
 
-    def stir(self) -> None:
+    def touch_if_changed(self) -> None:
         """Touch the group after it was told something, unless nothing came of it.
 
         So it is most often when its leader hears that one more disk has what a majority had already.
         """
-        if self.wanted or not self.raft.is_settled():
+        if self.wanted or not self.raft.is_idle():
             self.touch()
 
     def ready(self) -> tuple[list[Message], int]:
         """Return, once, what is to be sent and the sync to ask for, and keep what is to be applied."""
         ready = self.raft.ready()
-        self.has_news = ready.snapshot is not None or len(ready.committed) > 0
+        self.has_changes = ready.snapshot is not None or len(ready.committed) > 0
         if ready.snapshot is not None:
             self.snapshot, self.committed = ready.snapshot, []
         if ready.committed:
@@ -176,9 +176,9 @@ class Group:
         if self.body_store is not None and self.body_store.is_unused:
             return True
         raft = self.raft
-        place = raft.peers.index(raft.me) if raft.me in raft.peers else 0
+        position = raft.peers.index(raft.me) if raft.me in raft.peers else 0
         size = size if self.body_store is None else min(size, _LARGE_INDEX)
-        return 8 * raft.state.store.entries_size >= (4 + place) * size
+        return 8 * raft.state.store.entries_size >= (4 + position) * size
 
     def has_others(self) -> bool:
         """Tell whether another server has all that was committed, too."""
@@ -191,11 +191,13 @@ class Group:
 
     def step_aside(self, now: Nanos, *, for_any: bool) -> None:
         """Let a member lead that is there and whose replica is whole, as far as is known, or else ``for_any``."""
-        raft, patience = self.raft, 2 * self.raft.state.config.heartbeat
-        others = {peer: each for peer, each in raft.state.progress.items() if now - each.heard_at <= patience}
+        raft, timeout = self.raft, 2 * self.raft.state.config.heartbeat
+        others = {peer: each for peer, each in raft.state.progress.items() if now - each.heard_at <= timeout}
         members = [peer for peer in others if peer in raft.peers]
-        heirs = [peer for peer in members if not others[peer].asked and raft.commit - others[peer].match <= CAUGHT_UP]
-        chosen = heirs or (members if for_any else [])
+        successors = [
+            peer for peer in members if not others[peer].asked and raft.commit - others[peer].match <= CAUGHT_UP
+        ]
+        chosen = successors or (members if for_any else [])
         if chosen:
             raft.transfer(max(chosen, key=lambda peer: others[peer].match), now)
             self.touch()
@@ -204,7 +206,7 @@ class Group:
         """Return when a leader was heard of last, or was here."""
         return max(self.raft.state.heard_at, self.led_until)
 
-    def _ring(self, now: Nanos) -> None:
+    def _on_timeout(self, now: Nanos) -> None:
         self.raft.advance(now)
         self.touch()
 

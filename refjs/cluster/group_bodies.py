@@ -163,10 +163,10 @@ class GroupBodies(BodyStore):
         """Tell whether removed messages may be in the log, or in segments that are to go: then ``save`` comes first."""
         return max(seqs) > self._saved or self._emptied_to > 0 or self.segments.usage.has_unused()
 
-    def erase(self, places: list[int]) -> None:
+    def erase(self, locations: list[int]) -> None:
         """Overwrite what was put down before ``save``, and remove at once all of which nothing is in use."""
-        for place in places:
-            self._body_store.erase(place)
+        for location in locations:
+            self._body_store.erase(location)
         self.segments.remove_copies()
 
     # -- messages -----------------------------------------------------------------------------------------------
@@ -177,25 +177,25 @@ class GroupBodies(BodyStore):
 
     def put(self, data: bytes, origin: int = 0) -> int:
         self._begin()
-        place = self._body_store.put(data)
+        location = self._body_store.put(data)
         if self.segments.gathered > _GATHERED_MAX:
             self.segments.flush()
-        return place
+        return location
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
         self._begin()
-        places = self._body_store.put_all(pieces)
+        locations = self._body_store.put_all(pieces)
         self.segments.flush()
-        return places
+        return locations
 
-    def read(self, place: int) -> bytes:
-        return self._body_store.read(place)
+    def read(self, location: int) -> bytes:
+        return self._body_store.read(location)
 
-    def claim(self, place: int, size: int) -> None:
-        self._body_store.claim(place, size)
+    def claim(self, location: int, size: int) -> None:
+        self._body_store.claim(location, size)
 
-    def release(self, place: int, size: int) -> None:
-        self._body_store.release(place, size)
+    def release(self, location: int, size: int) -> None:
+        self._body_store.release(location, size)
 
     def release_all(self) -> None:
         self._body_store.release_all()
@@ -204,11 +204,11 @@ class GroupBodies(BodyStore):
 def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
     """Return where the log of ``group`` is, whichever key it was written with; its messages come with it."""
 
-    def moved(former: str, current: str, preface: bytes) -> bytes | None:
+    def moved(former: str, current: str, checkpoint: bytes) -> bytes | None:
         """Return the state that the log begins with, its messages in another body store; None where one is lost."""
-        snapshot = decode_snapshot(preface) if preface else None
+        snapshot = decode_snapshot(checkpoint) if checkpoint else None
         if snapshot is None or not is_index(snapshot.data):
-            return preface
+            return checkpoint
         old, new = (_body_store(disk, group, key, keys.cipher(key, group)) for key in (former, current))
         replica, lost = old.restore(snapshot.data, DEFAULT).copied_to(new)
         if lost:

@@ -32,7 +32,7 @@ class GroupCompaction:
         Most turns only send or store something: then there is nothing to do here.
         """
         leads = group.raft.leads() and group.state_health is not ReplicaHealth.BROKEN
-        has_work = group.has_news or group.raft.state.snapshot_wanted or group.gives_back()
+        has_work = group.has_changes or group.raft.state.snapshot_wanted or group.gives_back()
         if not has_work and leads == group.was_leading:
             return
         group.was_leading = leads
@@ -98,7 +98,7 @@ class GroupCompaction:
         if host is None or group.health > ReplicaHealth.FENCED:
             body_store.gives_back = False
         elif not body_store.empty_sparse(host.replica) and not body_store.prepare(host.replica):
-            raft.compact(raft.state.applied, body_store.save(host.replica), NO_PAST, anew=True)
+            raft.compact(raft.state.applied, body_store.save(host.replica), NO_PAST, again=True)
             if not raft.halted:
                 body_store.give_back()
 
@@ -111,7 +111,7 @@ class GroupCompaction:
         if body_store.may_have_copies([message.seq for message in erased]):
             group.raft.compact(group.raft.state.applied, body_store.save(host.replica))
         group.raft.state.store.forget_past()
-        body_store.erase([message.place for message in erased if message.place])
+        body_store.erase([message.location for message in erased if message.location])
 
     def _compact(self, group: Group, jetstream: JetStream, size: int) -> None:
         """Put the state in the place of the log, which followers may read for a while if it is less than the state."""

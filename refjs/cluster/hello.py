@@ -15,7 +15,7 @@ from refjs.wire.record import read_record
 PROTOCOL: Final = 2
 """The version of what refjs servers tell each other; those of different versions do not form a cluster."""
 
-STRANGER: Final = "refjs forms clusters with refjs servers only, not with nats-server"
+NOT_REFJS_TEXT: Final = "refjs forms clusters with refjs servers only, not with nats-server"
 
 
 @final
@@ -41,9 +41,9 @@ class Hello:
     routes: tuple[str, ...] = ()
     """Where it knows that other servers are."""
     jetstream: bool = False
-    founded: bool = False
+    bootstrapped: bool = False
     """Whether it is a member of a JetStream cluster already."""
-    founders: tuple[str, ...] = ()
+    initial_members: tuple[str, ...] = ()
     """With whom it would found one (``cluster.founding``), sorted."""
     user: str = ""
     password: str = ""
@@ -65,8 +65,8 @@ class Hello:
             "leafnode_urls": self.leafnode_urls,
             "routes": self.routes,
             "jetstream": self.jetstream,
-            "founded": self.founded,
-            "founders": self.founders,
+            "founded": self.bootstrapped,
+            "founders": self.initial_members,
             "user": self.user,
             "pass": self.password,
             "auth_required": self.auth_required,
@@ -94,8 +94,8 @@ def parse_hello(text: bytes) -> Hello | None:
         leafnode_urls=tuple(given.texts("leafnode_urls")),
         routes=tuple(given.texts("routes")),
         jetstream=given.flag("jetstream"),
-        founded=given.flag("founded"),
-        founders=tuple(given.texts("founders")),
+        bootstrapped=given.flag("founded"),
+        initial_members=tuple(given.texts("founders")),
         user=given.text("user"),
         password=given.text("pass"),
         auth_required=given.flag("auth_required"),
@@ -107,7 +107,7 @@ def parse_hello(text: bytes) -> Hello | None:
 def why_not(ours: Hello, theirs: Hello) -> str:
     """Return why these two do not form a cluster; empty where they do."""
     if theirs.protocol == 0:
-        return STRANGER
+        return NOT_REFJS_TEXT
     if theirs.protocol != ours.protocol:
         return f"version {theirs.protocol} of refjs's route protocol does not go together with version {ours.protocol}"
     if not theirs.server_id or not theirs.name or " " in theirs.name:
@@ -121,5 +121,5 @@ def why_not(ours: Hello, theirs: Hello) -> str:
 
 def named_alike(one: Hello, other: Hello) -> str:
     """Return what the operators of two servers with one name are told: who they are, and what to do."""
-    places = " and at ".join(sorted(each.route or f"an unknown address ({each.server_id})" for each in (one, other)))
-    return f'Remote server has a duplicate name: "{one.name}" is at {places}; give one of them another server_name'
+    positions = " and at ".join(sorted(each.route or f"an unknown address ({each.server_id})" for each in (one, other)))
+    return f'Remote server has a duplicate name: "{one.name}" is at {positions}; give one of them another server_name'

@@ -13,7 +13,7 @@ from refjs.account.account import Account
 from refjs.account.subscription import Subscription
 from refjs.cluster.events import SendPeer
 from refjs.cluster.messages import (
-    InterestBeacon,
+    InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
     InterestUpdate,
@@ -23,7 +23,7 @@ from refjs.cluster.messages import (
 from refjs.engine.accounts import AccountWatcher
 from refjs.types.units import SECOND, Nanos, ServerId, Subject, next_beat
 
-BEACON_INTERVAL: Final[Nanos] = 2 * SECOND
+HEARTBEAT_INTERVAL: Final[Nanos] = 2 * SECOND
 ASK_INTERVAL: Final[Nanos] = SECOND // 2
 SILENCE_MAX: Final[Nanos] = 5 * SECOND
 
@@ -42,7 +42,7 @@ class Peer:
         self.birth = 0
         self.version = 0
         self.heard: Nanos = 0
-        self.asked_at: Nanos = -BEACON_INTERVAL
+        self.asked_at: Nanos = -HEARTBEAT_INTERVAL
         self.subscriptions: dict[Key, Subscription] = {}
 
 
@@ -56,12 +56,12 @@ class ClusterInterest(AccountWatcher):
         birth: int,
         others: list[ServerId],
         accounts: dict[str, Account],
-        told: list[SendPeer],
+        advertised: list[SendPeer],
         now: Nanos,
     ) -> None:
         """Start with what is subscribed to; no other life of this server may have the same ``birth``.
 
-        What is to be sent is put into ``told``.
+        What is to be sent is put into ``advertised``.
         """
         self._me = me
         self._birth = birth
@@ -70,13 +70,13 @@ class ClusterInterest(AccountWatcher):
         self._version = 0
         self._counts: dict[Key, int] = {}
         self._changed: dict[Key, bool] = {}  # what began (True) or ended since we last told
-        self._reweighed: dict[Key, None] = {}  # the queue groups that have more or fewer members since then
+        self._weight_changed: dict[Key, None] = {}  # the queue groups that have more or fewer members since then
         self._peers = {other: Peer() for other in others}
-        self.beacon_at = next_beat(now, BEACON_INTERVAL)
+        self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
         """When the next beacon is due."""
         self.has_changed = False
         """Whether there is something to tell before that."""
-        self._told = told
+        self._advertised = advertised
         for account in accounts.values():
             self.account_added(account)
 
@@ -126,7 +126,7 @@ class ClusterInterest(AccountWatcher):
         if (delta > 0 and count == delta) or (delta < 0 and count == 0):
             self._note(key, began=delta > 0)
         elif subscription.queue:
-            self._reweighed[key] = None
+            self._weight_changed[key] = None
 
     def _note(self, key: Key, *, began: bool) -> None:
         """Note a change, unless it undoes one that was not told yet."""
@@ -135,36 +135,36 @@ class ClusterInterest(AccountWatcher):
         else:
             self._changed[key] = began
 
-    def tell(self, now: Nanos) -> None:
+    def send_updates(self, now: Nanos) -> None:
         """Send what changed since the last call, and the beacon where it is due."""
-        self._tell_changes()
-        if now >= self.beacon_at:
-            self.beacon_at = next_beat(now, BEACON_INTERVAL)
-            self._to_all(InterestBeacon(self._me, self._birth, self._version))
+        self._send_changes()
+        if now >= self.heartbeat_at:
+            self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
+            self._to_all(InterestHeartbeat(self._me, self._birth, self._version))
             self._drop_silent(now)
 
-    def _tell_changes(self) -> None:
+    def _send_changes(self) -> None:
         self.has_changed = False
-        if not (self._changed or self._reweighed):
+        if not (self._changed or self._weight_changed):
             return
-        changed, reweighed = self._changed, self._reweighed
-        self._changed, self._reweighed = {}, {}
+        changed, weight_changed = self._changed, self._weight_changed
+        self._changed, self._weight_changed = {}, {}
         self._version += 1
         if self._version == 1:  # no server knows anything of this life yet
             self._to_all(self._whole())
         else:
-            told = changed | {key: True for key in reweighed if key in self._counts}
-            added = [self._interest(key) for key, began in told.items() if began]
-            removed = [PeerInterest(*key) for key, began in told.items() if not began]
+            advertised = changed | {key: True for key in weight_changed if key in self._counts}
+            added = [self._interest(key) for key, began in advertised.items() if began]
+            removed = [PeerInterest(*key) for key, began in advertised.items() if not began]
             self._to_all(InterestUpdate(self._me, self._birth, self._version, added, removed))
 
     def _to_all(self, message: PeerMessage) -> None:
-        self._told += [SendPeer(other, message) for other in self._peers]
+        self._advertised += [SendPeer(other, message) for other in self._peers]
 
     def found(self, server: ServerId) -> None:
         """Tell a server that can be reached our whole interest, before any message whose reply it may have to route."""
         self._peers.setdefault(server, Peer())
-        self._tell_all(server)
+        self._send_snapshot(server)
 
     def lost(self, server: ServerId) -> None:
         """Forget the interest of a server that cannot be reached any more."""
@@ -175,7 +175,7 @@ class ClusterInterest(AccountWatcher):
     # -- theirs ---------------------------------------------------------------------------------------------------
 
     def receive(
-        self, message: InterestUpdate | InterestBeacon | InterestRequest | InterestSnapshot, now: Nanos
+        self, message: InterestUpdate | InterestHeartbeat | InterestRequest | InterestSnapshot, now: Nanos
     ) -> None:
         """Take what another server says of its interest, or asks of ours."""
         peer = self._peers.get(message.sender)
@@ -184,19 +184,19 @@ class ClusterInterest(AccountWatcher):
         peer.heard = now
         if isinstance(message, InterestUpdate):  # compiled, a match would ask more slowly
             self._update(message.sender, peer, message, now)
-        elif isinstance(message, InterestBeacon):
+        elif isinstance(message, InterestHeartbeat):
             if not peer.known or message.birth != peer.birth or message.version != peer.version:
                 self._ask(message.sender, peer, now)
         elif isinstance(message, InterestSnapshot):
             self._replace(message.sender, peer, message)
         elif isinstance(message, InterestRequest):
-            self._tell_all(message.sender)
+            self._send_snapshot(message.sender)
         else:
             assert_never(message)
 
-    def _tell_all(self, server: ServerId) -> None:
-        self._tell_changes()  # else one of which the whole speaks could be undone, and never be told
-        self._told.append(SendPeer(server, self._whole()))
+    def _send_snapshot(self, server: ServerId) -> None:
+        self._send_changes()  # else one of which the whole speaks could be undone, and never be told
+        self._advertised.append(SendPeer(server, self._whole()))
 
     def _whole(self) -> InterestSnapshot:
         return InterestSnapshot(self._me, self._birth, self._version, [self._interest(key) for key in self._counts])
@@ -222,14 +222,14 @@ class ClusterInterest(AccountWatcher):
         """Ask for everything, unless that was done a moment ago."""
         if now - peer.asked_at >= ASK_INTERVAL:
             peer.asked_at = now
-            self._told.append(SendPeer(other, InterestRequest(self._me)))
+            self._advertised.append(SendPeer(other, InterestRequest(self._me)))
 
     def _replace(self, sender: ServerId, peer: Peer, snapshot: InterestSnapshot) -> None:
         """Take the whole; an old one of another life is put right after the next beacon."""
         if peer.known and snapshot.birth == peer.birth and snapshot.version < peer.version:
             return
         peer.known, peer.birth, peer.version = True, snapshot.birth, snapshot.version
-        peer.asked_at = -BEACON_INTERVAL
+        peer.asked_at = -HEARTBEAT_INTERVAL
         if peer.subscriptions:
             wanted = {interest.key() for interest in snapshot.interest}
             for key in [key for key in peer.subscriptions if key not in wanted]:
@@ -247,7 +247,7 @@ class ClusterInterest(AccountWatcher):
                 subscription.weight = interest.weight
                 new.setdefault(interest.account, []).append(subscription)
             elif interest.account in self._accounts:
-                self._accounts[interest.account].reweigh(known, interest.weight)
+                self._accounts[interest.account].set_weight(known, interest.weight)
             else:
                 known.weight = interest.weight
         for name, subscriptions in new.items():

@@ -129,14 +129,14 @@ class ClusterLogs(Logs):
         except (NotAllowed, Unreadable):  # a stream is hidden: each other log is seen to when it is opened
             groups = {META}
         logs = [log_of(self._disk, group, self._keys) for group in sorted(groups)]
-        for use in (EncryptedFile.check, EncryptedFile.settle):
+        for use in (EncryptedFile.check, EncryptedFile.open_with_current_key):
             for log in logs:
                 with suppress(NotAllowed, Unreadable):  # as is seen when it is opened
                     use(log)
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         if self._disk.list("streams/"):
-            self.tell(Level.WARN, "JetStream streams that were kept here without a cluster are not served in one")
+            self.log(Level.WARN, "JetStream streams that were kept here without a cluster are not served in one")
         log = self._open(META, [] if self._options.joins else self._options.servers, MetadataCodec())
         memory_log = self.groups[META].raft.state.memory_log
         self._metadata_found = memory_log.last_index
@@ -149,37 +149,39 @@ class ClusterLogs(Logs):
         try:
             return self._open_group(assignment, config, profile)
         except (NotAllowed, Unreadable, WrongKey) as error:
-            return self._closed(assignment, error), Replica(config, assignment.stamp, profile)
+            return self._closed(assignment, error), Replica(config, assignment.timestamp, profile)
 
     def _closed(self, assignment: AssignStream, error: Exception) -> Log[GroupEntry]:
         """Take no part in a group whose files cannot be used, and leave them alone, until the server is restarted."""
         text = f"JetStream stream {assignment.label} is not kept here as long as its files cannot be used: {error}"
-        self.tell(Level.ERROR, text)
+        self.log(Level.ERROR, text)
         return ClosedLog(fault_of(error), hidden=True)
 
     def _open_group(
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
     ) -> tuple[Log[GroupEntry], Replica]:
-        files, founds = self._disk.list(f"{assignment.group}/"), self._founds(assignment)
+        files, is_initial_member = self._disk.list(f"{assignment.group}/"), self._is_initial_member(assignment)
         for name in files:
             with suppress(Unreadable):  # the others have what is damaged
                 self._disk.read_part(name, 0, 1)
         if not files:
             self._disk.replace(_since(assignment), b"%d" % assignment.revision)
-        servers = _servers(assignment.founders) if founds else []
-        is_new = founds and not files and self._is_new(assignment)
+        servers = _servers(assignment.initial_members) if is_initial_member else []
+        is_new = is_initial_member and not files and self._is_new(assignment)
         log = self._open(assignment.group, servers, GroupCodec(), is_new=is_new)
         group = self.groups[assignment.group]
         raft = group.raft
-        if not founds and raft.last_index == 0:  # whatever files there are: it may have died while it made them
+        if (
+            not is_initial_member and raft.last_index == 0
+        ):  # whatever files there are: it may have died while it made them
             raft.await_leader(assignment.term)
-        begins = founds and raft.last_index == 0 and self._first_leader(assignment) == self._options.me
+        begins = is_initial_member and raft.last_index == 0 and self._first_leader(assignment) == self._options.me
         if begins or not group.has_others():  # a server that is alone has no other to wait for
-            raft.hasten(self.now)
+            raft.campaign_now(self.now)
         self.follow(assignment)
-        return log, Replica(config, assignment.stamp, profile, group.body_store)
+        return log, Replica(config, assignment.timestamp, profile, group.body_store)
 
-    def _founds(self, assignment: AssignStream) -> bool:
+    def _is_initial_member(self, assignment: AssignStream) -> bool:
         """Tell whether this server begins the group with the others, and does not come to one that has gone on.
 
         After a restart the metadata may lead back to when we had not left yet, and others have voted and stored since.
@@ -187,7 +189,7 @@ class ClusterLogs(Logs):
         move, me = assignment.move, self._options.me
         is_past = self._revision(_since(assignment)) > assignment.revision
         comes = is_past or self._revision(_left(assignment.group)) > 0 or (move is not None and me not in move.origin)
-        return me in assignment.founders and not comes
+        return me in assignment.initial_members and not comes
 
     def _is_new(self, assignment: AssignStream) -> bool:
         """Tell whether the stream was created since this server started, which has therefore lost nothing of it.
@@ -196,7 +198,7 @@ class ClusterLogs(Logs):
         """
         meta = self.groups[META]
         is_younger = 0 < self._metadata_found < meta.applying
-        return assignment.revision == 1 and (is_younger or assignment.stamp > self._began + _CLOCKS_DIFFER)
+        return assignment.revision == 1 and (is_younger or assignment.timestamp > self._began + _CLOCKS_DIFFER)
 
     def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:
         group = self.groups[assignment.group]
@@ -205,10 +207,10 @@ class ClusterLogs(Logs):
         if not group.has_others():
             lost = go_on_without_lost(replica)
             if lost:
-                self.tell(Level.ERROR, f"JetStream group {group.name}: {lost}")
+                self.log(Level.ERROR, f"JetStream group {group.name}: {lost}")
         elif replica.stream.store.lost:
             self.note_damage(group, "its index is damaged", ReplicaHealth.BROKEN)
-            return Replica(replica.stream.config, assignment.stamp, profile, group.body_store)
+            return Replica(replica.stream.config, assignment.timestamp, profile, group.body_store)
         elif damage := group.body_store.check():
             self.note_damage(group, damage)
         return replica
@@ -216,8 +218,8 @@ class ClusterLogs(Logs):
     def note_damage(self, group: Group, damage: str, health: ReplicaHealth = ReplicaHealth.INCOMPLETE) -> None:
         """Note that the disk has lost a part of a replica that the others have."""
         if group.lose(health):
-            self.tell(Level.ERROR, f"JetStream group {group.name}: {damage}; the others are asked for their state")
-            group.is_damage_told = True
+            self.log(Level.ERROR, f"JetStream group {group.name}: {damage}; the others are asked for their state")
+            group.is_damage_logged = True
         group.touch()
 
     def gives_up(self, assignment: AssignStream) -> bool:
@@ -245,7 +247,7 @@ class ClusterLogs(Logs):
             self._early_votes.leave(message.group, message.message)
         else:
             group.raft.step(message.message, self.now)
-            group.stir()
+            group.touch_if_changed()
 
     def _is_deaf(self, name: str, group: Group | None, server: ServerId) -> bool:
         """Tell whether what ``server`` says counts for nothing: it was removed, and may lead on as if nothing was.
@@ -269,22 +271,22 @@ class ClusterLogs(Logs):
         """
         if not meta.peers or meta.leader == meta.me:
             return len(meta.peers) > 0
-        patience = self._options.election_min if meta.leader else self._options.election_max + self._options.heartbeat
-        return self.now < meta.state.heard_at + patience and (not meta.leader or meta.leader in meta.peers)
+        timeout = self._options.election_min if meta.leader else self._options.election_max + self._options.heartbeat
+        return self.now < meta.state.heard_at + timeout and (not meta.leader or meta.leader in meta.peers)
 
     def group_synced(self, group: Group, ticket: int) -> None:
         """Let a group go on with what is durable now; a new one begins with what was said to it before."""
         group.raft.synced(ticket, self.now)
         for request in self._early_votes.take(group.name):
             group.raft.step(request, self.now)
-        group.stir()
+        group.touch_if_changed()
 
     def _first_leader(self, assignment: AssignStream) -> str:
         """Return which server campaigns for a new group at once, spread over the servers by the group's name."""
-        return assignment.founders[sum(assignment.group.encode()) % len(assignment.founders)]
+        return assignment.initial_members[sum(assignment.group.encode()) % len(assignment.initial_members)]
 
     def _open(self, name: str, servers: list[ServerId], codec: Codec[E], *, is_new: bool = False) -> Log[E]:
-        file, cipher = log_of(self._disk, name, self._keys).settle()
+        file, cipher = log_of(self._disk, name, self._keys).open_with_current_key()
         store = DiskStore(self._disk, name, (file, cipher), state_elsewhere=name != META)
         rules = self._options.rules
         if self._options.joins:  # whose log is empty may have lost it, and would vote for who lacks what it once had
@@ -305,16 +307,16 @@ class ClusterLogs(Logs):
             rules=rules,
         )
         recovered = store.recover()
-        recovered.newborn = is_new or (recovered.newborn and len(servers) > 0)
-        if recovered.mended:
-            self.tell(Level.WARN, f"JetStream group {name}: {recovered.mended}")
-        is_damaged = recovered.damage != "" or recovered.ballot_lost
+        recovered.is_new_group = is_new or (recovered.is_new_group and len(servers) > 0)
+        if recovered.repaired:
+            self.log(Level.WARN, f"JetStream group {name}: {recovered.repaired}")
+        is_damaged = recovered.damage != "" or recovered.hard_state_lost
         if is_damaged:
             damage = recovered.damage or "the vote is lost"
-            self.tell(Level.ERROR, f"JetStream group {name}: {damage}; no vote here until it is healed")
+            self.log(Level.ERROR, f"JetStream group {name}: {damage}; no vote here until it is healed")
         raft = Raft.start(config, store, recovered, self._rng.split(), self.now)
         group = Group(name, raft, self.touched)
-        group.is_damage_told = is_damaged
+        group.is_damage_logged = is_damaged
         if name != META:
             group.body_store = bodies_of(self._disk, name, file, cipher)
         self.groups[name] = group
@@ -331,12 +333,12 @@ class ClusterLogs(Logs):
         elif not group.led_since:
             group.led_since = self.now
         deadline = group.raft.next_deadline()
-        if deadline != group.alarm.deadline:
-            self.timers.set(group.alarm, deadline)
+        if deadline != group.timer.deadline:
+            self.timers.set(group.timer, deadline)
         self.fault = self.fault or group.raft.halted
-        if group.is_damage_told and group.health is ReplicaHealth.WHOLE:
-            group.is_damage_told = False
-            self.tell(Level.INFO, f"JetStream group {group.name} is healed")
+        if group.is_damage_logged and group.health is ReplicaHealth.WHOLE:
+            group.is_damage_logged = False
+            self.log(Level.INFO, f"JetStream group {group.name} is healed")
 
     def end(self) -> None:
         """Take part in no group any more: the disk is lost; others lead at once."""
@@ -344,7 +346,7 @@ class ClusterLogs(Logs):
             group.raft.halt(DiskError(self.fault or "JetStream is shut down"))
             group.touch()
 
-    def tell(self, level: Level, text: str) -> None:
+    def log(self, level: Level, text: str) -> None:
         """Tell the operator something about the cluster."""
         self._lines.append(LogLine(level, text))
 
@@ -357,7 +359,7 @@ class ClusterLogs(Logs):
         group = self.groups.pop(assignment.group, None)
         if group is not None:
             group.dropped = True
-            self.timers.set(group.alarm, None)
+            self.timers.set(group.timer, None)
         self._remove_files(assignment.group, assignment.revision)
 
     def drop_deleted(self, known: set[str]) -> None:
@@ -408,7 +410,7 @@ class ClusterLogs(Logs):
             candidates.append(Candidate(server, self._roster.status(server), online, kept, replicated))
         return candidates
 
-    def placed(self, assignment: AssignStream, delta: int) -> None:
+    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
         """Count what each server keeps."""
         shared = delta if len(assignment.peers) > 1 else 0
         for peer in map(ServerId, assignment.peers):

@@ -83,8 +83,8 @@ def _dismiss(raft: Raft, members: Members, wanted: Peers, now: Nanos) -> Members
         raft.change_peers(tuple(each for each in members.voters if each != gone))
         return MembershipProgress(Stage.MEMBERSHIP, f"removing peer {gone}")
     last = max(progress[peer].match for peer in wanted)
-    heirs = [peer for peer in wanted if progress[peer].match == last]
+    successors = [peer for peer in wanted if progress[peer].match == last]
     turn = now // raft.state.config.transfer_timeout  # each has its own, for one may not take over
-    successor = heirs[turn % len(heirs)]
+    successor = successors[turn % len(successors)]
     raft.transfer(successor, now)
     return MembershipProgress(Stage.TRANSFER, f"transferring leadership to {successor}")

@@ -57,7 +57,7 @@ class InterestUpdate:
 
 
 @final
-class InterestBeacon:
+class InterestHeartbeat:
     """Says that the sender lives and which version its interest has."""
 
     __slots__ = ("birth", "sender", "version")
@@ -95,12 +95,12 @@ class InterestSnapshot:
 class ServerStatus:
     """What the sender says of itself now and then, for those who choose servers.
 
-    ``storage_room`` and ``memory_room`` are the bytes left for streams, -1 where there is no bound; ``leaving`` says
+    ``free_storage`` and ``free_memory`` are the bytes left for streams, -1 where there is no bound; ``leaving`` says
     that it will stop soon and takes nothing new; ``leader`` leads the metadata as far as it knows, if any server does;
     ``asleep`` are accounts that have streams, and no JetStream there.
     """
 
-    __slots__ = ("asleep", "cluster", "leader", "leaving", "memory_room", "sender", "storage_room", "tags")
+    __slots__ = ("asleep", "cluster", "free_memory", "free_storage", "leader", "leaving", "sender", "tags")
 
     def __init__(  # noqa: PLR0913 - a message's fields
         self,
@@ -108,8 +108,8 @@ class ServerStatus:
         cluster: str,
         tags: list[str],
         *,
-        storage_room: int,
-        memory_room: int,
+        free_storage: int,
+        free_memory: int,
         leaving: bool,
         leader: ServerId,
         asleep: list[str],
@@ -117,8 +117,8 @@ class ServerStatus:
         self.sender = sender
         self.cluster = cluster
         self.tags = tags
-        self.storage_room = storage_room
-        self.memory_room = memory_room
+        self.free_storage = free_storage
+        self.free_memory = free_memory
         self.leaving = leaving
         self.leader = leader
         self.asleep = asleep
@@ -150,7 +150,7 @@ class LeaderReply:
 
 
 @final
-class GroupSettled:
+class GroupMembersFinal:
     """The leader of ``group`` in ``term`` says that it has exactly the members of ``revision`` of its assignment."""
 
     __slots__ = ("group", "revision", "sender", "term")
@@ -177,12 +177,12 @@ PeerMessage: TypeAlias = (
     RouteTo
     | GroupMessage
     | InterestUpdate
-    | InterestBeacon
+    | InterestHeartbeat
     | InterestRequest
     | InterestSnapshot
     | ServerStatus
     | LeaderQuery
     | LeaderReply
-    | GroupSettled
+    | GroupMembersFinal
     | GroupAbandoned
 )

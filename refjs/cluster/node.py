@@ -15,7 +15,7 @@ from refjs.broker.broker import Broker
 from refjs.broker.monitoring.pages import Answer
 from refjs.cluster.cluster_view import GroupedClusterView
 from refjs.cluster.events import (
-    ClusterFounded,
+    ClusterBootstrapped,
     NodeEffect,
     NodeEvent,
     PeerEvent,
@@ -35,9 +35,9 @@ from refjs.cluster.logs import META, ClusterLogs
 from refjs.cluster.membership_change import Stage, reshape
 from refjs.cluster.messages import (
     GroupAbandoned,
+    GroupMembersFinal,
     GroupMessage,
-    GroupSettled,
-    InterestBeacon,
+    InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
     InterestUpdate,
@@ -67,7 +67,7 @@ from refjs.engine.options import BrokerOptions
 from refjs.engine.process_info import ProcessInfo
 from refjs.engine.router import RouteTo
 from refjs.jetstream.api.metadata_requests import MetadataRequests
-from refjs.jetstream.streams.leader_advisories import tell_metadata_leader
+from refjs.jetstream.streams.leader_advisories import publish_metadata_leader
 from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.disk import Disk, DiskError
 from refjs.types.config import Placement, StorageKind
@@ -96,12 +96,12 @@ class Node:
         rng = Rng(seed)
         self.cluster = cluster
         others = [server for server in cluster.servers if server != cluster.me]
-        self._told: list[SendPeer] = []
+        self._outgoing: list[SendPeer] = []
         """What this turn tells other servers, besides what groups and clients do."""
-        self._roster = Roster(cluster.me, others, self._status, self._told, now)
+        self._roster = Roster(cluster.me, others, self._status, self._outgoing, now)
         self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now)
         self._leader_queries = LeaderQueries(
-            self._roster, self._told, self._logs.timers, self._known, self._admits_question
+            self._roster, self._outgoing, self._logs.timers, self._known, self._admits_question
         )
         self._membership_manager = MembershipManager(self._logs, self._roster)
         self._lost_quorums = LostQuorums(self._logs, self._roster)
@@ -119,7 +119,7 @@ class Node:
         if self.broker.jetstream is not None:
             MetadataRequests(self.broker.engine, self.broker.jetstream, self.broker.jetstream.streams)
         accounts = self.broker.accounts.by_name
-        self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._told, now)
+        self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._outgoing, now)
         self.broker.accounts.watchers.append(self._interest)
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
@@ -131,7 +131,7 @@ class Node:
         self._wanted: list[tuple[Group, int]] = []
         self._meta_leader = ""
         self._is_retiring = False
-        self._settled: list[GroupSettled] = []
+        self._on_members_final: list[GroupMembersFinal] = []
         self._lagging: list[Group] = []
         """The groups that have more to apply than one turn does."""
 
@@ -142,22 +142,22 @@ class Node:
         self._logs.now = now
         self._take(event, now)
         if now >= self._logs.timers.quiet_until:
-            self._logs.timers.ring(now)
-        is_status_due = now >= self._roster.tell_at
+            self._logs.timers.fire_due(now)
+        is_status_due = now >= self._roster.send_at
         if is_status_due:
             self._look_after(now)
         effects: list[NodeEffect] = []
-        self._settle(effects)
+        self._run_until_idle(effects)
         flushed = self.broker.flush()
         if flushed:
             effects += flushed
-        if self._interest.has_changed or now >= self._interest.beacon_at:
-            self._interest.tell(now)
+        if self._interest.has_changed or now >= self._interest.heartbeat_at:
+            self._interest.send_updates(now)
         if is_status_due:
-            self._roster.tell(now)
-        if self._told:
-            effects += self._told
-            self._told.clear()
+            self._roster.send_status(now)
+        if self._outgoing:
+            effects += self._outgoing
+            self._outgoing.clear()
         if self.broker.engine.router.routed:
             effects += [SendPeer(ServerId(routed.peer), routed) for routed in self.broker.engine.router.take_routed()]
         if self._wanted:
@@ -168,17 +168,17 @@ class Node:
         """Let go of most of what the node holds, which else waits for the garbage collector; no step may follow."""
         self._interest.forget_all()
         for group in self._logs.groups.values():
-            group.raft.state.memory_log.let_go()
+            group.raft.state.memory_log.free_memory()
         if self.broker.jetstream is not None:
             for streams in self.broker.jetstream.streams.values():
                 for host in streams.hosts.values():
-                    host.replica.stream.let_go()
+                    host.replica.stream.free_memory()
 
     def next_deadline(self) -> Nanos:
         """Return when ``DeadlineReached`` is due; a server that has just started has something to do at once."""
         if self._logs.touched:
             return self._logs.now
-        of_peers = min(self._interest.beacon_at, self._roster.tell_at)
+        of_peers = min(self._interest.heartbeat_at, self._roster.send_at)
         of_timers = min(self.broker.engine.timers.soonest(), self._logs.timers.soonest())
         return min(of_peers, of_timers)
 
@@ -204,7 +204,7 @@ class Node:
 
     def _take_rare(self, event: RareEvent | PeerEvent, now: Nanos) -> None:
         match event:
-            case PeerFound() | PeerLost() | ClusterFounded() | Retiring():
+            case PeerFound() | PeerLost() | ClusterBootstrapped() | Retiring():
                 self.broker.begin(now)
                 self._take_part(event, now)
             case Announced():
@@ -225,7 +225,7 @@ class Node:
                 self._roster.found(event.peer)
             case PeerLost():
                 self._lose(event.peer, now)
-            case ClusterFounded():
+            case ClusterBootstrapped():
                 self._found(event.members, now)
             case Retiring():
                 self._retire()
@@ -256,7 +256,7 @@ class Node:
             account = self.broker.accounts.get(message.account)
             if account is not None:
                 self.broker.engine.router.receive_routed(account, message)
-        elif isinstance(message, (InterestUpdate, InterestBeacon, InterestRequest, InterestSnapshot)):
+        elif isinstance(message, (InterestUpdate, InterestHeartbeat, InterestRequest, InterestSnapshot)):
             self._interest.receive(message, now)
         elif isinstance(message, ServerStatus):
             self._roster.receive(message, now)
@@ -265,13 +265,13 @@ class Node:
         else:
             self._hear(message)
 
-    def _hear(self, message: GroupSettled | GroupAbandoned) -> None:
+    def _hear(self, message: GroupMembersFinal | GroupAbandoned) -> None:
         """Let the membership manager know what was said of a group."""
         jetstream = self.broker.jetstream
         if jetstream is None:
             return
-        if isinstance(message, GroupSettled):
-            self._membership_manager.settled(jetstream, message)
+        if isinstance(message, GroupMembersFinal):
+            self._membership_manager.report_members_final(jetstream, message)
         else:
             self._membership_manager.abandoned(jetstream, message)
 
@@ -288,10 +288,10 @@ class Node:
         if meta is not None and meta.raft.found(members, now):
             meta.touch()
 
-    def _settle(self, effects: list[NodeEffect]) -> None:
+    def _run_until_idle(self, effects: list[NodeEffect]) -> None:
         """Let the broker work and the groups send and apply what they have ready, until nothing is left."""
         logs = self._logs
-        self.broker.settle()
+        self.broker.run_until_idle()
         while logs.touched:
             touched = logs.touched.copy()
             logs.touched.clear()
@@ -299,7 +299,7 @@ class Node:
                 self._follow(group, effects)
             self._report(effects)
             self._look_at_disk()
-            self.broker.settle()
+            self.broker.run_until_idle()
         if self._lagging:
             lagging, self._lagging = self._lagging, []
             for group in lagging:  # in the next turn, which is due at once
@@ -335,18 +335,18 @@ class Node:
                 self._logs.fault = str(error)
         if group.raft.lags() or (group.gives_back() and not self._logs.fault):
             self._lagging.append(group)
-        if group.wanted and group.has_news and group.raft.leads():
+        if group.wanted and group.has_changes and group.raft.leads():
             group.touch()  # the log may have come to the revision that names its members
         led_before = group.led_since
         self._logs.followed(group)
         if group.name == META:
             self._membership_manager.note_members(group)
-            self._cluster_view.tell_dismissals()
-            self._tell_leader(group.raft.leader)
+            self._cluster_view.announce_removals()
+            self._log_leader(group.raft.leader)
             if group.led_since and not led_before:
-                tell_metadata_leader(self.broker.engine, self.cluster.me, self._cluster_view.members(META))
+                publish_metadata_leader(self.broker.engine, self.cluster.me, self._cluster_view.members(META))
 
-    def _tell_leader(self, leader: ServerId) -> None:
+    def _log_leader(self, leader: ServerId) -> None:
         """Tell the operator who leads the metadata, whenever that is another server."""
         if leader == self._meta_leader:
             return
@@ -355,7 +355,7 @@ class Node:
             text = f"JetStream cluster new metadata leader: {leader}/{self.broker.options.cluster_name}"
         else:
             text = "JetStream cluster no metadata leader"
-        self._logs.tell(Level.INFO, text)
+        self._logs.log(Level.INFO, text)
 
     # -- members ------------------------------------------------------------------------------------------------
 
@@ -370,15 +370,17 @@ class Node:
             return
         before, group.progress = group.progress, reshape(group.raft, group.wanted, self._logs.now)
         if group.progress.stage is Stage.META and (before is None or before.stage is not Stage.META):
-            self._settled.append(GroupSettled(self.cluster.me, group.name, group.revision, group.raft.term))
+            self._on_members_final.append(
+                GroupMembersFinal(self.cluster.me, group.name, group.revision, group.raft.term)
+            )
 
     def _report(self, effects: list[NodeEffect]) -> None:
         """Tell the leader of the metadata which groups have their members, and which have no stream to keep."""
-        if not self._settled and not self._cluster_view.abandoned:
+        if not self._on_members_final and not self._cluster_view.abandoned:
             return
-        said: list[GroupSettled | GroupAbandoned] = list(self._settled)
+        said: list[GroupMembersFinal | GroupAbandoned] = list(self._on_members_final)
         said += [GroupAbandoned(self.cluster.me, group) for group in self._cluster_view.abandoned]
-        self._settled, self._cluster_view.abandoned = [], []
+        self._on_members_final, self._cluster_view.abandoned = [], []
         leader = self._logs.groups[META].raft.leader
         for message in said:
             if leader == self.cluster.me:
@@ -407,13 +409,13 @@ class Node:
     def _status(self) -> ServerStatus:
         """Return what this server says of itself."""
         jetstream = self.broker.jetstream
-        room = dict.fromkeys(StorageKind, 0) if jetstream is None else jetstream.room()
+        room = dict.fromkeys(StorageKind, 0) if jetstream is None else jetstream.free_space()
         return ServerStatus(
             self.cluster.me,
             self.broker.options.cluster_name,
             self.cluster.tags,
-            storage_room=room[StorageKind.FILE],
-            memory_room=room[StorageKind.MEMORY],
+            free_storage=room[StorageKind.FILE],
+            free_memory=room[StorageKind.MEMORY],
             leaving=self._is_retiring or jetstream is None or jetstream.ended,
             leader=ServerId("") if jetstream is None else self._logs.groups[META].raft.leader,
             asleep=[] if jetstream is None else jetstream.sleeping_accounts(),
@@ -447,7 +449,7 @@ class Node:
         return self.broker.max_payload
 
     @property
-    def founded(self) -> bool:
+    def bootstrapped(self) -> bool:
         """Whether this server is a member of a JetStream cluster, or was."""
         meta = self._logs.groups.get(META)
         return meta is not None and meta.raft.last_index > 0

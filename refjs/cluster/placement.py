@@ -55,7 +55,7 @@ class _Reasons:
     reserved: bool = False
     full: bool = False
     alike: bool = False
-    crowded: bool = False
+    overloaded: bool = False
     missing: dict[str, None] = field(default_factory=dict)
     excluded: dict[str, None] = field(default_factory=dict)
 
@@ -65,7 +65,7 @@ class _Reasons:
         text += ", exclude tag set" if self.reserved else ""
         text += ", insufficient storage" if self.full else ""
         text += ", server tag not unique" if self.alike else ""
-        text += ", miscellaneous issue" if self.crowded else ""
+        text += ", miscellaneous issue" if self.overloaded else ""
         text += _tags("not matched", list(self.missing)) if self.missing else ""
         text += _tags("excluded", list(self.excluded)) if self.excluded else ""
         return table.CLUSTER_NO_PEERS.filled(text)
@@ -91,19 +91,19 @@ def choose(
         return _Reasons().error()
     reasons = _Reasons()
     fit = [each for each in candidates if _fits(each, config, reasons, spread, has_it=each.server in keep)]
-    places = {server: place for place, server in enumerate(keep)}
+    positions = {server: index for index, server in enumerate(keep)}
     shrinks = len(keep) > config.num_replicas  # then who is away goes first
     fit.sort(
         key=lambda each: (
-            each.server not in places,
+            each.server not in positions,
             shrinks and not each.online,
-            places.get(each.server, 0),
-            *_burden(each, config),
+            positions.get(each.server, 0),
+            *_load_rank(each, config),
         )
     )
     fit = _apart(fit, config, spread, list(taken), keep, reasons)
     if len(fit) < config.num_replicas:
-        return table.INSUFFICIENT_RESOURCES if keep and reasons.crowded else reasons.error()
+        return table.INSUFFICIENT_RESOURCES if keep and reasons.overloaded else reasons.error()
     chosen = fit[: config.num_replicas]
     if not keep and 2 * sum(each.online for each in chosen) <= len(chosen):
         reasons.offline = True
@@ -111,17 +111,17 @@ def choose(
     return [str(each.server) for each in chosen]
 
 
-def _burden(each: Candidate, config: StreamConfig) -> tuple[bool, int, int, int, ServerId]:
+def _load_rank(each: Candidate, config: StreamConfig) -> tuple[bool, int, int, int, ServerId]:
     """Return what puts a server behind others: offline, little room, many groups, many streams (CLU-PLC-003)."""
-    room = 0 if each.status is None else _room(each.status, config)
-    room = _BOUNDLESS if room < 0 else room
-    small = max(room.bit_length() - _ROUGHLY, 0)
+    free_space = 0 if each.status is None else _free_space(each.status, config)
+    free_space = _BOUNDLESS if free_space < 0 else free_space
+    small = max(free_space.bit_length() - _ROUGHLY, 0)
     groups = each.replicated if config.num_replicas > 1 else 0
-    return not each.online, -(room >> small << small), groups, each.kept, each.server
+    return not each.online, -(free_space >> small << small), groups, each.kept, each.server
 
 
-def _room(status: ServerStatus, config: StreamConfig) -> int:
-    return status.memory_room if config.storage is StorageKind.MEMORY else status.storage_room
+def _free_space(status: ServerStatus, config: StreamConfig) -> int:
+    return status.free_memory if config.storage is StorageKind.MEMORY else status.free_storage
 
 
 def _apart(
@@ -165,11 +165,11 @@ def _fits(candidate: Candidate, config: StreamConfig, reasons: _Reasons, spread:
         return False
     if not _matches(placement.tags or [], status.tags, reasons):
         return False
-    if not has_it and 0 <= _room(status, config) < max(config.max_bytes, 0):
+    if not has_it and 0 <= _free_space(status, config) < max(config.max_bytes, 0):
         reasons.full = True
         return False
     if not has_it and config.num_replicas > 1 and 0 < spread.replicated_max <= candidate.replicated:
-        reasons.crowded = True
+        reasons.overloaded = True
         return False
     return True
 

@@ -18,7 +18,7 @@ SILENCE_MAX: Final[Nanos] = 5 * SECOND
 class Roster:
     """What this server knows of the others; ``describe`` tells the present status of its own.
 
-    What it tells them is put into ``told``.
+    What it tells them is put into ``outgoing``.
     """
 
     def __init__(
@@ -26,7 +26,7 @@ class Roster:
         me: ServerId,
         others: list[ServerId],
         describe: Callable[[], ServerStatus],
-        told: list[SendPeer],
+        outgoing: list[SendPeer],
         now: Nanos,
     ) -> None:
         self.me = me
@@ -34,16 +34,16 @@ class Roster:
         self._describe = describe
         self._statuses: dict[ServerId, ServerStatus] = {}
         self._heard: dict[ServerId, Nanos] = {}
-        self.tell_at = now
+        self.send_at = now
         """When we speak next."""
-        self._told = told
+        self._last_sent = outgoing
 
     def found(self, server: ServerId) -> None:
         """Count a server in that can be reached, and introduce ourselves."""
         if server != self.me and server not in self.others:
             self.others[server] = None
         if server != self.me:
-            self._told.append(SendPeer(server, self._describe()))
+            self._last_sent.append(SendPeer(server, self._describe()))
 
     def lost(self, server: ServerId) -> None:
         """Note at once that a server cannot be reached any more."""
@@ -55,11 +55,11 @@ class Roster:
         self._statuses[status.sender] = status
         self._heard[status.sender] = now
 
-    def tell(self, now: Nanos) -> None:
+    def send_status(self, now: Nanos) -> None:
         """Say how we are."""
-        self.tell_at = next_beat(now, STATUS_INTERVAL)
+        self.send_at = next_beat(now, STATUS_INTERVAL)
         status = self._describe()
-        self._told += [SendPeer(other, status) for other in self.others]
+        self._last_sent += [SendPeer(other, status) for other in self.others]
 
     # -- looking --------------------------------------------------------------------------------------------------
 

@@ -71,7 +71,7 @@ class Property:
     """One property of every run: when it is judged, its words, and the requirements that stand on it."""
 
     id: str
-    judged: str
+    checked_by: str
     text: str
     requirements: tuple[str, ...]
 

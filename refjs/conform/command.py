@@ -19,10 +19,10 @@ from rich.console import Console
 from refjs.conform import corpus, report
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
-from refjs.conform.judge import IN_PROCESS, judge, link_factory
+from refjs.conform.judge import IN_PROCESS, check_server, link_factory
 from refjs.conform.limits import MAX_JOBS, whole_number
 from refjs.conform.link import TargetError
-from refjs.conform.owned.bench import Bench
+from refjs.conform.owned.bench import ServerPool
 from refjs.conform.redaction import Secrets, public_target, public_url, public_words
 from refjs.conform.releases import named
 from refjs.conform.report import counted
@@ -163,13 +163,13 @@ def run(args: argparse.Namespace) -> int:
             _check_writable(getattr(args, wanted, None))
         return commands[args.conform_command](args, make_console())
     except (VectorError, UsageError, TraceError, BaselineError) as error:
-        return _complain(str(error), WRONG_USAGE)
+        return _print_error(str(error), WRONG_USAGE)
     except TargetError as error:
-        return _complain(str(error), UNREACHABLE)
+        return _print_error(str(error), UNREACHABLE)
     except BrokenPipeError:
         raise
     except OSError as error:  # such as a full disk, or too many open files
-        return _complain(f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE)
+        return _print_error(f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE)
 
 
 def _check_writable(path: Path | None) -> None:
@@ -182,7 +182,7 @@ def _check_writable(path: Path | None) -> None:
         raise UsageError(f"{path}: cannot be written: {error.strerror}.") from error
 
 
-def _complain(text: str, code: int) -> int:
+def _print_error(text: str, code: int) -> int:
     sys.stderr.write(f"refjs conform: {printable(text)}\n")
     return code
 
@@ -200,7 +200,7 @@ def _run(args: argparse.Namespace, console: Console) -> int:
         _check_chosen(args, [*written, *cases])
         progress.update(description="Running vectors", total=len(written) + len(cases))
         with generated.writing(cases, profile) as (entries, by_id):
-            verdicts = judge(
+            verdicts = check_server(
                 args.url,
                 written,
                 jobs=args.jobs,
@@ -216,7 +216,7 @@ def _run(args: argparse.Namespace, console: Console) -> int:
     code = write_reports(args, deviations, target=target, console=console, verdicts=verdicts, secrets=secrets)
     if verdicts.lost:
         missed = counted(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
-        return _complain(f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE)
+        return _print_error(f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE)
     return code
 
 
@@ -236,8 +236,8 @@ def _profile(args: argparse.Namespace) -> Profile:
         return _named_release(args.release)
     if args.start is None:
         return generated.profile_for(probe(link_factory(args.url)).version)
-    with Bench(args.start, args.url) as bench:
-        return generated.profile_for(probe(link_factory(bench.url)).version)
+    with ServerPool(args.start, args.url) as pool:
+        return generated.profile_for(probe(link_factory(pool.url)).version)
 
 
 def _named_release(text: str) -> Profile:
@@ -280,7 +280,7 @@ def _compare(args: argparse.Namespace, console: Console) -> int:
 
     def run_on(target: tuple[str, str]) -> Report:
         name, url = target
-        return judge(url, entries, jobs=args.jobs, name=name, release=args.release, on_done=progress.advance)
+        return check_server(url, entries, jobs=args.jobs, name=name, release=args.release, on_done=progress.advance)
 
     with Progress("Running vectors", len(entries) * len(targets)) as progress, ThreadPoolExecutor(len(targets)) as pool:
         reports = list(pool.map(run_on, targets))  # concurrently, because vectors spend most of their time waiting
@@ -301,7 +301,7 @@ def _validate(args: argparse.Namespace, console: Console) -> int:
                 errors.append(str(error))
             progress.advance()
     for text in errors:
-        _complain(text, WRONG_USAGE)
+        _print_error(text, WRONG_USAGE)
     console.print(f"Valid vector files: {len(args.files) - len(errors):,} of {len(args.files):,}.")
     return WRONG_USAGE if errors else MET
 

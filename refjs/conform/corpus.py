@@ -40,10 +40,10 @@ class Entry:
 @final
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """What INFO says about a server, as far as vectors depend on it; ``judged_as`` is the release it is held to."""
+    """What INFO says about a server, as far as vectors depend on it; ``checked_as`` is the release it is held to."""
 
     version: str
-    judged_as: str
+    checked_as: str
     features: frozenset[str]
 
 
@@ -93,8 +93,8 @@ def reason_to_skip(vector: Vector, profile: Profile) -> str:
     missing = sorted(set(vector.features) - profile.features)
     if missing:
         return f"{NO_FEATURE}{' or '.join(missing)}"
-    if vector.since is not None and release_of(profile.judged_as) < release_of(vector.since):
+    if vector.since is not None and release_of(profile.checked_as) < release_of(vector.since):
         return f"{OTHER_RELEASE}{vector.since} and later"
-    if vector.until is not None and release_of(profile.judged_as) >= release_of(vector.until):
+    if vector.until is not None and release_of(profile.checked_as) >= release_of(vector.until):
         return f"{OTHER_RELEASE}releases before {vector.until}"
     return ""

@@ -65,7 +65,7 @@ STANDARD_OPTIONS: Final[dict[str, object]] = {
 }
 """The CONNECT object of a ``connect`` step that gives none."""
 
-NOTHING_CAME: Final = "no response before the timeout"
+NOTHING_RECEIVED: Final = "no response before the timeout"
 CLOSED: Final = "the server closed the connection"
 _STEP: Final = re.compile(r"steps\[(\d+)\]")
 _STATUS: Final = b"NATS/1.0 "
@@ -75,7 +75,7 @@ _MOST: Final = 64 << 20
 _LONGEST_INFO: Final = 1 << 20
 _FAILURES: Final = 20
 """So many failures of one vector are enough."""
-PATIENCE: Final = 5 * SECOND
+TIMEOUT: Final = 5 * SECOND
 _ASK_AGAIN: Final = 50 * MILLISECOND
 _TRANSCRIPT_LINE: Final = 400
 
@@ -85,7 +85,7 @@ _TRANSCRIPT_LINE: Final = 400
 class Failure:
     """Where a conversation left the vector: the step, what it expected and what came."""
 
-    place: str
+    location: str
     step: str
     expected: str
     actual: str
@@ -93,38 +93,44 @@ class Failure:
     """The step itself."""
     wanted: Message | None = None
     """What the message should have been like, where one came."""
-    came: MsgReceived | None = None
+    received_message: MsgReceived | None = None
 
     @property
     def lets_go_on(self) -> bool:
         """Whether the next steps still say something: an answer came, though another one, and it is no error."""
-        return self.came is not None and not self.came.headers.startswith(_STATUS) and _ERROR not in self.came.payload
+        return (
+            self.received_message is not None
+            and not self.received_message.headers.startswith(_STATUS)
+            and _ERROR not in self.received_message.payload
+        )
 
 
 class _StepFailedError(Exception):
     """A step's expectation was not met."""
 
-    def __init__(self, difference: Difference, wanted: Message | None = None, came: MsgReceived | None = None) -> None:
+    def __init__(
+        self, difference: Difference, wanted: Message | None = None, actual: MsgReceived | None = None
+    ) -> None:
         super().__init__(difference)
         self.difference = difference
         self.wanted = wanted
-        self.came = came
+        self.actual = actual
 
 
-def step_index(place: str) -> int | None:
-    """Return the index of the step in ``steps`` that a failure's ``place`` is in; None for any other place."""
-    found = _STEP.match(place)
+def step_index(location: str) -> int | None:
+    """Return the index of the step in ``steps`` that a failure's ``location`` is in; None for any other place."""
+    found = _STEP.match(location)
     return None if found is None else int(found[1])
 
 
 @final
 @dataclass(slots=True)
-class Conversation:
+class VectorRun:
     """Carries a vector's steps out over a link; ``scope`` holds what ``{{name}}`` stands for."""
 
     link: Link
     scope: Scope
-    patience: Nanos = PATIENCE
+    timeout: Nanos = TIMEOUT
     """How long an answer may take."""
     transcript: list[str] = field(default_factory=list)
     failures: list[Failure] = field(default_factory=list)
@@ -165,36 +171,36 @@ class Conversation:
             ) from failed
         return dict(json.loads(session.info))
 
-    def _do_all(self, steps: list[Step], place: str) -> bool:
+    def _do_all(self, steps: list[Step], location: str) -> bool:
         """Do ``steps``; tell whether what comes behind them still says something."""
-        return all(self._goes_on(step, f"{place}[{number}]") for number, step in enumerate(steps))
+        return all(self._continues(step, f"{location}[{number}]") for number, step in enumerate(steps))
 
-    def _goes_on(self, step: Step, place: str) -> bool:
+    def _continues(self, step: Step, location: str) -> bool:
         if isinstance(step, Repeat):
-            return self._repeat(step, place)
-        failure = self._do(step, place)
+            return self._repeat(step, location)
+        failure = self._do(step, location)
         if failure is None:
             return True
         self.failures.append(failure)
         return failure.lets_go_on and len(self.failures) < _FAILURES
 
-    def _do(self, step: Single, place: str) -> Failure | None:
+    def _do(self, step: Single, location: str) -> Failure | None:
         try:
             self._step(step)
         except _StepFailedError as failed:
             different = failed.difference
-            at = f" at {different.place}" if different.place else ""
-            told, actual = f"{different.expected}{at}", different.actual
-            actual = actual if actual in {NOTHING_CAME, CLOSED} else self._secrets.redact(actual)
-            return Failure(place, _summary(step), told, actual, step, failed.wanted, failed.came)
+            at = f" at {different.location}" if different.location else ""
+            described, actual = f"{different.expected}{at}", different.actual
+            actual = actual if actual in {NOTHING_RECEIVED, CLOSED} else self._secrets.redact(actual)
+            return Failure(location, _summary(step), described, actual, step, failed.wanted, failed.actual)
         except (TargetError, ProtocolError) as error:
-            return Failure(place, _summary(step), "valid NATS protocol", self._secrets.redact(str(error)), step)
+            return Failure(location, _summary(step), "valid NATS protocol", self._secrets.redact(str(error)), step)
         return None
 
-    def _repeat(self, step: Repeat, place: str) -> bool:
+    def _repeat(self, step: Repeat, location: str) -> bool:
         for number in range(1, step.times + 1):
             self.scope[step.counter] = number
-            if not self._do_all(step.steps, f"{place} #{number}"):
+            if not self._do_all(step.steps, f"{location} #{number}"):
                 return False
         return True
 
@@ -241,7 +247,7 @@ class Conversation:
             self._close(step.on)
         self.link.open(step.on, server)
         session = self._sessions[step.on] = Session(raw=raw, server=server)
-        self._until(lambda: bool(session.greeting) or session.closed, self.patience)
+        self._until(lambda: bool(session.greeting) or session.closed, self.timeout)
         if not session.greeting.startswith("INFO {") or not _is_json(session.info):
             raise _StepFailedError(
                 Difference("", "INFO", show(session.greeting) if session.greeting else _ended(session))
@@ -289,7 +295,7 @@ class Conversation:
             raise _StepFailedError(Difference("", "a connection opened with `connect`", f"{conn} is a raw connection"))
         wanted = session.pongs + 1
         self._send(conn, client.PING)
-        self._until(lambda: session.pongs >= wanted or session.closed, self.patience)
+        self._until(lambda: session.pongs >= wanted or session.closed, self.timeout)
         if session.errors:
             raise _StepFailedError(Difference("", "no error from the server", session.errors[0]))
         if session.pongs < wanted:
@@ -368,7 +374,7 @@ class Conversation:
         session, subscription = self._session(step.on), self._new_subscription(step.on, "")
         question = client.sub(bytes_of(inbox), subscription.sid) + self._publication(step, inbox)
         self._send(step.on, question)
-        self._until(lambda: bool(subscription.waiting or session.errors), self.patience)
+        self._until(lambda: bool(subscription.waiting or session.errors), self.timeout)
         self._send(step.on, client.unsub(subscription.sid))
         if session.errors:
             raise _StepFailedError(Difference("", "no error from the server", session.errors[0]))
@@ -381,7 +387,7 @@ class Conversation:
     def _expect(self, step: Expect) -> None:
         subscriptions = self._named(step.sub)
         wanted = len(step.messages)
-        within = duration(step.within) if self.patience == PATIENCE else min(duration(step.within), 2 * self.patience)
+        within = duration(step.within) if self.timeout == TIMEOUT else min(duration(step.within), 2 * self.timeout)
         self._until(lambda: sum(len(each.waiting) for each in subscriptions) >= wanted, within)
         taken = _take(subscriptions, wanted)
         if step.order == "any" and len(taken) == wanted:
@@ -423,7 +429,7 @@ class Conversation:
             self._flush(conn)
             return
         self._send(conn, client.PING)
-        self._until(lambda: session.received.endswith(b"PONG\r\n") or session.closed, self.patience)
+        self._until(lambda: session.received.endswith(b"PONG\r\n") or session.closed, self.timeout)
         if session.received != b"PONG\r\n":
             raise _StepFailedError(Difference("", "only PONG", _seen(session, session.received)))
         session.received = b""
@@ -434,14 +440,16 @@ class Conversation:
         if difference is not None:
             raise _StepFailedError(difference)
 
-    def _check_message(self, pattern: Message, message: MsgReceived, place: str = "") -> None:
-        difference = self._difference(pattern, message, self.scope, place)
+    def _check_message(self, pattern: Message, message: MsgReceived, location: str = "") -> None:
+        difference = self._difference(pattern, message, self.scope, location)
         if difference is not None:
-            told = difference._replace(actual=f"{difference.actual}, in {brief(message)}")
-            raise _StepFailedError(told, pattern, message)
+            described = difference._replace(actual=f"{difference.actual}, in {brief(message)}")
+            raise _StepFailedError(described, pattern, message)
 
-    def _difference(self, pattern: Message, message: MsgReceived, scope: Scope, place: str = "") -> Difference | None:
-        return match_message(pattern, Received(message, self._name_of(message.sid)), scope, place)
+    def _difference(
+        self, pattern: Message, message: MsgReceived, scope: Scope, location: str = ""
+    ) -> Difference | None:
+        return match_message(pattern, Received(message, self._name_of(message.sid)), scope, location)
 
     def _match(self, pattern: object, actual: object) -> None:
         self._check(match(fill(pattern, self.scope), actual, self.scope))
@@ -494,9 +502,9 @@ class Conversation:
     def _wait(self, time: Nanos) -> None:
         self._until(lambda: False, time)
 
-    def _until(self, done: Callable[[], bool], patience: Nanos) -> None:
+    def _until(self, done: Callable[[], bool], timeout: Nanos) -> None:
         """Take what arrives until ``done`` holds or the time is over."""
-        deadline = self.link.now() + patience
+        deadline = self.link.now() + timeout
         while not done():
             arrivals = self.link.arrivals(deadline)
             for conn, data in arrivals:
@@ -559,7 +567,7 @@ def _json_bytes(value: object) -> bytes:
 
 
 def _ended(session: Session) -> str:
-    return CLOSED if session.closed else NOTHING_CAME
+    return CLOSED if session.closed else NOTHING_RECEIVED
 
 
 def _seen(session: Session, data: bytes) -> str:

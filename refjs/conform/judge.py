@@ -12,7 +12,7 @@ from refjs.conform import corpus
 from refjs.conform.inprocess import in_process
 from refjs.conform.limits import MAX_JOBS
 from refjs.conform.link import Link, SocketLink, TargetError, parse_url
-from refjs.conform.owned.bench import Bench
+from refjs.conform.owned.bench import ServerPool
 from refjs.conform.redaction import public_target, public_url
 from refjs.conform.releases import named
 from refjs.conform.run import LinkFactory, Report, run
@@ -55,10 +55,10 @@ def run_vectors(  # noqa: PLR0913 (what a run depends on)
     entries = corpus.choose(corpus.read(files), globs, rules)
     if not entries:
         raise VectorError(f"No vector matches {' '.join([*globs, *rules])}.")
-    return judge(url, entries, jobs=jobs, baseline=baseline, start=start, release=release)
+    return check_server(url, entries, jobs=jobs, baseline=baseline, start=start, release=release)
 
 
-def judge(  # noqa: PLR0913 (what a run depends on)
+def check_server(  # noqa: PLR0913 (what a run depends on)
     url: str | None,
     entries: list[corpus.Entry],
     *,
@@ -77,8 +77,8 @@ def judge(  # noqa: PLR0913 (what a run depends on)
     """
     salt = secrets.token_hex(8)
     judge_by = None if release is None else _release(release)
-    with nullcontext() if start is None else Bench(start, url) as bench:
-        address = url if bench is None else bench.url
+    with nullcontext() if start is None else ServerPool(start, url) as pool:
+        address = url if pool is None else pool.url
         assert address is not None, "a target has a URL or a start command"
         return run(
             name or public_target(url, start),
@@ -87,7 +87,7 @@ def judge(  # noqa: PLR0913 (what a run depends on)
             salt=salt,
             jobs=jobs,
             baseline=baseline,
-            bench=bench,
+            pool=pool,
             release=judge_by,
             more=more,
             on_done=on_done,

@@ -45,7 +45,7 @@ ABSENT: Final = Absent()
 class Difference(NamedTuple):
     """The first place where a value is not as expected."""
 
-    place: str
+    location: str
     expected: str
     actual: str
 
@@ -85,15 +85,15 @@ def _value_of(name: str, scope: Mapping[str, Json]) -> Json:
     return scope[name]
 
 
-def match(pattern: Json, actual: object, scope: Scope, place: str = "$") -> Difference | None:
+def match(pattern: Json, actual: object, scope: Scope, location: str = "$") -> Difference | None:
     """Return the first difference of ``actual`` from a filled ``pattern``, saving in ``scope`` what ``$as`` names."""
     if isinstance(pattern, dict):
         if is_matcher(pattern):
-            return _match_operators(pattern, actual, scope, place)
-        return _match_members(pattern, actual, scope, place)
+            return _match_operators(pattern, actual, scope, location)
+        return _match_members(pattern, actual, scope, location)
     if isinstance(pattern, list):
-        return _match_items(pattern, actual, scope, place)
-    return None if _equal(pattern, actual) else Difference(place, show(pattern), show(actual))
+        return _match_items(pattern, actual, scope, location)
+    return None if _equal(pattern, actual) else Difference(location, show(pattern), show(actual))
 
 
 def is_matcher(pattern: Mapping[str, Json]) -> bool:
@@ -106,34 +106,34 @@ def _equal(pattern: Json, actual: object) -> bool:
     return type(pattern) is type(actual) and pattern == actual
 
 
-def _match_members(pattern: Mapping[str, Json], actual: object, scope: Scope, place: str) -> Difference | None:
+def _match_members(pattern: Mapping[str, Json], actual: object, scope: Scope, location: str) -> Difference | None:
     if not isinstance(actual, dict):
-        return Difference(place, "an object", show(actual))
+        return Difference(location, "an object", show(actual))
     for key, wanted in pattern.items():
-        difference = match(wanted, actual.get(key, ABSENT), scope, f"{place}.{key}")
+        difference = match(wanted, actual.get(key, ABSENT), scope, f"{location}.{key}")
         if difference is not None:
             return difference
     return None
 
 
-def _match_items(pattern: list[Json], actual: object, scope: Scope, place: str) -> Difference | None:
+def _match_items(pattern: list[Json], actual: object, scope: Scope, location: str) -> Difference | None:
     if not isinstance(actual, list):
-        return Difference(place, "an array", show(actual))
+        return Difference(location, "an array", show(actual))
     if len(pattern) != len(actual):
-        return Difference(place, f"{len(pattern)} elements", f"{len(actual)}: {show(actual)}")
+        return Difference(location, f"{len(pattern)} elements", f"{len(actual)}: {show(actual)}")
     for number, (wanted, item) in enumerate(zip(pattern, actual, strict=True)):
-        difference = match(wanted, item, scope, f"{place}[{number}]")
+        difference = match(wanted, item, scope, f"{location}[{number}]")
         if difference is not None:
             return difference
     return None
 
 
-def _match_operators(pattern: Mapping[str, Json], actual: object, scope: Scope, place: str) -> Difference | None:
+def _match_operators(pattern: Mapping[str, Json], actual: object, scope: Scope, location: str) -> Difference | None:
     if isinstance(actual, Absent) and "$absent" not in pattern:
-        return Difference(place, show(pattern), "nothing")
+        return Difference(location, show(pattern), "nothing")
     for name, argument in pattern.items():
         if name != "$as":
-            difference = OPERATORS[name](argument, actual, scope, place)
+            difference = OPERATORS[name](argument, actual, scope, location)
             if difference is not None:
                 return difference
     if "$as" in pattern:
@@ -144,12 +144,12 @@ def _match_operators(pattern: Mapping[str, Json], actual: object, scope: Scope, 
 # ------------------------------------------------------------------------------------------------- the operators
 
 
-def _any(_argument: Json, _actual: object, _scope: Scope, _place: str) -> Difference | None:
+def _any(_argument: Json, _actual: object, _scope: Scope, _location: str) -> Difference | None:
     return None
 
 
-def _absent(_argument: Json, actual: object, _scope: Scope, place: str) -> Difference | None:
-    return None if isinstance(actual, Absent) else Difference(place, "nothing", show(actual))
+def _absent(_argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
+    return None if isinstance(actual, Absent) else Difference(location, "nothing", show(actual))
 
 
 def _is_int(value: object) -> bool:
@@ -175,109 +175,109 @@ TYPES: Final[Mapping[str, Callable[[object], bool]]] = {
 }
 
 
-def _type(argument: Json, actual: object, _scope: Scope, place: str) -> Difference | None:
-    return None if TYPES[str(argument)](actual) else Difference(place, f"type {argument}", show(actual))
+def _type(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
+    return None if TYPES[str(argument)](actual) else Difference(location, f"type {argument}", show(actual))
 
 
-def _regex(argument: Json, actual: object, _scope: Scope, place: str) -> Difference | None:
-    _check_regex(argument, place)  # again, because variables have been filled in
+def _regex(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
+    _check_regex(argument, location)  # again, because variables have been filled in
     if isinstance(actual, str) and re.fullmatch(str(argument), actual, re.DOTALL) is not None:
         return None
-    return Difference(place, f"text matching {argument}", show(actual))
+    return Difference(location, f"text matching {argument}", show(actual))
 
 
-def _range(argument: Json, actual: object, _scope: Scope, place: str) -> Difference | None:
+def _range(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     low, high = argument
-    _check_numbers([bound for bound in argument if bound is not None], "$range", place)
+    _check_numbers([bound for bound in argument if bound is not None], "$range", location)
     if _is_number(actual) and (low is None or actual >= low) and (high is None or actual <= high):
         return None
-    return Difference(place, f"a number from {show(low)} to {show(high)}", show(actual))
+    return Difference(location, f"a number from {show(low)} to {show(high)}", show(actual))
 
 
 def _is_number(value: object) -> bool:
     return isinstance(value, (int, float)) and not isinstance(value, bool)
 
 
-def _check_numbers(values: list[Json], name: str, place: str) -> None:
+def _check_numbers(values: list[Json], name: str, location: str) -> None:
     if not all(isinstance(value, (int, float)) and _is_number(value) and abs(value) < _HUGE for value in values):
-        raise PatternError(f"at {place}: `{name}` takes numbers between -{_HUGE} and {_HUGE}, not {show(values)}")
+        raise PatternError(f"at {location}: `{name}` takes numbers between -{_HUGE} and {_HUGE}, not {show(values)}")
 
 
-def _approx(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
+def _approx(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
-    _check_numbers(argument, "$approx", place)
+    _check_numbers(argument, "$approx", location)
     value, tolerance = argument
-    return _range([value - tolerance, value + tolerance], actual, scope, place)
+    return _range([value - tolerance, value + tolerance], actual, scope, location)
 
 
-def _exact(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
+def _exact(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, dict)
-    difference = _match_members(argument, actual, scope, place)
+    difference = _match_members(argument, actual, scope, location)
     if difference is not None:
         return difference
     assert isinstance(actual, dict)
     for key, value in actual.items():
         if key not in argument:
-            return Difference(f"{place}.{key}", "nothing", show(value))
+            return Difference(f"{location}.{key}", "nothing", show(value))
     return None
 
 
-def _object(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
+def _object(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, dict)
-    return _match_members(argument, actual, scope, place)
+    return _match_members(argument, actual, scope, location)
 
 
-def _unordered(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
+def _unordered(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     if not isinstance(actual, list) or len(actual) != len(argument):
-        return Difference(place, f"an array of {len(argument)} elements", show(actual))
+        return Difference(location, f"an array of {len(argument)} elements", show(actual))
     assigned = assign(len(argument), len(actual), lambda i, j: match(argument[i], actual[j], dict(scope)) is None)
     if assigned is None:
-        return Difference(place, f"{show(argument)} in any order", show(actual))
+        return Difference(location, f"{show(argument)} in any order", show(actual))
     for number, index in enumerate(assigned):
         match(argument[number], actual[index], scope)
     return None
 
 
-def _contains(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
+def _contains(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     for wanted in argument:
         if not isinstance(actual, list) or all(match(wanted, item, scope) is not None for item in actual):
-            return Difference(place, f"an array containing {show(wanted)}", show(actual))
+            return Difference(location, f"an array containing {show(wanted)}", show(actual))
     return None
 
 
-def _size(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
+def _size(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     if not isinstance(actual, (str, list, dict)):
-        return Difference(place, "a string, an array or an object", show(actual))
-    return match(argument, len(actual), scope, f"{place}.length")
+        return Difference(location, "a string, an array or an object", show(actual))
+    return match(argument, len(actual), scope, f"{location}.length")
 
 
-def _tokens(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
+def _tokens(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     if not isinstance(actual, str):
-        return Difference(place, "a subject", show(actual))
+        return Difference(location, "a subject", show(actual))
     tokens: list[object] = [int(token) if _is_decimal(token) else token for token in actual.split(".")]
-    return match(argument, tokens, scope, place)
+    return match(argument, tokens, scope, location)
 
 
 def _is_decimal(token: str) -> bool:
     return _DECIMAL.fullmatch(token) is not None
 
 
-def _base64(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
+def _base64(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     try:
         decoded = base64.b64decode(str(actual), validate=True).decode("utf-8", "surrogateescape")
     except (binascii.Error, ValueError):
-        return Difference(place, "base64", show(actual))
-    return match(argument, decoded, scope, place)
+        return Difference(location, "base64", show(actual))
+    return match(argument, decoded, scope, location)
 
 
-def _one_of(argument: Json, actual: object, scope: Scope, place: str) -> Difference | None:
+def _one_of(argument: Json, actual: object, scope: Scope, location: str) -> Difference | None:
     assert isinstance(argument, list)
     if any(match(pattern, actual, scope) is None for pattern in argument):
         return None
-    return Difference(place, f"one of {show(argument)}", show(actual))
+    return Difference(location, f"one of {show(argument)}", show(actual))
 
 
 Operator: TypeAlias = Callable[[Json, object, Scope, str], "Difference | None"]
@@ -337,37 +337,37 @@ _LISTS: Final = frozenset({"$unordered", "$contains", "$tokens", "$one_of"})
 _PAIRS: Final = frozenset({"$range", "$approx"})
 
 
-def check_pattern(pattern: object, place: str) -> None:
+def check_pattern(pattern: object, location: str) -> None:
     """Raise ``PatternError`` where ``pattern`` has an unknown operator or an operator has a wrong argument."""
     if isinstance(pattern, list):
         for number, item in enumerate(pattern):
-            check_pattern(item, f"{place}[{number}]")
+            check_pattern(item, f"{location}[{number}]")
     elif isinstance(pattern, dict):
         matcher = is_matcher(pattern)
         for key, value in pattern.items():
             if matcher and key != "$as":
-                _check_operator(key, value, f"{place}.{key}")
+                _check_operator(key, value, f"{location}.{key}")
             if matcher and key in _OBJECTS:  # its keys are names, also where they begin with $
-                check_pattern(list(value.values()), f"{place}.{key}")
+                check_pattern(list(value.values()), f"{location}.{key}")
             else:
-                check_pattern(value, f"{place}.{key}")
+                check_pattern(value, f"{location}.{key}")
 
 
-def _check_operator(name: str, argument: object, place: str) -> None:
+def _check_operator(name: str, argument: object, location: str) -> None:
     if name not in OPERATORS:
-        raise PatternError(f"at {place}: unknown matcher `{name}`")
+        raise PatternError(f"at {location}: unknown matcher `{name}`")
     if name == "$type" and str(argument) not in TYPES:
-        raise PatternError(f"at {place}: unknown type {show(argument)}")
+        raise PatternError(f"at {location}: unknown type {show(argument)}")
     if name == "$regex":
-        _check_regex(argument, place)
+        _check_regex(argument, location)
     wanted = _wanted_argument(name)
     if wanted is not None and not isinstance(argument, wanted):
-        raise PatternError(f"at {place}: `{name}` takes {'an object' if wanted is dict else 'an array'}")
+        raise PatternError(f"at {location}: `{name}` takes {'an object' if wanted is dict else 'an array'}")
     if name in _PAIRS and isinstance(argument, list) and len(argument) != len(("low", "high")):
-        raise PatternError(f"at {place}: `{name}` takes an array of two numbers")
+        raise PatternError(f"at {location}: `{name}` takes an array of two numbers")
     if name in _PAIRS and isinstance(argument, list):
         known = [each for each in argument if not (isinstance(each, str) and _VARIABLE.fullmatch(each))]
-        _check_numbers([each for each in known if each is not None or name == "$approx"], name, place)
+        _check_numbers([each for each in known if each is not None or name == "$approx"], name, location)
 
 
 def _wanted_argument(name: str) -> type | None:
@@ -376,8 +376,8 @@ def _wanted_argument(name: str) -> type | None:
     return list if name in _LISTS or name in _PAIRS else None
 
 
-def _check_regex(argument: object, place: str) -> None:
+def _check_regex(argument: object, location: str) -> None:
     try:
         re.compile(str(argument))
     except (re.error, OverflowError, RecursionError) as error:
-        raise PatternError(f"at {place}: invalid regular expression: {error}") from error
+        raise PatternError(f"at {location}: invalid regular expression: {error}") from error

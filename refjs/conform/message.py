@@ -21,14 +21,14 @@ class Received(NamedTuple):
     sub: str
 
 
-def match_message(pattern: Message, received: Received, scope: Scope, place: str = "") -> Difference | None:
+def match_message(pattern: Message, received: Received, scope: Scope, location: str = "") -> Difference | None:
     """Return the first difference in what the pattern names, saving in ``scope`` what it captures."""
     for name, read in FACETS.items():
         wanted: Json = getattr(pattern, name)
         if wanted is not ABSENT:
             filled = fill(wanted, scope)
             actual = _headers(received, filled) if name == "headers" else read(received)
-            difference = match(filled, actual, scope, f"{place}{name}")
+            difference = match(filled, actual, scope, f"{location}{name}")
             if difference is not None:
                 return difference
     return None

@@ -14,7 +14,7 @@ _ENOUGH: Final = 3
 
 
 @final
-class Presence:
+class Liveness:
     """Watches how the vectors of a run are greeted; ``ask`` raises ``TargetError`` where the server is not there."""
 
     def __init__(self, ask: Callable[[], object]) -> None:
@@ -37,4 +37,4 @@ class Presence:
 
 def is_unmet(failure: Failure | None) -> bool:
     """Tell whether a vector has not even met the server: its first connection came to nothing."""
-    return failure is not None and failure.place == "steps[0]" and isinstance(failure.asked, Connect | Open)
+    return failure is not None and failure.location == "steps[0]" and isinstance(failure.asked, Connect | Open)

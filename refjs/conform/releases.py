@@ -54,19 +54,19 @@ def known(vector: str) -> tuple[str, ...]:
 
 def defects_of(release: str) -> dict[str, str]:
     """Return the vectors that a release of nats-server is known to fail, as a baseline that excuses them."""
-    place = RELEASES.index(release)
+    location = RELEASES.index(release)
     ends = {vector: [each.split(" to ") for each in by] for vector, by in _record().items()}
     return {
         vector: f"a known bug in nats-server {release}"
         for vector, by in ends.items()
-        if any(RELEASES.index(end[0]) <= place <= RELEASES.index(end[-1]) for end in by)
+        if any(RELEASES.index(end[0]) <= location <= RELEASES.index(end[-1]) for end in by)
     }
 
 
 @lru_cache(1)
 def _record() -> dict[str, tuple[str, ...]]:
     failed = json.loads(RECORD.read_text(encoding="utf-8"))["failed"]
-    return {vector: tuple(told["by"]) for vector, told in failed.items()}
+    return {vector: tuple(described["by"]) for vector, described in failed.items()}
 
 
 def _line_of(release: str) -> str:

@@ -11,7 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE
-from refjs.conform.run import LOST, NO_LOGIN, NO_TIME, NOT_JUDGED, Outcome, Report, Verdict
+from refjs.conform.run import LOST, NO_LOGIN, NO_TIME, NOT_CHECKED, Outcome, Report, Verdict
 from refjs.terminal import printable
 from refjs.types.units import SECOND
 
@@ -24,7 +24,7 @@ _STYLES: Final = {
     Verdict.SKIPPED: "dim",
 }
 _SKIP_LABELS: Final = {
-    NOT_JUDGED: "needing --start",
+    NOT_CHECKED: "needing --start",
     OTHER_RELEASE: "for other releases",
     NO_FEATURE: "needing a feature that the server lacks",
     NO_LOGIN: "unable to log in",
@@ -46,7 +46,7 @@ def counted(number: int, noun: str) -> str:
 
 def print_report(console: Console, report: Report, *, verbose: bool = False) -> None:
     """Print the verdicts by area and one line for all skipped vectors; ``verbose`` lists skipped and excused ones."""
-    version, judged_as = report.profile.version, report.profile.judged_as
+    version, judged_as = report.profile.version, report.profile.checked_as
     checked_as = "" if version == judged_as else f", checked as nats-server {judged_as}"
     console.print(printable(f"{report.target}, version {version}{checked_as}"), style="bold", soft_wrap=True)
     console.print(area_table(report))
@@ -125,7 +125,7 @@ def as_json(report: Report) -> dict[str, object]:
     return {
         "target": report.target,
         "version": report.profile.version,
-        "judged_as": report.profile.judged_as,
+        "judged_as": report.profile.checked_as,
         "counts": {verdict.value: report.count(verdict) for verdict in Verdict},
         "vectors": [_outcome_json(outcome) for outcome in report.outcomes],
     }
@@ -133,7 +133,7 @@ def as_json(report: Report) -> dict[str, object]:
 
 def _outcome_json(outcome: Outcome) -> dict[str, object]:
     vector, failure = outcome.entry.vector, outcome.failure
-    told: dict[str, object] = {
+    described: dict[str, object] = {
         "id": vector.id,
         "path": outcome.entry.path,
         "title": vector.title,
@@ -142,16 +142,16 @@ def _outcome_json(outcome: Outcome) -> dict[str, object]:
         "elapsed_ns": outcome.elapsed,
     }
     if outcome.reason:
-        told["reason"] = outcome.reason
+        described["reason"] = outcome.reason
     if failure is not None:
-        told["failure"] = {
-            "place": failure.place,
+        described["failure"] = {
+            "place": failure.location,
             "step": failure.step,
             "expected": failure.expected,
             "actual": failure.actual,
         }
-        told["transcript"] = outcome.transcript
-    return told
+        described["transcript"] = outcome.transcript
+    return described
 
 
 def as_junit(target: str, report: Report | None, further: ET.Element | None = None) -> str:
@@ -185,7 +185,7 @@ def _junit_case(suite: ET.Element, outcome: Outcome) -> None:
         suite, "testcase", {"classname": xml_text(outcome.entry.path), "name": xml_text(name), "time": seconds}
     )
     if outcome.verdict is Verdict.FAILED and failure is not None:
-        message = f"{failure.place} ({failure.step}): expected {failure.expected}, got {failure.actual}"
+        message = f"{failure.location} ({failure.step}): expected {failure.expected}, got {failure.actual}"
         ET.SubElement(case, "failure", {"message": xml_text(message)}).text = "\n".join(
             map(xml_text, outcome.transcript)
         )

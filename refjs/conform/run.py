@@ -12,18 +12,18 @@ from itertools import chain
 from typing import Final, TypeAlias, final
 
 from refjs.conform.corpus import Entry, Profile, profile_of, reason_to_skip
-from refjs.conform.interpreter import Conversation, Failure
+from refjs.conform.interpreter import Failure, VectorRun
 from refjs.conform.link import Link, TargetError
 from refjs.conform.matching import PatternError, Scope
-from refjs.conform.owned.bench import Bench
-from refjs.conform.presence import Presence, is_unmet
+from refjs.conform.owned.bench import ServerPool
+from refjs.conform.presence import Liveness, is_unmet
 from refjs.conform.side_by_side import side_by_side
-from refjs.conform.silences import Silences, without
+from refjs.conform.silences import TimeoutTracker, without
 from refjs.conform.vector import Need, Open, Vector, VectorError
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import Nanos
 
-NOT_JUDGED: Final = "not run: the vector needs "
+NOT_CHECKED: Final = "not run: the vector needs "
 """How the reason starts if a vector is skipped because the oracle does not control the server; a ``Need`` follows."""
 
 LOST: Final = "not run: the server became unreachable"
@@ -92,7 +92,7 @@ def probe(connect: LinkFactory, release: str | None = None) -> Profile:
     """Return the profile of a target, which ``release`` may name; raise ``TargetError`` where it is no NATS server."""
     link = connect()
     try:
-        info = Conversation(link, {}).ask_info()
+        info = VectorRun(link, {}).ask_info()
         if info.get("tls_required"):
             raise TargetError(
                 "The server requires TLS, which the oracle does not support. Test it with TLS turned off."
@@ -112,7 +112,7 @@ def run(  # noqa: PLR0913 (what a run depends on)
     salt: str,
     jobs: int = 1,
     baseline: Mapping[str, str] | None = None,
-    bench: Bench | None = None,
+    pool: ServerPool | None = None,
     release: str | None = None,
     more: Iterable[Entry] = (),
     on_done: Callable[[], None] = lambda: None,
@@ -121,51 +121,51 @@ def run(  # noqa: PLR0913 (what a run depends on)
 
     ``more`` runs after them, and may be generated meanwhile.  ``on_done`` is called once for each vector.
 
-    On a ``bench`` those that need the operator of a server have servers of their own.
+    On a ``pool`` those that need the operator of a server have servers of their own.
     ``salt`` makes the names of this run its own; ``baseline`` maps ids that may fail to the reason; ``release`` is the
     one to judge by, where it is not the target's own.  Raises
     ``TargetError`` where there is no server, ``VectorError`` where a vector uses a name that it never saved.
     """
     profile = probe(connect, release)
     expected = baseline or {}
-    silences = Silences()
-    presence = Presence(partial(probe, connect, release))
+    timeouts = TimeoutTracker()
+    liveness = Liveness(partial(probe, connect, release))
 
-    def judge(entry: Entry, time: str = "") -> Outcome:
+    def check_server(entry: Entry, time: str = "") -> Outcome:
         vector = entry.vector
-        shared = bench is None or vector.need is None
-        if shared and presence.lost:
+        shared = pool is None or vector.need is None
+        if shared and liveness.lost:
             return Outcome(entry, Verdict.SKIPPED, LOST)
-        reach = connect if bench is None or vector.need is None else partial(bench.connect, vector)
-        outcome = _judge(entry, reach, profile, f"{salt} {vector.id}{time}", expected, silences)
+        reach = connect if pool is None or vector.need is None else partial(pool.connect, vector)
+        outcome = _check_server(entry, reach, profile, f"{salt} {vector.id}{time}", expected, timeouts)
         if shared:
-            presence.note(outcome.failure)
+            liveness.note(outcome.failure)
         if not time:
             on_done()
         return outcome
 
-    if jobs == 1 and bench is None:
-        return _reported(target, profile, [judge(entry) for entry in chain(entries, more)], presence)
-    judged = _side_by_side(judge, entries, more, jobs, bench)
-    outcomes = {id(entry): None for entry in entries} | {id(each.entry): each for each in judged}
-    failed = [each.entry for each in judged if each.failure is not None]
-    if len(failed) <= min(_CHANCE_MAX, len(judged) // _CHANCE_MAX):
-        outcomes |= {id(entry): judge(entry, " again") for entry in failed}
-    return _reported(target, profile, [each for each in outcomes.values() if each is not None], presence)
+    if jobs == 1 and pool is None:
+        return _reported(target, profile, [check_server(entry) for entry in chain(entries, more)], liveness)
+    checked = _side_by_side(check_server, entries, more, jobs, pool)
+    outcomes = {id(entry): None for entry in entries} | {id(each.entry): each for each in checked}
+    failed = [each.entry for each in checked if each.failure is not None]
+    if len(failed) <= min(_CHANCE_MAX, len(checked) // _CHANCE_MAX):
+        outcomes |= {id(entry): check_server(entry, " again") for entry in failed}
+    return _reported(target, profile, [each for each in outcomes.values() if each is not None], liveness)
 
 
-def _reported(target: str, profile: Profile, outcomes: list[Outcome], presence: Presence) -> Report:
+def _reported(target: str, profile: Profile, outcomes: list[Outcome], liveness: Liveness) -> Report:
     """Return the report; a vector that did not meet the server because it was gone says nothing about it."""
-    if presence.lost:
+    if liveness.lost:
         outcomes = [Outcome(each.entry, Verdict.SKIPPED, LOST) if is_unmet(each.failure) else each for each in outcomes]
-    return Report(target, profile, outcomes, presence.lost)
+    return Report(target, profile, outcomes, liveness.lost)
 
 
 def _side_by_side(
-    judge: Callable[[Entry], Outcome], entries: list[Entry], more: Iterable[Entry], jobs: int, bench: Bench | None
+    run_one: Callable[[Entry], Outcome], entries: list[Entry], more: Iterable[Entry], jobs: int, pool: ServerPool | None
 ) -> list[Outcome]:
-    if bench is None:
-        return side_by_side(judge, [(chain(entries, more), jobs)])[0]
+    if pool is None:
+        return side_by_side(run_one, [(chain(entries, more), jobs)])[0]
     late: list[Entry] = []
 
     def coming() -> Iterator[Entry]:
@@ -178,45 +178,50 @@ def _side_by_side(
     plain = [entry for entry in entries if entry.vector.need is None]
     clustered = [entry for entry in entries if entry.vector.need is Need.CLUSTER]
     alone = [entry for entry in entries if entry.vector.need not in {None, Need.CLUSTER}]
-    groups = [(chain(plain, coming()), jobs), (alone, bench.at_a_time), (clustered, bench.at_a_time)]
-    stages = [groups] if bench.apart else [[group] for group in groups]
-    stages.append([(late, bench.at_a_time)])
-    return [outcome for stage in stages for done in side_by_side(judge, stage) for outcome in done]
+    groups = [(chain(plain, coming()), jobs), (alone, pool.at_a_time), (clustered, pool.at_a_time)]
+    stages = [groups] if pool.apart else [[group] for group in groups]
+    stages.append([(late, pool.at_a_time)])
+    return [outcome for stage in stages for done in side_by_side(run_one, stage) for outcome in done]
 
 
-def _judge(
-    entry: Entry, connect: LinkFactory, profile: Profile, salt: str, expected: Mapping[str, str], silences: Silences
+def _check_server(
+    entry: Entry,
+    connect: LinkFactory,
+    profile: Profile,
+    salt: str,
+    expected: Mapping[str, str],
+    timeouts: TimeoutTracker,
 ) -> Outcome:
     reason = reason_to_skip(entry.vector, profile)
     if reason:
         return Outcome(entry, Verdict.SKIPPED, reason)
-    foreseen = silences.foresee(entry.vector)
+    foreseen = timeouts.predict_failure(entry.vector)
     tried = entry.vector if foreseen is None else without(entry.vector, foreseen)
     link = connect()
     need = entry.vector.need
     if need is not None and not link.grants(need):
         _close(link)
-        return Outcome(entry, Verdict.SKIPPED, f"{NOT_JUDGED}{need}")
+        return Outcome(entry, Verdict.SKIPPED, f"{NOT_CHECKED}{need}")
     if link.login and any(isinstance(step, Open) for step in entry.vector.steps):
         _close(link)
         return Outcome(entry, Verdict.SKIPPED, NO_LOGIN)
-    conversation = Conversation(link, {"u": token_of(salt)}, silences.patience)
+    vector_run = VectorRun(link, {"u": token_of(salt)}, timeouts.timeout)
     start = link.now()
     try:
-        failure = conversation.run(tried)
+        failure = vector_run.run(tried)
         elapsed = link.now() - start
     except PatternError as error:
         raise VectorError(f"{entry.path}.json: {error}.") from error
     finally:
         _close(link)
     if foreseen is None:
-        silences.note(entry.vector, failure)
+        timeouts.note(entry.vector, failure)
     elif failure is None or failure.lets_go_on:
-        conversation.failures.append(foreseen)
+        vector_run.failures.append(foreseen)
         failure = failure or foreseen
     verdict, reason = _verdict(entry.vector, failure, expected)
     return Outcome(
-        entry, verdict, reason, failure, conversation.transcript, elapsed, conversation.failures, conversation.scope
+        entry, verdict, reason, failure, vector_run.transcript, elapsed, vector_run.failures, vector_run.scope
     )
 
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final, final
 
 from refjs.conform.endpoint import PUBLISH, endpoint_of
-from refjs.conform.interpreter import NOTHING_CAME, PATIENCE, Failure, step_index
+from refjs.conform.interpreter import NOTHING_RECEIVED, TIMEOUT, Failure, step_index
 from refjs.conform.vector import Repeat, Request, Step, Vector
 from refjs.types.units import SECOND, Nanos
 
@@ -20,7 +20,7 @@ _LESS: Final = SECOND
 
 
 @final
-class Silences:
+class TimeoutTracker:
     """What the vectors of one run have learned from each other."""
 
     def __init__(self) -> None:
@@ -28,30 +28,30 @@ class Silences:
         self._answered: dict[str, None] = {}
 
     @property
-    def patience(self) -> Nanos:
+    def timeout(self) -> Nanos:
         """How long an answer may take: less where many have not come at all."""
-        return PATIENCE if self._silent.total() < _MANY else _LESS
+        return TIMEOUT if self._silent.total() < _MANY else _LESS
 
     def note(self, vector: Vector, failure: Failure | None) -> None:
         """Learn from how a vector ended."""
-        silent = "" if failure is None or failure.actual != NOTHING_CAME else _endpoint(failure.asked) or _GREETING
+        silent = "" if failure is None or failure.actual != NOTHING_RECEIVED else _endpoint(failure.asked) or _GREETING
         if silent:
             self._silent[silent] += 1
         asked = {endpoint: None for endpoint, _, _ in _requests(vector.steps, "steps")}
         if failure is None:
             self._answered |= asked
 
-    def foresee(self, vector: Vector) -> Failure | None:
+    def predict_failure(self, vector: Vector) -> Failure | None:
         """Return how a vector will fail that asks for what is not there; None where all of it is to be tried."""
-        for endpoint, place, step in _requests(vector.steps, "steps"):
+        for endpoint, location, step in _requests(vector.steps, "steps"):
             if self._silent[endpoint] >= _ENOUGH and endpoint not in self._answered:
-                return Failure(place, f"request {step.subject}", "a response", NOTHING_CAME, step)
+                return Failure(location, f"request {step.subject}", "a response", NOTHING_RECEIVED, step)
         return None
 
 
 def without(vector: Vector, failure: Failure) -> Vector:
     """Return the part of a vector before the step that ``failure`` is about."""
-    index = step_index(failure.place)
+    index = step_index(failure.location)
     assert index is not None, "the failure must be in one of the steps"
     return replace(vector, steps=vector.steps[:index])
 
@@ -62,9 +62,9 @@ def _endpoint(step: Step | None) -> str:
     return "" if asked == PUBLISH else asked
 
 
-def _requests(steps: Sequence[Step], place: str) -> Iterator[tuple[str, str, Request]]:
+def _requests(steps: Sequence[Step], location: str) -> Iterator[tuple[str, str, Request]]:
     for number, step in enumerate(steps):
         if isinstance(step, Repeat):
-            yield from _requests(step.steps, f"{place}[{number}] #1")
+            yield from _requests(step.steps, f"{location}[{number}] #1")
         elif isinstance(step, Request) and _endpoint(step):
-            yield _endpoint(step), f"{place}[{number}]", step
+            yield _endpoint(step), f"{location}[{number}]", step

@@ -455,39 +455,39 @@ def _sentence(misfit: ValidationError) -> str:
     return f"at {misfit.json_path}: {misfit.message[:_SHOWN]}"
 
 
-def _steps(values: list[_Object], place: str) -> list[Step]:
-    return [_step(value, f"{place}[{number}]") for number, value in enumerate(values)]
+def _steps(values: list[_Object], location: str) -> list[Step]:
+    return [_step(value, f"{location}[{number}]") for number, value in enumerate(values)]
 
 
-def _step(value: _Object, place: str) -> Step:
+def _step(value: _Object, location: str) -> Step:
     """Return the record of a step that fits the schema; raise ``PatternError`` for what a schema cannot say."""
     members = {name: given for name, given in value.items() if name != "op"}
     for name in ("info", "line"):
-        check_pattern(members.get(name, ABSENT), f"{place}.{name}")
-    _check_spellings(members, place, needed=value["op"] == "recv")
+        check_pattern(members.get(name, ABSENT), f"{location}.{name}")
+    _check_spellings(members, location, needed=value["op"] == "recv")
     try:
         b64decode(members.get("base64", ""))
     except ValueError as error:
-        raise PatternError(f"at {place}.base64: the value is not valid base64") from error
+        raise PatternError(f"at {location}.base64: the value is not valid base64") from error
     if "steps" in members:
-        members["steps"] = _steps(members["steps"], f"{place}.steps")
+        members["steps"] = _steps(members["steps"], f"{location}.steps")
     if "expect" in members:
-        members["expect"] = _message(members["expect"], f"{place}.expect")
+        members["expect"] = _message(members["expect"], f"{location}.expect")
     if "messages" in members:
         messages = enumerate(members["messages"])
-        members["messages"] = [_message(each, f"{place}.messages[{number}]") for number, each in messages]
+        members["messages"] = [_message(each, f"{location}.messages[{number}]") for number, each in messages]
     return STEPS[value["op"]](**members)
 
 
-def _message(value: _Object, place: str) -> Message:
+def _message(value: _Object, location: str) -> Message:
     for name, pattern in value.items():
-        check_pattern(pattern, f"{place}.{name}")
-    _check_spellings(value, place, needed=False)
+        check_pattern(pattern, f"{location}.{name}")
+    _check_spellings(value, location, needed=False)
     return Message(**value)
 
 
-def _check_spellings(members: _Object, place: str, *, needed: bool) -> None:
+def _check_spellings(members: _Object, location: str, *, needed: bool) -> None:
     given = [name for name in ("text", "base64", "json", "line") if name in members]
     if len(given) > 1 or (needed and not given):
         problem = f"use only one of {' and '.join(given)}" if given else "one of text, base64 and line is required"
-        raise PatternError(f"at {place}: {problem}")
+        raise PatternError(f"at {location}: {problem}")

@@ -10,18 +10,18 @@ from refjs.types.records import SequenceInfo
 from refjs.types.units import Seq
 
 
-def move_on(floor: SequenceInfo, settled: Seq, delivered: SequenceInfo, pending: PendingSet) -> None:
-    """Follow the end of a delivery: the floor moves where ``settled``, its consumer sequence, was the next above."""
+def move_on(floor: SequenceInfo, acked: Seq, delivered: SequenceInfo, pending: PendingSet) -> None:
+    """Follow the end of a delivery: the floor moves where ``acked``, its consumer sequence, was the next above."""
     lowest = pending.first()
     if lowest is None:
         floor.consumer_seq, floor.stream_seq = delivered.consumer_seq, delivered.stream_seq
-    elif settled == floor.consumer_seq + 1:
+    elif acked == floor.consumer_seq + 1:
         floor.consumer_seq, floor.stream_seq = lowest.consumer_seq - 1, lowest.seq - 1
 
 
-def move_through(floor: SequenceInfo, settled: SequenceInfo, delivered: SequenceInfo, pending: PendingSet) -> None:
-    """Follow an ack of everything up to ``settled``, the first delivery of a message (CON-ACK-004)."""
-    reached = settled if pending.lowest() else delivered
+def move_through(floor: SequenceInfo, acked: SequenceInfo, delivered: SequenceInfo, pending: PendingSet) -> None:
+    """Follow an ack of everything up to ``acked``, the first delivery of a message (CON-ACK-004)."""
+    reached = acked if pending.lowest() else delivered
     floor.consumer_seq, floor.stream_seq = reached.consumer_seq, reached.stream_seq
 
 

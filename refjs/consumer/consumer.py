@@ -15,14 +15,14 @@ from refjs.consumer.config import filters_of
 from refjs.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
+    AdvanceTime,
     ConsumerEntry,
     Deliver,
-    Extend,
-    GiveUp,
-    PassTime,
-    PutBack,
+    ExhaustDeliveries,
+    InProgress,
+    Nak,
     Reconfigure,
-    Refuse,
+    Requeue,
     Reset,
     Skip,
     Terminate,
@@ -58,11 +58,11 @@ class Delivery:
 class Applied:
     """What an entry did: what goes out, what is settled for good, what was given up."""
 
-    __slots__ = ("deliveries", "exhausted", "settled")
+    __slots__ = ("deliveries", "exhausted", "removed")
 
     def __init__(self) -> None:
         self.deliveries: list[Delivery] = []
-        self.settled: list[Seq] = []
+        self.removed: list[Seq] = []
         self.exhausted: list[Seq] = []
 
 
@@ -99,7 +99,7 @@ class Consumer:
         self.pending = PendingSet()
         self.deliveries: dict[Seq, int] = {}
         self.exhausted: dict[Seq, None] = {}
-        self.stamp: Nanos = created
+        self.timestamp: Nanos = created
         self.revision = 0
         """How often the configuration was replaced, or the consumer reset."""
 
@@ -114,18 +114,18 @@ class Consumer:
         if message.seq >= self.next_seq:
             self.num_pending += 1
 
-    def removed(self, message: StoredMessage, stamp: Nanos, *, purged: bool = False) -> Delivery | None:
+    def removed(self, message: StoredMessage, timestamp: Nanos, *, purged: bool = False) -> Delivery | None:
         """Forget a message that left the stream; return its delivery where that was not settled (CON-PRG-004)."""
         seq = message.seq
         count = self.deliveries.pop(seq, 1)
         if seq in self.exhausted:
             del self.exhausted[seq]
             if not purged:
-                self.ack_floor.last_active = stamp
+                self.ack_floor.last_active = timestamp
         pending = self.pending.get(seq)
         if pending is not None:
-            self._settle(seq)
-            self.ack_floor.last_active = stamp
+            self._remove_pending(seq)
+            self.ack_floor.last_active = timestamp
             return Delivery(seq, pending.consumer_seq, count, self.num_pending)
         if seq in self.first:
             del self.first[seq]
@@ -164,21 +164,21 @@ class Consumer:
         applied = Applied()
         if isinstance(entry, AcknowledgeEach):
             for seq in entry.seqs:
-                self._settle_one(seq, entry.stamp, applied)
+                self._ack_one(seq, entry.timestamp, applied)
             return applied
         match entry:
             case Deliver():
                 self._deliver(entry, applied)
             case Acknowledge() | Terminate():
                 self._acknowledge(entry, applied)
-            case Refuse() | PutBack():
+            case Nak() | Requeue():
                 self._put_off(entry)
-            case Extend():
+            case InProgress():
                 self._extend(entry)
-            case PassTime():
+            case AdvanceTime():
                 self._pass_time(entry, applied)
-            case GiveUp():
-                self._give_up(entry.seq, entry.stamp, applied)
+            case ExhaustDeliveries():
+                self._give_up(entry.seq, entry.timestamp, applied)
             case Skip():
                 self._skip(entry)
             case Reset():
@@ -190,7 +190,7 @@ class Consumer:
         return applied
 
     def _deliver(self, entry: Deliver, applied: Applied) -> None:
-        self.stamp = max(self.stamp, entry.stamp)
+        self.timestamp = max(self.timestamp, entry.timestamp)
         if entry.revision != self.revision:
             return
         for seq in entry.seqs:
@@ -203,8 +203,8 @@ class Consumer:
             else:
                 continue
             self.delivered.consumer_seq += 1
-            self.delivered.last_active = entry.stamp
-            self._track(seq, count, entry.stamp, applied)
+            self.delivered.last_active = entry.timestamp
+            self._track(seq, count, entry.timestamp, applied)
             applied.deliveries.append(Delivery(seq, self.delivered.consumer_seq, count, self.num_pending))
 
     def _move_past(self, seq: Seq) -> None:
@@ -215,15 +215,15 @@ class Consumer:
         self.delivered.stream_seq = seq
         self.num_pending -= 1
 
-    def _track(self, seq: Seq, count: int, stamp: Nanos, applied: Applied) -> None:
+    def _track(self, seq: Seq, count: int, timestamp: Nanos, applied: Applied) -> None:
         if self.config.ack_policy is AckPolicy.NONE:
             self.ack_floor.consumer_seq = self.delivered.consumer_seq
             self.ack_floor.stream_seq = self.delivered.stream_seq
-            applied.settled.append(seq)
+            applied.removed.append(seq)
         elif count == 1:
-            self.pending.add(seq, self.delivered.consumer_seq, stamp + self.ack_wait(count))
+            self.pending.add(seq, self.delivered.consumer_seq, timestamp + self.ack_wait(count))
         else:
-            self.pending.restart(seq, stamp + self.ack_wait(count))
+            self.pending.restart(seq, timestamp + self.ack_wait(count))
 
     def ack_wait(self, count: int) -> Nanos:
         """Return how long the ack of a message's ``count``-th delivery may take (CON-ACK-011)."""
@@ -231,45 +231,47 @@ class Consumer:
 
     def _acknowledge(self, entry: Acknowledge | Terminate, applied: Applied) -> None:
         if self.config.ack_policy is not AckPolicy.EXPLICIT:
-            self._settle_through(entry.seq, entry.consumer_seq, entry.stamp, applied)
+            self._ack_through(entry.seq, entry.consumer_seq, entry.timestamp, applied)
         else:
-            self._settle_one(entry.seq, entry.stamp, applied)
+            self._ack_one(entry.seq, entry.timestamp, applied)
 
-    def _settle_through(self, seq: Seq, consumer_seq: Seq, stamp: Nanos, applied: Applied) -> None:
+    def _ack_through(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, applied: Applied) -> None:
         """Settle everything up to ``seq``; a delivery that is settled already, or never was, settles nothing."""
-        settled = self.pending.through(seq) if seq <= self.delivered.stream_seq else []
-        if settled and self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq:
+        acked = self.pending.through(seq) if seq <= self.delivered.stream_seq else []
+        if acked and self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq:
             acknowledged = self.pending.get(seq)
-            for pending_seq in settled:
+            for pending_seq in acked:
                 self._forget(pending_seq)
-            applied.settled += settled
+            applied.removed += acked
             # What comes behind may have been delivered before this message came again: its acks are still to come.
             first = consumer_seq if acknowledged is None else acknowledged.consumer_seq
             ack_floor.move_through(self.ack_floor, SequenceInfo(first, seq), self.delivered, self.pending)
-            self.ack_floor.last_active = stamp
+            self.ack_floor.last_active = timestamp
         elif seq > self.delivered.stream_seq and self.config.ack_policy is AckPolicy.FLOW_CONTROL:
-            self.ack_floor.last_active = stamp  # what a client has from before a reset: it was heard of (CON-ACK-003)
+            self.ack_floor.last_active = (
+                timestamp  # what a client has from before a reset: it was heard of (CON-ACK-003)
+            )
 
-    def _settle_one(self, seq: Seq, stamp: Nanos, applied: Applied) -> None:
+    def _ack_one(self, seq: Seq, timestamp: Nanos, applied: Applied) -> None:
         """Settle one message, late where it was given up already; the client was heard of anyway (CON-ACK-002, 016)."""
-        self.ack_floor.last_active = stamp
-        if self._settle(seq):
-            applied.settled.append(seq)
+        self.ack_floor.last_active = timestamp
+        if self._remove_pending(seq):
+            applied.removed.append(seq)
         elif seq in self.exhausted:
             del self.exhausted[seq]
             self.deliveries.pop(seq, None)
-            applied.settled.append(seq)
+            applied.removed.append(seq)
         elif 0 < seq < self.next_seq:
-            applied.settled.append(seq)  # already, or before a reset: no client waits for it here (CON-RST-003)
+            applied.removed.append(seq)  # already, or before a reset: no client waits for it here (CON-RST-003)
 
     def _forget(self, seq: Seq) -> None:
-        self.pending.settle(seq)
+        self.pending.remove(seq)
         if self.deliveries:
             self.deliveries.pop(seq, None)
 
-    def _settle(self, seq: Seq) -> bool:
+    def _remove_pending(self, seq: Seq) -> bool:
         """Forget a message and let the ack floor follow; return whether it was pending."""
-        pending = self.pending.settle(seq)
+        pending = self.pending.remove(seq)
         if pending is None:
             return False
         if self.deliveries:
@@ -277,38 +279,38 @@ class Consumer:
         ack_floor.move_on(self.ack_floor, pending.consumer_seq, self.delivered, self.pending)
         return True
 
-    def _put_off(self, entry: Refuse | PutBack) -> None:
+    def _put_off(self, entry: Nak | Requeue) -> None:
         if entry.seq not in self.pending:
             return
-        if isinstance(entry, PutBack):
+        if isinstance(entry, Requeue):
             self.pending.put_back(entry.seq)
             return
         if entry.delay > 0:  # on top of what a back-off has grown by
             grown = self.ack_wait(self.deliveries.get(entry.seq, 1)) - self.ack_wait(1)
-            self.pending.restart(entry.seq, entry.stamp + entry.delay + grown)
-            self.delivered.last_active = entry.stamp
+            self.pending.restart(entry.seq, entry.timestamp + entry.delay + grown)
+            self.delivered.last_active = entry.timestamp
         else:
             self.pending.queue(entry.seq)
 
-    def _extend(self, entry: Extend) -> None:
+    def _extend(self, entry: InProgress) -> None:
         if entry.seq in self.pending:
-            self.pending.extend(entry.seq, entry.stamp + self.ack_wait(self.deliveries.get(entry.seq, 1)))
-            self.delivered.last_active = entry.stamp
+            self.pending.extend(entry.seq, entry.timestamp + self.ack_wait(self.deliveries.get(entry.seq, 1)))
+            self.delivered.last_active = entry.timestamp
 
-    def _pass_time(self, entry: PassTime, applied: Applied) -> None:
-        self.stamp = max(self.stamp, entry.stamp)
+    def _pass_time(self, entry: AdvanceTime, applied: Applied) -> None:
+        self.timestamp = max(self.timestamp, entry.timestamp)
         limit = self.config.max_deliver
-        for seq in self.pending.expired(entry.stamp):
+        for seq in self.pending.expired(entry.timestamp):
             if limit == 1 or 0 < limit < self.deliveries.get(seq, 1):  # else when it is to be delivered (CON-ACK-013)
-                self._give_up(seq, entry.stamp, applied)
+                self._give_up(seq, entry.timestamp, applied)
             else:
                 self.pending.queue(seq)
 
-    def _give_up(self, seq: Seq, stamp: Nanos, applied: Applied) -> None:
+    def _give_up(self, seq: Seq, timestamp: Nanos, applied: Applied) -> None:
         """Wait for the ack of a message no longer; the ack floor stays where it is (CON-ACK-012)."""
-        if self.pending.settle(seq) is None:
+        if self.pending.remove(seq) is None:
             return
-        self.delivered.last_active = stamp
+        self.delivered.last_active = timestamp
         self.exhausted[seq] = None
         self.deliveries.setdefault(seq, 1)
         applied.exhausted.append(seq)
@@ -321,7 +323,7 @@ class Consumer:
 
     def _reset(self, entry: Reset) -> None:
         """Forget every delivery; how many messages wait is counted where the stream is known."""
-        seq = entry.seq or self._behind_settled()
+        seq = entry.seq or self._first_unresolved_seq()
         self.revision += 1
         self.next_seq = seq
         self.first.clear()
@@ -331,7 +333,7 @@ class Consumer:
         self.deliveries = {}
         self.exhausted = {}
 
-    def _behind_settled(self) -> Seq:
+    def _first_unresolved_seq(self) -> Seq:
         """Return the sequence behind the ack floor, and behind what was given up: that does not come by itself."""
         lowest = self.pending.get(self.pending.lowest())
         if lowest is not None and lowest.consumer_seq > self.ack_floor.consumer_seq + 1:
@@ -365,7 +367,7 @@ class Consumer:
         return until is not None and until > now
 
     def next_deadline(self) -> Nanos | None:
-        """Return when the next ack wait is over and ``PassTime`` is due."""
+        """Return when the next ack wait is over and ``AdvanceTime`` is due."""
         return self.pending.next_deadline()
 
     def check_invariants(self, *, is_counting: bool = False) -> None:

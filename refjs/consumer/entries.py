@@ -16,11 +16,11 @@ class Deliver:
     choice would leave out what its filter lets through, so nothing goes out.
     """
 
-    __slots__ = ("revision", "seqs", "stamp")
+    __slots__ = ("revision", "seqs", "timestamp")
 
-    def __init__(self, seqs: list[Seq], stamp: Nanos, revision: int) -> None:
+    def __init__(self, seqs: list[Seq], timestamp: Nanos, revision: int) -> None:
         self.seqs = seqs
-        self.stamp = stamp
+        self.timestamp = timestamp
         self.revision = revision
 
 
@@ -28,101 +28,101 @@ class Deliver:
 class Acknowledge:
     """The client settled the delivery ``consumer_seq`` of the message at ``seq`` (CON-ACK-001, CON-ACK-004)."""
 
-    __slots__ = ("consumer_seq", "seq", "stamp")
+    __slots__ = ("consumer_seq", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, consumer_seq: Seq, stamp: Nanos) -> None:
+    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos) -> None:
         self.seq = seq
         self.consumer_seq = consumer_seq
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
 class AcknowledgeEach:
     """The client settled the messages at ``seqs``, each on its own, as ``Acknowledge`` would one after the other."""
 
-    __slots__ = ("seqs", "stamp")
+    __slots__ = ("seqs", "timestamp")
 
-    def __init__(self, seqs: list[Seq], stamp: Nanos) -> None:
+    def __init__(self, seqs: list[Seq], timestamp: Nanos) -> None:
         self.seqs = seqs
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
-class Refuse:
+class Nak:
     """The client wants the message at ``seq`` again, after ``delay`` ns (-NAK; CON-ACK-005)."""
 
-    __slots__ = ("delay", "seq", "stamp")
+    __slots__ = ("delay", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, delay: Nanos, stamp: Nanos) -> None:
+    def __init__(self, seq: Seq, delay: Nanos, timestamp: Nanos) -> None:
         self.seq = seq
         self.delay = delay
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
-class Extend:
+class InProgress:
     """The client is still at work on the message at ``seq`` (+WPI; CON-ACK-007)."""
 
-    __slots__ = ("seq", "stamp")
+    __slots__ = ("seq", "timestamp")
 
-    def __init__(self, seq: Seq, stamp: Nanos) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos) -> None:
         self.seq = seq
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
 class Terminate:
     """The client never wants the message of the delivery ``consumer_seq`` again (+TERM; CON-ACK-008)."""
 
-    __slots__ = ("consumer_seq", "seq", "stamp")
+    __slots__ = ("consumer_seq", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, consumer_seq: Seq, stamp: Nanos) -> None:
+    def __init__(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos) -> None:
         self.seq = seq
         self.consumer_seq = consumer_seq
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
-class PassTime:
-    """Time has reached ``stamp``: deliveries whose ack wait is over are due again (CON-ACK-010)."""
+class AdvanceTime:
+    """Time has reached ``timestamp``: deliveries whose ack wait is over are due again (CON-ACK-010)."""
 
-    __slots__ = ("stamp",)
+    __slots__ = ("timestamp",)
 
-    def __init__(self, stamp: Nanos) -> None:
-        self.stamp = stamp
+    def __init__(self, timestamp: Nanos) -> None:
+        self.timestamp = timestamp
 
 
 @final
-class GiveUp:
+class ExhaustDeliveries:
     """The message at ``seq`` was delivered ``max_deliver`` times in vain (CON-ACK-012)."""
 
-    __slots__ = ("seq", "stamp")
+    __slots__ = ("seq", "timestamp")
 
-    def __init__(self, seq: Seq, stamp: Nanos) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos) -> None:
         self.seq = seq
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
-class PutBack:
+class Requeue:
     """The message at ``seq`` is due, and no waiting request may have it: others go before it (CON-DLV-010)."""
 
-    __slots__ = ("seq", "stamp")
+    __slots__ = ("seq", "timestamp")
 
-    def __init__(self, seq: Seq, stamp: Nanos) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos) -> None:
         self.seq = seq
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
 class Skip:
     """Nothing below ``seq`` is left that the consumer wants under its ``revision`` (CON-POS-014)."""
 
-    __slots__ = ("revision", "seq", "stamp")
+    __slots__ = ("revision", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, stamp: Nanos, revision: int) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos, revision: int) -> None:
         self.seq = seq
-        self.stamp = stamp
+        self.timestamp = timestamp
         self.revision = revision
 
 
@@ -133,11 +133,11 @@ class Reset:
     0 means behind the ack floor.
     """
 
-    __slots__ = ("seq", "stamp")
+    __slots__ = ("seq", "timestamp")
 
-    def __init__(self, seq: Seq, stamp: Nanos) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos) -> None:
         self.seq = seq
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
@@ -154,12 +154,12 @@ ConsumerEntry: TypeAlias = (
     Deliver
     | Acknowledge
     | AcknowledgeEach
-    | Refuse
-    | Extend
+    | Nak
+    | InProgress
     | Terminate
-    | PassTime
-    | GiveUp
-    | PutBack
+    | AdvanceTime
+    | ExhaustDeliveries
+    | Requeue
     | Skip
     | Reset
     | Reconfigure
@@ -178,10 +178,15 @@ _RESET: Final = 10
 _ACKNOWLEDGE_EACH: Final = 11
 _PUT_BACK: Final = 12
 
-_Brief: TypeAlias = Extend | GiveUp | PutBack | Reset
+_Brief: TypeAlias = InProgress | ExhaustDeliveries | Requeue | Reset
 """The entries that say no more than which message, and when."""
 
-_BRIEF: Final[dict[int, type[_Brief]]] = {_EXTEND: Extend, _GIVE_UP: GiveUp, _PUT_BACK: PutBack, _RESET: Reset}
+_BRIEF: Final[dict[int, type[_Brief]]] = {
+    _EXTEND: InProgress,
+    _GIVE_UP: ExhaustDeliveries,
+    _PUT_BACK: Requeue,
+    _RESET: Reset,
+}
 _KIND_OF_BRIEF: Final[dict[type[_Brief], int]] = {entry: kind for kind, entry in _BRIEF.items()}
 
 
@@ -191,27 +196,27 @@ def write_consumer_entry(writer: Writer, entry: ConsumerEntry) -> None:
         case Deliver():
             writer.u64(_DELIVER)
             writer.u64s(entry.seqs)
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
             writer.u64(entry.revision)
         case Acknowledge():
-            _write(writer, _ACKNOWLEDGE, entry.seq, entry.stamp)
+            _write(writer, _ACKNOWLEDGE, entry.seq, entry.timestamp)
             writer.u64(entry.consumer_seq)
         case AcknowledgeEach():
             writer.u64(_ACKNOWLEDGE_EACH)
             writer.u64s(entry.seqs)
-            writer.i64(entry.stamp)
-        case Refuse():
-            _write(writer, _REFUSE, entry.seq, entry.stamp)
+            writer.i64(entry.timestamp)
+        case Nak():
+            _write(writer, _REFUSE, entry.seq, entry.timestamp)
             writer.i64(entry.delay)
-        case Extend() | GiveUp() | PutBack() | Reset():
-            _write(writer, _KIND_OF_BRIEF[type(entry)], entry.seq, entry.stamp)
+        case InProgress() | ExhaustDeliveries() | Requeue() | Reset():
+            _write(writer, _KIND_OF_BRIEF[type(entry)], entry.seq, entry.timestamp)
         case Terminate():
-            _write(writer, _TERMINATE, entry.seq, entry.stamp)
+            _write(writer, _TERMINATE, entry.seq, entry.timestamp)
             writer.u64(entry.consumer_seq)
-        case PassTime():
-            _write(writer, _PASS_TIME, 0, entry.stamp)
+        case AdvanceTime():
+            _write(writer, _PASS_TIME, 0, entry.timestamp)
         case Skip():
-            _write(writer, _SKIP, entry.seq, entry.stamp)
+            _write(writer, _SKIP, entry.seq, entry.timestamp)
             writer.u64(entry.revision)
         case Reconfigure():
             writer.u64(_RECONFIGURE)
@@ -220,10 +225,10 @@ def write_consumer_entry(writer: Writer, entry: ConsumerEntry) -> None:
             assert_never(entry)
 
 
-def _write(writer: Writer, kind: int, seq: Seq, stamp: Nanos) -> None:
+def _write(writer: Writer, kind: int, seq: Seq, timestamp: Nanos) -> None:
     writer.u64(kind)
     writer.u64(seq)
-    writer.i64(stamp)
+    writer.i64(timestamp)
 
 
 def read_consumer_entry(reader: Reader) -> ConsumerEntry:
@@ -235,17 +240,17 @@ def read_consumer_entry(reader: Reader) -> ConsumerEntry:
         return AcknowledgeEach(reader.u64s(), reader.i64())
     if kind == _RECONFIGURE:
         return Reconfigure(reader.blob())
-    seq, stamp = reader.u64(), reader.i64()
+    seq, timestamp = reader.u64(), reader.i64()
     if kind in _BRIEF:
-        return _BRIEF[kind](seq, stamp)
+        return _BRIEF[kind](seq, timestamp)
     if kind == _ACKNOWLEDGE:
-        return Acknowledge(seq, reader.u64(), stamp)
+        return Acknowledge(seq, reader.u64(), timestamp)
     if kind == _REFUSE:
-        return Refuse(seq, reader.i64(), stamp)
+        return Nak(seq, reader.i64(), timestamp)
     if kind == _TERMINATE:
-        return Terminate(seq, reader.u64(), stamp)
+        return Terminate(seq, reader.u64(), timestamp)
     if kind == _PASS_TIME:
-        return PassTime(stamp)
+        return AdvanceTime(timestamp)
     if kind == _SKIP:
-        return Skip(seq, stamp, reader.u64())
+        return Skip(seq, timestamp, reader.u64())
     raise CorruptData(f"unknown kind of consumer entry: {kind}")

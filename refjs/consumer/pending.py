@@ -25,7 +25,7 @@ _CHECKED_EVERY: Final = 256
 class Pending:
     """One unsettled message: its first delivery's ``consumer_seq`` and when its ack wait is over."""
 
-    __slots__ = ("consumer_seq", "deadline", "is_settled", "is_timed", "seq")
+    __slots__ = ("consumer_seq", "deadline", "is_removed", "is_timed", "seq")
 
     def __init__(self, seq: Seq, consumer_seq: Seq, deadline: Nanos) -> None:
         self.seq = seq
@@ -33,7 +33,7 @@ class Pending:
         self.deadline = deadline
         self.is_timed = False
         """Whether its deadline is out of the order of the others."""
-        self.is_settled = False
+        self.is_removed = False
 
 
 @final
@@ -84,7 +84,7 @@ class PendingSet:
         if self._unchecked == _CHECKED_EVERY:
             self._unchecked = 0
             if len(row) > 2 * len(self._pending):
-                self._tidy()
+                self._compact()
 
     def restart(self, seq: Seq, deadline: Nanos) -> None:
         """Give the message at ``seq`` a new deadline and take it out of the queue of those due."""
@@ -97,15 +97,15 @@ class PendingSet:
         pending.deadline = _writable(deadline)
         self._time(pending)
         if len(self._timers) > 2 * len(self._pending) + _CHECKED_EVERY:
-            self._tidy()
+            self._compact()
 
     def _time(self, pending: Pending) -> None:
         pending.is_timed = True
         heappush(self._timers, (pending.deadline, pending.seq))
 
-    def _tidy(self) -> None:
+    def _compact(self) -> None:
         """Give up what is kept of settled messages and of deadlines that do not hold any more."""
-        self._row = [pending for pending in self._row if not pending.is_settled]
+        self._row = [pending for pending in self._row if not pending.is_removed]
         self._lowest_at = self._next_at = 0
         self._timers = sorted({timer: None for timer in self._timers if self._armed(timer)})
 
@@ -119,12 +119,12 @@ class PendingSet:
         if seq in self._due:
             self._due.move_to_end(seq)
 
-    def settle(self, seq: Seq) -> Pending | None:
+    def remove(self, seq: Seq) -> Pending | None:
         """Forget the message at ``seq``; return what was known of it, if it was there."""
         pending = self._pending.get(seq)
         if pending is not None:
             del self._pending[seq]
-            pending.is_settled = True
+            pending.is_removed = True
             if self._due:
                 self._due.pop(seq, None)
         return pending
@@ -165,7 +165,7 @@ class PendingSet:
         row, at = self._row, self._next_at
         while at < len(row):
             pending = row[at]
-            if not pending.is_settled and not pending.is_timed and not (self._due and pending.seq in self._due):
+            if not pending.is_removed and not pending.is_timed and not (self._due and pending.seq in self._due):
                 self._next_at = at
                 return pending
             at += 1
@@ -191,7 +191,7 @@ class PendingSet:
         row, at = self._row, self._lowest_at
         while at < len(row):
             pending = row[at]
-            if not pending.is_settled:
+            if not pending.is_removed:
                 self._lowest_at = at
                 return pending
             at += 1
@@ -204,19 +204,19 @@ class PendingSet:
         for pending in islice(self._row, self._lowest_at, None):
             if pending.seq > seq:
                 break
-            if not pending.is_settled:
+            if not pending.is_removed:
                 found.append(pending.seq)
         return found
 
     def check_invariants(self) -> None:
         """Assert every invariant."""
-        unsettled = [pending for pending in self._row if not pending.is_settled]
+        unsettled = [pending for pending in self._row if not pending.is_removed]
         assert [pending.seq for pending in unsettled] == sorted(self._pending)
         assert all(self._pending[pending.seq] is pending for pending in unsettled)
         waiting = [pending for pending in unsettled if not pending.is_timed and pending.seq not in self._due]
         assert [pending.deadline for pending in waiting] == sorted(pending.deadline for pending in waiting)
         passed = self._row[: self._next_at]
-        assert all(pending.is_settled or pending.is_timed or pending.seq in self._due for pending in passed)
+        assert all(pending.is_removed or pending.is_timed or pending.seq in self._due for pending in passed)
         timed = [pending for pending in unsettled if pending.is_timed and pending.seq not in self._due]
         assert all((pending.deadline, pending.seq) in self._timers for pending in timed)
         assert all(seq in self._pending for seq in self._due)

@@ -10,7 +10,7 @@ from abc import abstractmethod
 from collections import deque
 from typing import Final, final
 
-from refjs.consumer.request_queue import PullRequest, RequestOrder, Wish
+from refjs.consumer.request_queue import PriorityOptions, PullRequest, RequestOrder
 
 LAST_PRIORITY: Final = 10
 """That of requests that say nothing of themselves: behind all that a client can ask for."""
@@ -65,7 +65,7 @@ class Line:
         """Return all that wait."""
         return [(turn + self._later, request) for turn, request in self._line if request.waiting]
 
-    def tidy(self) -> None:
+    def compact(self) -> None:
         """Give up the places of those that left."""
         self._line, self._later = deque(self.items()), 0
 
@@ -130,12 +130,12 @@ class _Lines(RequestOrder):
         items = [item for line in self._all_lines() for item in line.items()]
         return [request for _, request in sorted(items, key=_by_turn)]
 
-    def places(self) -> int:
+    def slots(self) -> int:
         return sum([len(line) for line in self._all_lines()])
 
-    def tidy(self) -> None:
+    def compact(self) -> None:
         for line in self._all_lines():
-            line.tidy()
+            line.compact()
 
 
 @final
@@ -151,8 +151,8 @@ class Overflow(_Lines):
         self.ack_pending = 0
 
     def _line_of(self, request: PullRequest) -> Line:
-        wish = request.wish
-        return self._lines.setdefault((wish.min_pending, wish.min_ack_pending), Line())
+        priority_options = request.priority_options
+        return self._lines.setdefault((priority_options.min_pending, priority_options.min_ack_pending), Line())
 
     def _all_lines(self) -> list[Line]:
         return list(self._lines.values())
@@ -160,11 +160,11 @@ class Overflow(_Lines):
     def head(self) -> PullRequest | None:
         found: tuple[int, PullRequest] | None = None
         self._next = None
-        for wish, line in list(self._lines.items()):
+        for priority_options, line in list(self._lines.items()):
             head = line.head()
             if head is None:
-                del self._lines[wish]
-            elif self._admits(*wish) and (found is None or head[0] < found[0]):
+                del self._lines[priority_options]
+            elif self._admits(*priority_options) and (found is None or head[0] < found[0]):
                 found, self._next = head, line
         return None if found is None else found[1]
 
@@ -198,11 +198,11 @@ class Prioritized(_Lines):
             if request.ranked:
                 self.add(request)
                 continue
-            highest = max(highest, request.wish.priority)
+            highest = max(highest, request.priority_options.priority)
             self._lines[highest].add(self._turn, request)
 
     def _line_of(self, request: PullRequest) -> Line:
-        return self._lines[request.wish.priority]
+        return self._lines[request.priority_options.priority]
 
     def _all_lines(self) -> list[Line]:
         return self._lines
@@ -242,11 +242,11 @@ class Pinned(_Lines):
         self._former = Line()
         self.pin = pin
         """The name of the pinned client."""
-        self.strangers: list[PullRequest] = []
+        self.unpinned_requests: list[PullRequest] = []
         """Those that were met, and are to be sent away."""
 
     def _line_of(self, request: PullRequest) -> Line:
-        name = request.wish.pin
+        name = request.priority_options.pin
         if not name:
             return self._nameless
         return self._named if name == self.pin else self._former
@@ -256,10 +256,10 @@ class Pinned(_Lines):
 
     def head(self) -> PullRequest | None:
         found = (self._named if self.pin else self._nameless).head()
-        stranger = self._former.head()
-        while stranger is not None and (found is None or stranger[0] < found[0]):
-            self.strangers.append(self._former.take()[1])
-            stranger = self._former.head()
+        unknown = self._former.head()
+        while unknown is not None and (found is None or unknown[0] < found[0]):
+            self.unpinned_requests.append(self._former.take()[1])
+            unknown = self._former.head()
         return None if found is None else found[1]
 
     def choose(self, pin: str) -> None:
@@ -269,7 +269,7 @@ class Pinned(_Lines):
         assert not self.pin, "no client is pinned"
         self.pin = pin
         _, request = self._nameless.take()
-        request.wish = Wish(request.wish.group, pin=pin)
+        request.priority_options = PriorityOptions(request.priority_options.group, pin=pin)
         self._named.add_first(head[0], request)
 
     def release(self) -> None:

@@ -18,7 +18,7 @@ _LEFT_MAX: Final = 64
 
 
 @final
-class Wish:
+class PriorityOptions:
     """What a request of a priority group says of itself (CON-PRI): 0 and "" say nothing."""
 
     __slots__ = ("group", "min_ack_pending", "min_pending", "pin", "priority")
@@ -33,7 +33,7 @@ class Wish:
         self.pin = pin
 
 
-NO_WISH: Final = Wish()
+NO_PRIORITY_OPTIONS: Final = PriorityOptions()
 
 UNBOUNDED: Final = -(1 << 62)
 """The bytes that are left of a request that named no ``max_bytes``."""
@@ -51,11 +51,11 @@ class PullRequest:
         "heartbeat",
         "next_heartbeat",
         "no_wait",
+        "priority_options",
         "ranked",
         "reply",
         "waiting",
         "watched",
-        "wish",
     )
 
     def __init__(  # noqa: PLR0913 - the record's fields
@@ -68,7 +68,7 @@ class PullRequest:
         bytes_left: int,
         heartbeat: Nanos,
         now: Nanos,
-        wish: Wish = NO_WISH,
+        priority_options: PriorityOptions = NO_PRIORITY_OPTIONS,
         ranked: bool = False,
     ) -> None:
         self.reply = reply
@@ -82,7 +82,7 @@ class PullRequest:
         self.waiting = False
         self.watched: Nanos = 0
         """Its deadline in the heap of those that wait."""
-        self.wish = wish
+        self.priority_options = priority_options
         self.ranked = ranked
         """Whether it asked while priorities counted, and the order has not changed since."""
 
@@ -126,11 +126,11 @@ class RequestOrder(ABC):
         """Return every waiting request, in order of their turns."""
 
     @abstractmethod
-    def places(self) -> int:
+    def slots(self) -> int:
         """Return how many places there are, those that left included."""
 
     @abstractmethod
-    def tidy(self) -> None:
+    def compact(self) -> None:
         """Give up the places of those that left."""
 
 
@@ -168,10 +168,10 @@ class RoundRobin(RequestOrder):
     def all(self) -> list[PullRequest]:
         return [request for request in self._queue if request.waiting]
 
-    def places(self) -> int:
+    def slots(self) -> int:
         return len(self._queue)
 
-    def tidy(self) -> None:
+    def compact(self) -> None:
         self._queue = deque(self.all())
 
 
@@ -189,7 +189,7 @@ class WaitQueue:
         self._deadlines: list[tuple[Nanos, int, PullRequest]] = []
         self._entries = 0
         self._with_heartbeat: dict[Subject, list[PullRequest]] = {}
-        self._impatient = 0
+        self._no_wait = 0
         self.wanted = 0
         """How many messages all that wait still ask for."""
 
@@ -212,18 +212,18 @@ class WaitQueue:
     def _enter(self, request: PullRequest) -> None:
         request.waiting = True
         self._count += 1
-        self._impatient += request.no_wait
+        self._no_wait += request.no_wait
         self.wanted += max(request.batch, 0)
         if request.heartbeat:
             self._with_heartbeat.setdefault(request.reply, []).append(request)
         self._watch(request)
-        if self._turns.places() + len(self._deadlines) > 3 * self._count + _LEFT_MAX:
-            self._tidy()
+        if self._turns.slots() + len(self._deadlines) > 3 * self._count + _LEFT_MAX:
+            self._compact()
 
     def _leave(self, request: PullRequest) -> None:
         request.waiting = False
         self._count -= 1
-        self._impatient -= request.no_wait
+        self._no_wait -= request.no_wait
         self.wanted -= max(request.batch, 0)
         if request.heartbeat:
             listening = self._with_heartbeat[request.reply]
@@ -239,9 +239,9 @@ class WaitQueue:
             self._entries += 1
             heappush(self._deadlines, (deadline, self._entries, request))
 
-    def _tidy(self) -> None:
+    def _compact(self) -> None:
         """Give up the places of those that left."""
-        self._turns.tidy()
+        self._turns.compact()
         self._deadlines = [entry for entry in self._deadlines if entry[2].waiting and entry[2].watched == entry[0]]
         heapify(self._deadlines)
 
@@ -291,16 +291,16 @@ class WaitQueue:
         """Return every waiting request, in order of service."""
         return self._turns.all()
 
-    def impatient(self) -> list[PullRequest]:
+    def no_wait(self) -> list[PullRequest]:
         """Return the requests that do not wait for messages, in order of service."""
-        return [request for request in self.all() if request.no_wait] if self._impatient else []
+        return [request for request in self.all() if request.no_wait] if self._no_wait else []
 
     def clear(self) -> list[PullRequest]:
         """Remove and return every waiting request."""
         requests = self.all()
         for request in requests:
             self._leave(request)
-        self._turns.tidy()
+        self._turns.compact()
         return requests
 
     def heard(self, reply: Subject, now: Nanos) -> None:

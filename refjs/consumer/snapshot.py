@@ -15,12 +15,12 @@ def write_consumer(writer: Writer, consumer: Consumer, num_pending: int | None =
     writer.text(consumer.name)
     writer.blob(encode_config(consumer.config))
     writer.i64(consumer.created)
-    writer.i64(consumer.stamp)
+    writer.i64(consumer.timestamp)
     writer.u64(consumer.revision)
     writer.u64(consumer.next_seq)
     writer.u64s(list(consumer.first))
-    _write_place(writer, consumer.delivered)
-    _write_place(writer, consumer.ack_floor)
+    _write_position(writer, consumer.delivered)
+    _write_position(writer, consumer.ack_floor)
     writer.u64(consumer.num_pending if num_pending is None else num_pending)
     writer.u64(len(consumer.pending))
     for seq, pending in consumer.pending.items():
@@ -39,13 +39,13 @@ def read_consumer(reader: Reader) -> Consumer:
     """Return the consumer that ``write_consumer`` wrote."""
     name = reader.text()
     config = decode_consumer_config(reader.blob())
-    created, stamp, revision, next_seq = reader.i64(), reader.i64(), reader.u64(), reader.u64()
+    created, timestamp, revision, next_seq = reader.i64(), reader.i64(), reader.u64(), reader.u64()
     consumer = Consumer(name, config, created, Start(next_seq, 0, []))
-    consumer.stamp = stamp
+    consumer.timestamp = timestamp
     consumer.revision = revision
     consumer.first = OrderedDict.fromkeys(reader.u64s())
-    consumer.delivered = _read_place(reader)
-    consumer.ack_floor = _read_place(reader)
+    consumer.delivered = _read_position(reader)
+    consumer.ack_floor = _read_position(reader)
     consumer.num_pending = reader.u64()
     for _ in range(reader.count()):
         consumer.pending.add(reader.u64(), reader.u64(), reader.i64())
@@ -65,11 +65,11 @@ def fork(consumer: Consumer) -> Consumer:
     return read_consumer(Reader(writer.done()))
 
 
-def _write_place(writer: Writer, place: SequenceInfo) -> None:
-    writer.u64(place.consumer_seq)
-    writer.u64(place.stream_seq)
-    writer.i64(place.last_active)
+def _write_position(writer: Writer, position: SequenceInfo) -> None:
+    writer.u64(position.consumer_seq)
+    writer.u64(position.stream_seq)
+    writer.i64(position.last_active)
 
 
-def _read_place(reader: Reader) -> SequenceInfo:
+def _read_position(reader: Reader) -> SequenceInfo:
     return SequenceInfo(reader.u64(), reader.u64(), reader.i64())

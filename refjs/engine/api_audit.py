@@ -51,7 +51,7 @@ class ApiAudit:
         speaker = self._router.speaker
         return "" if speaker is None else client_json(speaker, self._options.server_name)
 
-    def let_go(self, account: Account, reply: Subject) -> None:
+    def forget(self, account: Account, reply: Subject) -> None:
         """Forget a request whose answer is not told."""
         if self._open:
             self._open.pop((account.name, reply), None)

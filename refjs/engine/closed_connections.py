@@ -102,6 +102,7 @@ class ClosedConnection:
         "account_tag",
         "active",
         "certificates",
+        "has_account",
         "host",
         "id",
         "in_bytes",
@@ -116,7 +117,6 @@ class ClosedConnection:
         "num_subs",
         "out_bytes",
         "out_msgs",
-        "placed",
         "port",
         "reason",
         "rtt",
@@ -163,7 +163,7 @@ class ClosedConnection:
             self.certificates,
         ) = given.texts()
         self.tags = given.texts()
-        self.placed = given.flag()
+        self.has_account = given.flag()
         """Whether an account was chosen for it."""
         self.lines = given.blob()
         """The first of its ``num_subs`` subscriptions, a line each."""

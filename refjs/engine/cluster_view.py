@@ -2,7 +2,7 @@
 
 What is asked here is answered from what this server knows at the moment, or later, by a call.  A ``SingleServer`` is
 asked the same as a cluster, so that the services do not have to know which of the two they belong to.  The few that do
-ask whether this server ``is_alone`` say why.
+ask whether this server ``is_standalone`` say why.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
     from refjs.replica.metadata_entries import AssignStream
     from refjs.types.records import GroupInfo, PeerInfo
 
-Told: TypeAlias = Callable[[dict[str, bytes]], None]
+ReplyCallback: TypeAlias = Callable[[dict[str, bytes]], None]
 """Called with what is known, by stream; what is missing was not told in time."""
 
 
 class ClusterView(ABC):
     """What a cluster tells of itself, and does on request."""
 
-    is_alone: bool = False
+    is_standalone: bool = False
     """Whether there is no cluster."""
 
     @abstractmethod
@@ -63,7 +63,7 @@ class ClusterView(ABC):
         """Tell whether the metadata had no leader for so long that clients should know (CLU-MET-003, CLU-MET-005)."""
 
     @abstractmethod
-    def ask(self, account: str, about: str, streams: list[str], told: Told) -> None:
+    def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback) -> None:
         """Ask the leaders of ``streams`` for what only they know; what there is, is told within a few seconds."""
 
     @abstractmethod
@@ -115,7 +115,7 @@ class SingleServer(ClusterView):
     """
 
     def __init__(self) -> None:
-        self.is_alone = True
+        self.is_standalone = True
 
     def groups(self) -> list[GroupView]:
         return []
@@ -141,8 +141,8 @@ class SingleServer(ClusterView):
     def without_leader(self) -> bool:
         return True
 
-    def ask(self, account: str, about: str, streams: list[str], told: Told) -> None:
-        told({})
+    def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback) -> None:
+        callback({})
 
     def hand_over(self, group: str, wish: Placement) -> ApiError:
         return table.CLUSTER_REQUIRED

@@ -19,7 +19,7 @@ from refjs.engine.logs import Logs
 from refjs.engine.options import BrokerOptions
 from refjs.engine.router import Router
 from refjs.engine.secrets import Secrets
-from refjs.engine.timers import Alarm, Timers
+from refjs.engine.timers import Timer, Timers
 from refjs.lazy_dataclass import dataclass
 from refjs.storage.disk import DiskError
 from refjs.subject.grammar import has_wildcards, matches
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from refjs.stream.incremental_state import Discarded
     from refjs.stream.store import SubjectChain
 
-_SELDOM: Final[Nanos] = 10 * SECOND
+_LOG_INTERVAL: Final[Nanos] = 10 * SECOND
 _FREED_PER_TURN: Final = 2048
 """How many messages of a purged stream are freed before others have their turns."""
 
@@ -98,9 +98,9 @@ class Engine:
         self.timers = Timers()
         self.lines: list[LogLine] = []
         """What the operator is told at the end of the turn."""
-        self.farewells: list[Callable[[ConnId], None]] = []
+        self.shutdown_hooks: list[Callable[[ConnId], None]] = []
         """Called when a client is gone."""
-        self._told: dict[str, Nanos] = {}
+        self._last_logged: dict[str, Nanos] = {}
         """When what is told seldom was last told."""
         self.checks: list[CheckPassword] = []
         """The passwords that are to be checked."""
@@ -112,13 +112,13 @@ class Engine:
         """What is to work at the end of the turn."""
         self._listeners: dict[Subject, dict[Worker, None]] = {}
         self._discarded: list[Discarded[SubjectChain]] = []
-        self._freeing = Alarm(self._free)
+        self._freeing = Timer(self._free)
 
     def time(self) -> Nanos:
         """Return the time of the turn."""
         return self.now
 
-    def tell(self, level: Level, text: str) -> None:
+    def log(self, level: Level, text: str) -> None:
         """Tell the operator something."""
         self.lines.append(LogLine(level, text))
 
@@ -127,16 +127,16 @@ class Engine:
         lines, self.lines = self.lines, []
         return lines
 
-    def tell_seldom(self, level: Level, text: str, about: str = "") -> None:
+    def log_rate_limited(self, level: Level, text: str, about: str = "") -> None:
         """Tell the operator what may be so again and again, but of one matter only every ten seconds."""
-        last = self._told.get(about or text)
-        if last is None or self.now - last >= _SELDOM:
-            self._told[about or text] = self.now
-            self.tell(level, text)
+        last = self._last_logged.get(about or text)
+        if last is None or self.now - last >= _LOG_INTERVAL:
+            self._last_logged[about or text] = self.now
+            self.log(level, text)
 
-    def complain(self, connection: Connection, text: str) -> None:
+    def log_client_error(self, connection: Connection, text: str) -> None:
         """Tell the operator what a client did wrong."""
-        self.tell(Level.ERROR, f"{connection.label} - {text}")
+        self.log(Level.ERROR, f"{connection.label} - {text}")
 
     def wake(self, worker: Worker) -> None:
         """Let ``worker`` work at the end of this turn."""

@@ -56,10 +56,10 @@ class Logs(ABC):
         """Tell whether others have what the disk has lost of a stream; then they bring it back, and lead meanwhile."""
         return False
 
-    def announce_unborn(self, assignment: AssignStream) -> None:  # noqa: B027 - only a lone server restores streams
+    def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only a lone server restores streams
         """Note that a log is filled whose stream is not assigned yet."""
 
-    def clear_unborn(self, known: set[str]) -> None:  # noqa: B027 - as above
+    def clear_unassigned(self, known: set[str]) -> None:  # noqa: B027 - as above
         """Remove what is left of logs that were announced so and whose groups are not ``known``: the server ended."""
 
     def has_kept(self, assignment: AssignStream) -> bool:
@@ -83,7 +83,7 @@ class Logs(ABC):
         """
 
     @abstractmethod
-    def placed(self, assignment: AssignStream, delta: int) -> None:
+    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
         """Note that a stream was assigned to its servers (+1) or removed from them (-1)."""
 
     @abstractmethod
@@ -125,7 +125,7 @@ def fault_of(error: Exception) -> str:
     return "it needs another key or a later version" if isinstance(error, WrongKey) else "its log is damaged"
 
 
-_UNBORN: Final = "unborn/"
+_UNASSIGNED: Final = "unborn/"
 """Where it is noted which logs have no stream yet."""
 
 
@@ -151,7 +151,7 @@ class LocalLogs(Logs):
         self._rolled: list[StreamLog] = []
         self._cleaning: list[tuple[StreamLog, list[int]]] = []
         """Whose files a sync is under way for, and which of them can go after it."""
-        self._unborn: dict[str, str] = {}
+        self._unassigned: dict[str, str] = {}
         self._known: set[str] = set()
         """The groups of the streams that were there at the start."""
         self._encrypted: Container[str] | None = None
@@ -171,8 +171,8 @@ class LocalLogs(Logs):
         elif not log.last_index and self._disk.list("streams/"):
             text = "JetStream log meta.log is gone: nobody knows the streams whose files are in streams/"
             self._lines.append(LogLine(Level.ERROR, f"{text}; they are left as they are"))
-        if log.mended:
-            self._lines.append(LogLine(Level.WARN, f"JetStream log {log.mended}"))
+        if log.repaired:
+            self._lines.append(LogLine(Level.WARN, f"JetStream log {log.repaired}"))
         if self._disk.list("_meta_/"):
             text = "JetStream streams that were kept here as a member of a cluster are not served without it"
             self._lines.append(LogLine(Level.WARN, text))
@@ -188,18 +188,18 @@ class LocalLogs(Logs):
         from refjs.storage.log import ClosedLog, LocalLog
 
         if config.storage is StorageKind.MEMORY:
-            return LocalLog(), Replica(config, assignment.stamp, profile)
+            return LocalLog(), Replica(config, assignment.timestamp, profile)
         try:
             log = StreamFiles(self._disk, self._keys, assignment).open(config, profile, self._encrypted_groups)
         except (NotAllowed, Unreadable, WrongKey, LostBodyError, CorruptData) as error:
             self._lines.append(LogLine(Level.ERROR, f"JetStream stream {assignment.name!r} is offline: {error}"))
             hidden = isinstance(error, (NotAllowed, Unreadable))
-            return ClosedLog(fault_of(error), hidden=hidden), Replica(config, assignment.stamp, profile)
+            return ClosedLog(fault_of(error), hidden=hidden), Replica(config, assignment.timestamp, profile)
         self._lines += log.lines
         log.touched = self._touched
         log.go_on()
         self._streams[assignment.group] = log
-        if log.is_new and assignment.group in self._known and assignment.group not in self._unborn:
+        if log.is_new and assignment.group in self._known and assignment.group not in self._unassigned:
             self._emptied[assignment.group] = assignment.label
         return log, log.replica
 
@@ -211,12 +211,12 @@ class LocalLogs(Logs):
             self._encrypted = encrypted_groups(self._disk)
         return self._encrypted
 
-    def announce_unborn(self, assignment: AssignStream) -> None:
-        self._unborn[assignment.group] = _note_of(assignment.group)
-        self._disk.replace(self._unborn[assignment.group], assignment.group.encode())
+    def mark_unassigned(self, assignment: AssignStream) -> None:
+        self._unassigned[assignment.group] = _note_of(assignment.group)
+        self._disk.replace(self._unassigned[assignment.group], assignment.group.encode())
 
-    def clear_unborn(self, known: set[str]) -> None:
-        for note in self._disk.list(_UNBORN):
+    def clear_unassigned(self, known: set[str]) -> None:
+        for note in self._disk.list(_UNASSIGNED):
             with suppress(Unreadable):
                 group = self._disk.read(note).decode(errors="replace")
                 if group not in known and _note_of(group) == note:  # else it is damaged, and may name all there are
@@ -224,16 +224,16 @@ class LocalLogs(Logs):
                         self._disk.remove(name)
             self._disk.remove(note)
 
-    def _settle(self, group: str) -> None:
-        """Take back what ``announce_unborn`` noted, if it did."""
-        note = self._unborn.pop(group, "")
+    def _clear_unassigned_mark(self, group: str) -> None:
+        """Take back what ``mark_unassigned`` noted, if it did."""
+        note = self._unassigned.pop(group, "")
         if note:
             self._disk.remove(note)
 
     def drop_group(self, assignment: AssignStream) -> None:
         from refjs.replica.stream_files import StreamFiles
 
-        self._settle(assignment.group)
+        self._clear_unassigned_mark(assignment.group)
         self._emptied.pop(assignment.group, None)  # of what was deleted later the metadata tells, too
         log = self._streams.pop(assignment.group, None)
         if log is not None:
@@ -274,8 +274,8 @@ class LocalLogs(Logs):
     ) -> list[str] | ApiError:
         return [self._server_name] if config.num_replicas <= 1 else table.STREAM_REPLICAS_NOT_SUPPORTED
 
-    def placed(self, assignment: AssignStream, delta: int) -> None:
-        self._settle(assignment.group)
+    def count_assignment(self, assignment: AssignStream, delta: int) -> None:
+        self._clear_unassigned_mark(assignment.group)
 
     def follow(self, assignment: AssignStream) -> None:
         """Nothing to do: there is one server."""
@@ -296,4 +296,4 @@ class LocalLogs(Logs):
 
 def _note_of(group: str) -> str:
     """Return the file that holds the name of a group whose stream is not born yet."""
-    return f"{_UNBORN}{group.rpartition('-')[2]}"
+    return f"{_UNASSIGNED}{group.rpartition('-')[2]}"

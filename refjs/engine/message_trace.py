@@ -118,7 +118,7 @@ class MessageTrace:
         members.some_text("queue", _text(queue))
         self._add(3, members)
 
-    def judged(self, stream: str, subject: Subject, outcome: GroupOutcome) -> None:
+    def note_outcome(self, stream: str, subject: Subject, outcome: GroupOutcome) -> None:
         """Note the ``outcome`` of storing the message, where it is known while the message is on its way."""
         from refjs.stream.entries import Refused, Skipped  # noqa: PLC0415 - there once a stream judges
 

@@ -18,7 +18,7 @@ _LINE: Final = b"\r\nNats-Request-Info:"
 class RequestInfo:
     """A requester, as far as the imports on the way share it."""
 
-    __slots__ = ("_connection", "_importer", "_server", "_shared", "_told_server", "account")
+    __slots__ = ("_connection", "_importer", "_includes_server", "_server", "_shared", "account")
 
     def __init__(self, origin: Client | None, importer: str, server: str, *, share: bool) -> None:
         """Begin at the import of ``importer`` on ``server`` (its name); ``origin`` is None where no client asks."""
@@ -28,18 +28,18 @@ class RequestInfo:
         self._importer = ""
         self._server = server
         self._shared = share
-        self._told_server = share
+        self._includes_server = share
 
     def through(self, importer: str, *, share: bool) -> RequestInfo:
         """Return the same behind one more import, that of ``importer``."""
         further = RequestInfo(self._connection, self.account, self._server, share=self._shared)
         further._importer = importer
-        further._told_server = self._told_server or share
+        further._includes_server = self._includes_server or share
         return further
 
-    def tell_server(self) -> None:
+    def include_server(self) -> None:
         """Tell also on which server the request came."""
-        self._told_server = True
+        self._includes_server = True
 
     @property
     def connection(self) -> Connection | None:
@@ -67,7 +67,7 @@ class RequestInfo:
             members.some_text("lang", who.options.lang)
             members.some_text("ver", who.options.version)
         members.some_number("rtt", self.rtt)
-        if self._told_server:
+        if self._includes_server:
             members.text("server", self._server)
         if who is not None:
             members.text("kind", "Client" if client_type(who.kind) else "Leafnode")

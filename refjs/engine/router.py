@@ -197,7 +197,7 @@ class Router:
         route = account.route(message.target)
         if route.spreads:
             received = Distribution(self, account.name, message).run(route)
-            return self.publish_abroad(route, message) or received
+            return self.publish_cross_account(route, message) or received
         if len(route.plain) > 1 and not message.reply and not message.header_size:  # the same for all of them
             message.frame_end = encode.tail(b"", message.body)
         received = False
@@ -206,7 +206,7 @@ class Router:
                 received = True
         return received
 
-    def publish_abroad(self, route: Route, message: Message) -> bool:
+    def publish_cross_account(self, route: Route, message: Message) -> bool:
         """Give a message to all on ``route`` that are in other accounts; return whether anything received it.
 
         A request that another account has sent is for the service alone, and no message of a stream (PRO-ACC-016).
@@ -264,19 +264,19 @@ class Router:
         if len(members) <= 1:
             return members
         chosen = self._rng.below(sum([member.weight for member in members]))
-        for place, member in enumerate(members):
+        for index, member in enumerate(members):
             chosen -= member.weight
             if chosen < 0:
-                return members[place:] + members[:place]
+                return members[index:] + members[:index]
         return members
 
     def _shuffled(self, parts: list[AccountReceivers]) -> list[AccountReceivers]:
         """Return the parts of a group, first the one that has the member to receive: each is as likely."""
         chosen = self._rng.below(sum(receivers.route.size() for receivers in parts))
-        for place, receivers in enumerate(parts):
+        for index, receivers in enumerate(parts):
             chosen -= receivers.route.size()
             if chosen < 0:
-                return [receivers, *parts[:place], *parts[place + 1 :]]
+                return [receivers, *parts[:index], *parts[index + 1 :]]
         return parts
 
     def take_routed(self) -> list[RouteTo]:

@@ -86,13 +86,13 @@ class Member(Protocol):
 class ServerQuota:
     """The bounds of one server; ``members`` are the quotas of the accounts that have JetStream."""
 
-    def __init__(self, bounds: JetStreamBounds, *, places: bool = True) -> None:
-        """Start without members; in a cluster not this server ``places`` streams on itself, and looks for room."""
+    def __init__(self, bounds: JetStreamBounds, *, is_placing: bool = True) -> None:
+        """Start without members; in a cluster not this server ``is_placing`` streams on itself, and looks for room."""
         self.bounds = bounds
-        self._places = places
+        self._is_placing = is_placing
         self._members: list[Member] = []
-        self._room: dict[StorageKind, int] = {}
-        self._unweighed = 0
+        self._free_space: dict[StorageKind, int] = {}
+        self._unmeasured = 0
         """How many bytes may be stored before what is used is weighed against what the machine has."""
         self.is_bounded = True
         """Whether the machine has an end, as far as that was looked at."""
@@ -113,7 +113,7 @@ class ServerQuota:
     def check_reserved(self, member: Member, config: StreamConfig) -> ApiError | None:
         """Return why the bytes that ``config`` asks for are not to be had; without ``max_bytes`` that is one."""
         limit = self._promised_at_most(config.storage)
-        if limit == NO_LIMIT or not self._places:
+        if limit == NO_LIMIT or not self._is_placing:
             return None
         promised = sum(each.reserved(config.storage, config.name if each is member else "") for each in self._members)
         wanted = config.max_bytes if config.max_bytes > 0 else 1
@@ -122,7 +122,7 @@ class ServerQuota:
         in_memory = config.storage is StorageKind.MEMORY
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
 
-    def room(self, kept: list[StreamConfig]) -> dict[StorageKind, int]:
+    def free_space(self, kept: list[StreamConfig]) -> dict[StorageKind, int]:
         """Return what is left for streams beside those ``kept`` here, ``NO_LIMIT`` where nothing bounds it."""
         promised = dict.fromkeys(_KINDS, 0)
         for config in kept:
@@ -139,16 +139,16 @@ class ServerQuota:
         limit = self._limit(storage)
         if limit == NO_LIMIT:
             return self._fills_machine(storage)
-        room = self._room.get(storage, -1)
-        if room < 0:
-            room = min(limit - self._used(storage), limit // _STEPS)
-        self._room[storage] = room - size if room >= 0 else -1
-        return room < 0
+        free_space = self._free_space.get(storage, -1)
+        if free_space < 0:
+            free_space = min(limit - self._used(storage), limit // _STEPS)
+        self._free_space[storage] = free_space - size if free_space >= 0 else -1
+        return free_space < 0
 
     def is_due(self, size: int) -> bool:
         """Tell whether ``is_exhausted`` is to be asked before about ``size`` bytes are added, though not each time."""
-        self._unweighed -= size
-        return self._unweighed < 0
+        self._unmeasured -= size
+        return self._unmeasured < 0
 
     def _fills_machine(self, storage: StorageKind) -> bool:
         """Tell whether more is stored than the machine has for us, and for how long that need not be asked again."""
@@ -156,7 +156,9 @@ class ServerQuota:
         self.is_bounded = bool(left)
         for member in self._members:
             member.refresh()
-        self._unweighed = min([min(self._promised_at_most(kind) // _STEPS, left[kind]) for kind in left], default=_EVER)
+        self._unmeasured = min(
+            [min(self._promised_at_most(kind) // _STEPS, left[kind]) for kind in left], default=_EVER
+        )
         return left.get(storage, 0) < 0
 
     def _bounded(self) -> list[StorageKind]:

@@ -19,21 +19,21 @@ _SHORT: Final = 16
 
 
 @final
-class Alarm:
+class Timer:
     """Something with at most one deadline at a time; ``ring`` is called with the time once it is reached."""
 
-    __slots__ = ("deadline", "dropped", "order", "place", "place_at", "ring")
+    __slots__ = ("deadline", "dropped", "heap_deadline", "heap_order", "on_timeout", "order")
 
-    def __init__(self, ring: Callable[[Nanos], None]) -> None:
-        self.ring = ring
+    def __init__(self, on_timeout: Callable[[Nanos], None]) -> None:
+        self.on_timeout = on_timeout
         self.deadline: Nanos | None = None
         self.dropped = False
         """Whether it never rings again."""
         self.order = 0
         """When the deadline was set, among all that ever were."""
-        self.place = 0
-        """The number of its place in the heap, which is at ``place_at``; 0 for none."""
-        self.place_at: Nanos = 0
+        self.heap_order = 0
+        """The number of its place in the heap, which is at ``heap_deadline``; 0 for none."""
+        self.heap_deadline: Nanos = 0
 
 
 @final
@@ -41,7 +41,7 @@ class Timers:
     """All alarms of a broker; those due at the same time ring in the order in which they were set."""
 
     def __init__(self) -> None:
-        self._heap: list[tuple[Nanos, int, Alarm]] = []
+        self._heap: list[tuple[Nanos, int, Timer]] = []
         self.quiet_until = FAR
         """Nothing is due before."""
         self._is_sure = True
@@ -52,49 +52,49 @@ class Timers:
         self._longest = _SHORT
         """How long the heap may grow before it is swept again."""
 
-    def set(self, alarm: Alarm, deadline: Nanos | None) -> None:
-        """Give ``alarm`` the deadline ``deadline``, or none; one that was dropped stays so."""
-        if deadline == alarm.deadline or alarm.dropped:
+    def set(self, timer: Timer, deadline: Nanos | None) -> None:
+        """Give ``timer`` the deadline ``deadline``, or none; one that was dropped stays so."""
+        if deadline == timer.deadline or timer.dropped:
             return
-        alarm.deadline = deadline
-        self._doubt(alarm)
+        timer.deadline = deadline
+        self._doubt(timer)
         if deadline is None:
             return
         self._count += 1
-        alarm.order = self._count
-        if not alarm.place or deadline < alarm.place_at:
-            self._place(alarm, deadline)
+        timer.order = self._count
+        if not timer.heap_order or deadline < timer.heap_deadline:
+            self._push(timer, deadline)
 
-    def drop(self, alarm: Alarm) -> None:
+    def drop(self, timer: Timer) -> None:
         """Forget an alarm for good, and whom it would have woken: its deadline may lie far in the future."""
-        self._doubt(alarm)
-        alarm.deadline = None
-        alarm.ring = _wake_nobody
-        alarm.dropped = True
+        self._doubt(timer)
+        timer.deadline = None
+        timer.on_timeout = _wake_nobody
+        timer.dropped = True
         self._dropped += 1
         if self._dropped * 2 > max(len(self._heap), _SHORT):
             self._sweep()
 
     def _sweep(self) -> None:
         """Give up the places of alarms without a deadline: far ones never come first, and hold whom they wake."""
-        for _, _, alarm in self._heap:
-            if alarm.deadline is None:
-                alarm.place = 0
-        self._heap = [entry for entry in self._heap if entry[1] == entry[2].place]
+        for _, _, timer in self._heap:
+            if timer.deadline is None:
+                timer.heap_order = 0
+        self._heap = [entry for entry in self._heap if entry[1] == entry[2].heap_order]
         heapify(self._heap)
         self._dropped, self._longest = 0, max(_SHORT, 2 * len(self._heap))
 
-    def _doubt(self, alarm: Alarm) -> None:
-        """Look anew for what is due next where that may have been ``alarm``."""
-        if alarm.place and alarm.place_at <= self.quiet_until:
+    def _doubt(self, timer: Timer) -> None:
+        """Look anew for what is due next where that may have been ``timer``."""
+        if timer.heap_order and timer.heap_deadline <= self.quiet_until:
             self._is_sure = False
 
-    def _place(self, alarm: Alarm, deadline: Nanos) -> None:
+    def _push(self, timer: Timer, deadline: Nanos) -> None:
         if len(self._heap) >= self._longest:
             self._sweep()
-        alarm.place = alarm.order
-        alarm.place_at = deadline
-        heappush(self._heap, (deadline, alarm.order, alarm))
+        timer.heap_order = timer.order
+        timer.heap_deadline = deadline
+        heappush(self._heap, (deadline, timer.order, timer))
         if deadline < self.quiet_until:
             self.quiet_until, self._is_sure = deadline, True
 
@@ -111,26 +111,26 @@ class Timers:
 
     def _look(self) -> Nanos:
         while self._heap:
-            _deadline, place, alarm = self._heap[0]
-            if alarm.place == place == alarm.order and alarm.deadline is not None:
-                return min(alarm.deadline, FAR)
+            _deadline, position, timer = self._heap[0]
+            if timer.heap_order == position == timer.order and timer.deadline is not None:
+                return min(timer.deadline, FAR)
             heappop(self._heap)
-            if alarm.place == place:
-                alarm.place = 0
-                if alarm.deadline is not None:
-                    self._place(alarm, alarm.deadline)
+            if timer.heap_order == position:
+                timer.heap_order = 0
+                if timer.deadline is not None:
+                    self._push(timer, timer.deadline)
         return FAR
 
-    def ring(self, now: Nanos) -> None:
+    def fire_due(self, now: Nanos) -> None:
         """Ring every alarm due at or before ``now``."""
         while now >= self.quiet_until:
             if self.soonest() > now:
                 return
-            _, _, alarm = heappop(self._heap)
-            alarm.deadline = None
-            alarm.place = 0
+            _, _, timer = heappop(self._heap)
+            timer.deadline = None
+            timer.heap_order = 0
             self._is_sure = False
-            alarm.ring(now)
+            timer.on_timeout(now)
 
 
 def _wake_nobody(_now: Nanos) -> None:

@@ -33,11 +33,11 @@ NOBODY: Final = ServerId("")
 """No server: no vote given, no leader known."""
 NO_PAST: Final = -1
 """What was before a snapshot did not lead to it."""
-REFILLED: Final = U64_MAX - 1
+UNTIL_CAUGHT_UP: Final = U64_MAX - 1
 """The fence of a server that began with nothing, until it holds all that was committed without it."""
 _VERSION: Final = 1
 _CHECKSUM_SIZE: Final = 4
-_BALLOTS_MAX: Final = 4096
+_HARD_STATES_MAX: Final = 4096
 """How many bytes of ballots a file may hold before it begins anew."""
 _FLIPS_MAX: Final = 8
 """In so many bits the copies of a ballot may differ that is damaged in both, and is mended.  Each doubles the work."""
@@ -47,11 +47,11 @@ _RECENT: Final = 1 << 20
 
 @final
 @dataclass(frozen=True, slots=True)
-class Ballot:
+class HardState:
     """The term a server is in and its vote there.
 
-    With ``fence`` not 0 it has no vote until a leader of that term or a later one has healed it, or with ``REFILLED``
-    any leader (see ``following``).
+    With ``fence`` not 0 it has no vote until a leader of that term or a later one has healed it, or with
+    ``UNTIL_CAUGHT_UP`` any leader (see ``following``).
     """
 
     term: int = 0
@@ -59,7 +59,7 @@ class Ballot:
     fence: int = 0
 
 
-_NEWBORN: Final = Ballot(0, ServerId("newborn"))
+_NEW_GROUP: Final = HardState(0, ServerId("newborn"))
 """Stands before the ballots of a server that is as young as its group; there are no votes in term 0."""
 
 
@@ -68,15 +68,15 @@ _NEWBORN: Final = Ballot(0, ServerId("newborn"))
 class Recovered:
     """What the store remembers; ``fresh`` where nothing was ever kept, ``damage`` where something is missing."""
 
-    ballot: Ballot = field(default_factory=Ballot)
+    hard_state: HardState = field(default_factory=HardState)
     snapshot: Snapshot | None = None
     entries: list[Entry] = field(default_factory=list)
     fresh: bool = True
     damage: str = ""
-    ballot_lost: bool = False
-    newborn: bool = False
+    hard_state_lost: bool = False
+    is_new_group: bool = False
     """Whether the log is empty because the server has stored nothing yet since its group began."""
-    mended: str = ""
+    repaired: str = ""
     """What was damaged and is whole again, for the operator."""
 
 
@@ -88,14 +88,14 @@ class Store(ABC):
     """
 
     @abstractmethod
-    def create(self, *, newborn: bool = False) -> None:
+    def create(self, *, is_new_group: bool = False) -> None:
         """Make an empty log and ballot; once both are durable, their absence is damage.
 
-        ``newborn`` says that the group has just begun, which is remembered until there are entries.
+        ``is_new_group`` says that the group has just begun, which is remembered until there are entries.
         """
 
     @abstractmethod
-    def save_ballot(self, ballot: Ballot) -> None:
+    def save_hard_state(self, hard_state: HardState) -> None:
         """Keep the term, the vote and the fence."""
 
     @abstractmethod
@@ -154,10 +154,10 @@ class Store(ABC):
 class NullStore(Store):
     """Keeps nothing: for models, which never start a server again from its disk."""
 
-    def create(self, *, newborn: bool = False) -> None:
+    def create(self, *, is_new_group: bool = False) -> None:
         pass
 
-    def save_ballot(self, ballot: Ballot) -> None:
+    def save_hard_state(self, hard_state: HardState) -> None:
         pass
 
     def append(self, entry: Entry) -> None:
@@ -177,7 +177,7 @@ class NullStore(Store):
 class DiskStore(Store):
     """Keeps everything in the files ``<name>/log``, ``<name>/ballot.a`` and ``<name>/ballot.b``.
 
-    The log may have another ``place``, a file and what seals it; the ballots name servers and nothing else.
+    The log may have another ``position``, a file and what seals it; the ballots name servers and nothing else.
 
     Where the state machine keeps most of its ``state_elsewhere``, the snapshot that the log begins with means nothing
     to others, and the log before it is kept, in ``<name>/past``: for followers that lag, and in case that the disk
@@ -185,75 +185,75 @@ class DiskStore(Store):
     """
 
     def __init__(
-        self, disk: Disk, name: str, place: tuple[str, Cipher | None] | None = None, *, state_elsewhere: bool = False
+        self, disk: Disk, name: str, position: tuple[str, Cipher | None] | None = None, *, state_elsewhere: bool = False
     ) -> None:
         self._disk = disk
-        self._wal = Wal(disk, *(place or (f"{name}/log", None)))
-        self._ballots = (f"{name}/ballot.a", f"{name}/ballot.b")
-        self._ballots_size = _BALLOTS_MAX
+        self._wal = Wal(disk, *(position or (f"{name}/log", None)))
+        self._hard_states = (f"{name}/ballot.a", f"{name}/ballot.b")
+        self._hard_states_size = _HARD_STATES_MAX
         """How long either file is; where they differ, or are not there yet, they begin anew, too."""
-        self._newborn = False
-        """Whether the ballots begin with ``_NEWBORN``."""
+        self._is_new_group = False
+        """Whether the ballots begin with ``_NEW_GROUP``."""
         self._was_damaged = False
         self._past = CompactedLog(disk, f"{name}/past")
         self._state_elsewhere = state_elsewhere
 
     def recover(self) -> Recovered:
         """Return what was kept; called once, first."""
-        recovery = self._past.mend(self._wal, self._wal.recover())
-        found = Recovered(mended=recovery.mended)
+        recovery = self._past.repair(self._wal, self._wal.recover())
+        found = Recovered(repaired=recovery.repaired)
         self._was_damaged = recovery.damage is not None
         if recovery.damage is not None:
             found.damage = str(recovery.damage)
         try:
-            found.snapshot = decode_snapshot(recovery.preface) if recovery.preface else None
+            found.snapshot = decode_snapshot(recovery.checkpoint) if recovery.checkpoint else None
             found.entries = [decode_entry(record) for record in recovery.records]
         except CorruptData as error:
             found.damage = f"{self._wal.name}: {error}"
-        self._recover_ballot(found)
+        self._recover_hard_state(found)
         if not found.fresh and recovery.missing:
             found.damage = f"{self._wal.name}: the file is missing"
         keeps_nothing = not found.entries and found.snapshot is None and not found.damage
-        found.newborn = self._newborn and keeps_nothing and found.ballot.fence == 0
+        found.is_new_group = self._is_new_group and keeps_nothing and found.hard_state.fence == 0
         return found
 
-    def _recover_ballot(self, found: Recovered) -> None:
-        contents = [self._read_ballot(name) for name in self._ballots]
-        lasts = [_last_ballot(data) for data in contents]
-        known = [ballot for ballot, _ in lasts if ballot is not None]
+    def _recover_hard_state(self, found: Recovered) -> None:
+        contents = [self._read_hard_state(name) for name in self._hard_states]
+        lasts = [_last_hard_state(data) for data in contents]
+        known = [hard_state for hard_state, _ in lasts if hard_state is not None]
         whole = max(end for _, end in lasts)
-        if known and (mended := _mended(contents[0][whole:], contents[1][whole:])) is not None:
-            known.append(mended)
-        self._ballots_size = len(contents[0]) if known and contents[0] == contents[1] else _BALLOTS_MAX
+        if known and (repaired := _repaired(contents[0][whole:], contents[1][whole:])) is not None:
+            known.append(repaired)
+        self._hard_states_size = len(contents[0]) if known and contents[0] == contents[1] else _HARD_STATES_MAX
         empty = not found.entries and found.snapshot is None and not found.damage
-        found.ballot = max(known, key=_newest) if known else Ballot()
-        found.ballot_lost = not known and (any(contents) or not empty)
-        found.fresh = empty and not found.ballot_lost and found.ballot == Ballot()
-        self._newborn = any(data.startswith(_encode_ballot(_NEWBORN)) for data in contents)
+        found.hard_state = max(known, key=_newest) if known else HardState()
+        found.hard_state_lost = not known and (any(contents) or not empty)
+        found.fresh = empty and not found.hard_state_lost and found.hard_state == HardState()
+        self._is_new_group = any(data.startswith(_encode_hard_state(_NEW_GROUP)) for data in contents)
 
-    def _read_ballot(self, name: str) -> bytes:
+    def _read_hard_state(self, name: str) -> bytes:
         """Return a copy of the ballot; one that the disk cannot read is as good as a damaged one."""
         try:
             return self._disk.read(name)
         except Unreadable:
             return b"?"
 
-    def create(self, *, newborn: bool = False) -> None:
-        self._newborn = newborn
+    def create(self, *, is_new_group: bool = False) -> None:
+        self._is_new_group = is_new_group
         self._wal.reset(1, b"", [])
-        self.save_ballot(Ballot())
+        self.save_hard_state(HardState())
 
-    def save_ballot(self, ballot: Ballot) -> None:
-        data = _encode_ballot(ballot)
-        outgrown = self._newborn and (self._wal.next_index > 1 or ballot.fence != 0)
-        begins_anew = outgrown or self._ballots_size + len(data) > _BALLOTS_MAX
-        self._newborn = self._newborn and not outgrown
-        if begins_anew and self._newborn:
-            data = _encode_ballot(_NEWBORN) + data
+    def save_hard_state(self, hard_state: HardState) -> None:
+        data = _encode_hard_state(hard_state)
+        outgrown = self._is_new_group and (self._wal.next_index > 1 or hard_state.fence != 0)
+        begins_anew = outgrown or self._hard_states_size + len(data) > _HARD_STATES_MAX
+        self._is_new_group = self._is_new_group and not outgrown
+        if begins_anew and self._is_new_group:
+            data = _encode_hard_state(_NEW_GROUP) + data
         write = self._disk.replace if begins_anew else self._disk.append
-        for name in self._ballots:
+        for name in self._hard_states:
             write(name, data)
-        self._ballots_size = len(data) if begins_anew else self._ballots_size + len(data)
+        self._hard_states_size = len(data) if begins_anew else self._hard_states_size + len(data)
 
     def append(self, entry: Entry) -> None:
         self._wal.gather(entry.index, encode_entry(entry))
@@ -285,7 +285,7 @@ class DiskStore(Store):
         if self._wal.records_size <= 2 * _RECENT:
             return base
         stretch = self._wal.stretch()
-        return stretch.last_before(_RECENT) if stretch.size_behind(base) > 2 * _RECENT else base
+        return stretch.last_before(_RECENT) if stretch.size_after(base) > 2 * _RECENT else base
 
     def kept(self, snapshot: Snapshot) -> Snapshot:
         return Snapshot(snapshot.index, snapshot.term, snapshot.members, b"")
@@ -293,7 +293,7 @@ class DiskStore(Store):
     def whole(self, snapshot: Snapshot) -> Snapshot:
         if self._state_elsewhere:
             raise DiskError(f"{self._wal.name}: the state is elsewhere")
-        whole = decode_snapshot(self._wal.read_preface())
+        whole = decode_snapshot(self._wal.read_checkpoint())
         assert whole.index == snapshot.index, "the log begins with the newest snapshot"
         return whole
 
@@ -307,64 +307,64 @@ class DiskStore(Store):
     def remains(self) -> tuple[Snapshot, list[Entry]] | None:
         if not self._was_damaged:  # then what was put aside is of another time
             return None
-        preface, records = self._wal.remains()
+        checkpoint, records = self._wal.remains()
         try:
-            return decode_remains(preface), [decode_entry(record) for record in records]
+            return decode_remains(checkpoint), [decode_entry(record) for record in records]
         except CorruptData:
             return None
 
 
-def _newest(ballot: Ballot) -> tuple[int, bool, bool, int]:
+def _newest(hard_state: HardState) -> tuple[int, bool, bool, int]:
     """Order two copies of which a crash left one behind: terms and fences rise, and a vote once given stands."""
-    return ballot.term, ballot.vote != NOBODY, ballot.fence == REFILLED, -ballot.fence
+    return hard_state.term, hard_state.vote != NOBODY, hard_state.fence == UNTIL_CAUGHT_UP, -hard_state.fence
 
 
-def _encode_ballot(ballot: Ballot) -> bytes:
+def _encode_hard_state(hard_state: HardState) -> bytes:
     out = Writer()
     out.u64(_VERSION)
-    out.u64(ballot.term)
-    out.text(ballot.vote)
-    out.u64(ballot.fence)
+    out.u64(hard_state.term)
+    out.text(hard_state.vote)
+    out.u64(hard_state.fence)
     body = out.done()
     return crc32(body).to_bytes(_CHECKSUM_SIZE, "big") + body
 
 
-def _last_ballot(data: bytes) -> tuple[Ballot | None, int]:
+def _last_hard_state(data: bytes) -> tuple[HardState | None, int]:
     """Return the last ballot that is whole, and where it ends: one that a crash has torn was never told."""
     last, end, at = None, 0, 0
     while at < len(data):
-        found = _decode_ballot(data[at:])
+        found = _decode_hard_state(data[at:])
         if found is None:
             at += 1  # one that is damaged has others behind it
         else:
             last, size = found
             end = at = at + size
-    return (Ballot() if last == _NEWBORN else last), end
+    return (HardState() if last == _NEW_GROUP else last), end
 
 
-def _mended(one: bytes, other: bytes) -> Ballot | None:
+def _repaired(one: bytes, other: bytes) -> HardState | None:
     """Return the last ballot that two damaged copies make together: where they differ, one of them is right."""
     if len(one) != len(other):
         return None
     first = int.from_bytes(one, "big")
     differing = first ^ int.from_bytes(other, "big")
     taken = differing if differing.bit_count() <= _FLIPS_MAX else 0
-    known: list[Ballot] = []
+    known: list[HardState] = []
     while taken:  # through every subset of those bits
-        ballot, _ = _last_ballot((first ^ taken).to_bytes(len(one), "big"))
-        if ballot is not None:
-            known.append(ballot)
+        hard_state, _ = _last_hard_state((first ^ taken).to_bytes(len(one), "big"))
+        if hard_state is not None:
+            known.append(hard_state)
         taken = (taken - 1) & differing
     return max(known, key=_newest) if known else None
 
 
-def _decode_ballot(data: bytes) -> tuple[Ballot, int] | None:
+def _decode_hard_state(data: bytes) -> tuple[HardState, int] | None:
     """Return the ballot that ``data`` begins with, and its size, or None where it does not check."""
     reader = Reader(data[_CHECKSUM_SIZE:])
     try:
-        version, ballot = reader.u64(), Ballot(reader.u64(), ServerId(reader.text()), reader.u64())
+        version, hard_state = reader.u64(), HardState(reader.u64(), ServerId(reader.text()), reader.u64())
     except CorruptData:
         return None
     size = len(data) - len(reader.rest())
     checks = crc32(data[_CHECKSUM_SIZE:size]).to_bytes(_CHECKSUM_SIZE, "big") == data[:_CHECKSUM_SIZE]
-    return (ballot, size) if checks and version == _VERSION else None
+    return (hard_state, size) if checks and version == _VERSION else None

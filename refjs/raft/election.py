@@ -6,7 +6,7 @@ was committed before.
 
 from __future__ import annotations
 
-from refjs.raft.durable_state import NOBODY, Ballot
+from refjs.raft.durable_state import NOBODY, HardState
 from refjs.raft.leader import lead
 from refjs.raft.messages import RequestVote, TimeoutNow, VoteReply
 from refjs.raft.state import Role, State
@@ -23,13 +23,13 @@ def campaign(state: State) -> None:
         state.role, state.leader = Role.PRE_CANDIDATE, NOBODY
         _ask(state, pre=True, transfer=False)
     else:
-        _stand(state, transfer=False)
+        _become_candidate(state, transfer=False)
 
 
-def _stand(state: State, *, transfer: bool) -> None:
+def _become_candidate(state: State, *, transfer: bool) -> None:
     """Be a candidate in a new term."""
     state.role, state.leader = Role.CANDIDATE, NOBODY
-    state.set_ballot(Ballot(state.term + 1, state.config.me, state.ballot.fence))
+    state.set_hard_state(HardState(state.term + 1, state.config.me, state.hard_state.fence))
     _ask(state, pre=False, transfer=transfer)
 
 
@@ -42,13 +42,13 @@ def _ask(state: State, *, pre: bool, transfer: bool) -> None:
     for peer in state.members.peers:
         if peer != me:
             term = state.term + 1 if pre else state.term
-            state.tell(RequestVote(me, peer, term, memory_log.last_index, memory_log.last_term, pre, transfer))
+            state.send(RequestVote(me, peer, term, memory_log.last_index, memory_log.last_term, pre, transfer))
     count_own_vote(state)
 
 
 def count_own_vote(state: State) -> None:
     """Count a candidate's vote for itself as soon as it is durable."""
-    standing = state.role is Role.CANDIDATE and state.ballot_ticket <= state.outbox.synced
+    standing = state.role is Role.CANDIDATE and state.hard_state_ticket <= state.outbox.synced
     if (standing or state.role is Role.PRE_CANDIDATE) and state.config.me not in state.votes:
         state.votes[state.config.me] = _may_have_forgotten(state)
         _count(state)
@@ -63,16 +63,16 @@ def on_request_vote(state: State, request: RequestVote) -> None:
         state.follow(request.term, NOBODY)
     granted = _grants(state, request)
     if granted and not request.pre:
-        if state.ballot.vote != request.source:
-            state.set_ballot(Ballot(state.term, request.source, state.ballot.fence))
+        if state.hard_state.vote != request.source:
+            state.set_hard_state(HardState(state.term, request.source, state.hard_state.fence))
         state.reset_election()
     term = request.term if granted else state.term
-    state.tell(VoteReply(state.config.me, request.source, term, granted, request.pre, _may_have_forgotten(state)))
+    state.send(VoteReply(state.config.me, request.source, term, granted, request.pre, _may_have_forgotten(state)))
 
 
 def _may_have_forgotten(state: State) -> bool:
     """Tell whether this server's log is empty, and not known to have always been so."""
-    return state.memory_log.last_index == 0 and not state.newborn
+    return state.memory_log.last_index == 0 and not state.is_new_group
 
 
 def _hears_its_leader(state: State) -> bool:
@@ -85,18 +85,18 @@ def _grants(state: State, request: RequestVote) -> bool:
     rules = state.config.rules
     if request.term < state.term or not _has_vote(state):
         return False
-    free = request.pre or state.ballot.vote in (NOBODY, request.source) or rules.double_vote
+    free = request.pre or state.hard_state.vote in (NOBODY, request.source) or rules.double_vote
     return free and (rules.blind_vote or _at_least_as_good(state, request))
 
 
 def _has_vote(state: State) -> bool:
     """Tell whether this server has kept what it promised, or at least knows what that was (see ``following``)."""
-    return not state.fenced or state.refill > (0, 0)
+    return not state.fenced or state.catch_up_target > (0, 0)
 
 
 def _at_least_as_good(state: State, request: RequestVote) -> bool:
     """Tell whether the candidate's log is at least as good as ours is, or was: a later last term, or as long in it."""
-    return (request.last_term, request.last_index) >= max(state.memory_log.end, state.refill)
+    return (request.last_term, request.last_index) >= max(state.memory_log.end, state.catch_up_target)
 
 
 def on_vote_reply(state: State, reply: VoteReply) -> None:
@@ -122,7 +122,7 @@ def _count(state: State) -> None:
     if full < state.members.quorum and (awaited or len(votes) < state.members.quorum):
         return
     if state.role is Role.PRE_CANDIDATE:
-        _stand(state, transfer=False)
+        _become_candidate(state, transfer=False)
     else:
         lead(state)
 
@@ -130,4 +130,4 @@ def _count(state: State) -> None:
 def on_timeout_now(state: State, request: TimeoutNow) -> None:
     """Campaign at once, because the leader hands over, and tell the others that this is its wish."""
     if request.term == state.term and state.role is Role.FOLLOWER and may_campaign(state):
-        _stand(state, transfer=True)
+        _become_candidate(state, transfer=True)

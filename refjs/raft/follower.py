@@ -14,7 +14,7 @@ One that has been there since its group began has lost nothing, however late it 
 
 from __future__ import annotations
 
-from refjs.raft.durable_state import REFILLED, Ballot
+from refjs.raft.durable_state import UNTIL_CAUGHT_UP, HardState
 from refjs.raft.messages import (
     AppendAccepted,
     AppendEntries,
@@ -35,7 +35,7 @@ def on_append(state: State, message: AppendEntries) -> None:
         return
     memory_log = state.memory_log
     if memory_log.last_index == 0 and message.commit > (0 if message.prev_index else len(message.entries)):
-        _begin_refill(state)
+        _begin_catch_up(state)
     if memory_log.base_index <= message.prev_index and memory_log.term_at(message.prev_index) != message.prev_term:
         hint = memory_log.agree_at(message.prev_index, message.prev_term)
         _reject(state, message.source, message.prev_index, hint)
@@ -43,8 +43,8 @@ def on_append(state: State, message: AppendEntries) -> None:
     _take_entries(state, message)
     match = message.prev_index + len(message.entries)
     _commit(state, min(message.commit, match))
-    if state.ballot.fence == REFILLED and match:
-        _refill(state, message)
+    if state.hard_state.fence == UNTIL_CAUGHT_UP and match:
+        _catch_up(state, message)
     _accept(state, message.source, match)
 
 
@@ -62,11 +62,11 @@ def _follow(state: State, message: Message, index: int) -> bool:
 
 def _accept(state: State, leader: ServerId, match: int) -> None:
     accepted = AppendAccepted(state.config.me, leader, state.term, match, fenced=state.fenced)
-    state.tell_when_stored(accepted, match)
+    state.send_when_stored(accepted, match)
 
 
 def _reject(state: State, leader: ServerId, prev_index: int, hint: int) -> None:
-    state.tell(AppendRejected(state.config.me, leader, state.term, prev_index, hint, state.memory_log.term_at(hint)))
+    state.send(AppendRejected(state.config.me, leader, state.term, prev_index, hint, state.memory_log.term_at(hint)))
 
 
 def _take_entries(state: State, message: AppendEntries) -> None:
@@ -87,7 +87,7 @@ def on_snapshot(state: State, message: InstallSnapshot) -> None:
     if not _follow(state, message, snapshot.index):
         return
     if state.memory_log.last_index == 0:
-        _begin_refill(state)
+        _begin_catch_up(state)
     agrees = state.memory_log.term_at(snapshot.index) == snapshot.term
     if state.renewing and agrees and snapshot.index >= state.applied:
         _renew(state, message)
@@ -115,7 +115,7 @@ def _renew(state: State, message: InstallSnapshot) -> None:
 
 def _hold(state: State, message: InstallSnapshot, held: int) -> None:
     """Tell the leader how many parts we hold of its snapshot."""
-    state.tell(SnapshotHeld(state.config.me, message.source, state.term, message.snapshot.index, held))
+    state.send(SnapshotHeld(state.config.me, message.source, state.term, message.snapshot.index, held))
 
 
 def _gather(state: State, message: InstallSnapshot) -> Snapshot | None:
@@ -129,20 +129,20 @@ def _gather(state: State, message: InstallSnapshot) -> Snapshot | None:
     return whole
 
 
-def _begin_refill(state: State) -> None:
-    if not state.fenced and not state.newborn:
-        state.set_ballot(Ballot(state.term, state.ballot.vote, REFILLED))
+def _begin_catch_up(state: State) -> None:
+    if not state.fenced and not state.is_new_group:
+        state.set_hard_state(HardState(state.term, state.hard_state.vote, UNTIL_CAUGHT_UP))
 
 
-def _refill(state: State, message: AppendEntries) -> None:
+def _catch_up(state: State, message: AppendEntries) -> None:
     """Learn what was committed, with our help perhaps, before our disk was lost; end the refill once it is here.
 
     The leader knows by now that we had nothing, or its message would not continue our log: so it counts nothing more on
     what we stored before, and the first that it tells will do: more is committed all the time.  What earlier leaders
     have committed is in every log that has an entry of its term.
     """
-    if message.term > state.refill[0]:
-        state.refill = (message.term, message.commit)
+    if message.term > state.catch_up_target[0]:
+        state.catch_up_target = (message.term, message.commit)
     regain_vote(state)
 
 
@@ -159,8 +159,8 @@ def regain_vote(state: State) -> None:
     if not state.fenced:
         return
     stored = state.acknowledged
-    healed = state.memory_log.term_at(min(state.commit, stored)) >= state.ballot.fence
-    refilled = (0, 0) < state.refill <= (state.memory_log.term_at(stored), stored)
-    if healed or refilled:
-        state.refill = (0, 0)
-        state.set_ballot(Ballot(state.term, state.ballot.vote, 0))
+    healed = state.memory_log.term_at(min(state.commit, stored)) >= state.hard_state.fence
+    restored = (0, 0) < state.catch_up_target <= (state.memory_log.term_at(stored), stored)
+    if healed or restored:
+        state.catch_up_target = (0, 0)
+        state.set_hard_state(HardState(state.term, state.hard_state.vote, 0))

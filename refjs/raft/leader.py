@@ -88,7 +88,7 @@ def has_fed(state: State) -> bool:
 
 def _lacks_commit(state: State, progress: Progress) -> bool:
     """Tell whether a follower has stored more that is committed than it knows of."""
-    return progress.mode is Mode.REPLICATE and min(state.commit, progress.match) > progress.commit_told
+    return progress.mode is Mode.REPLICATE and min(state.commit, progress.match) > progress.commit_sent
 
 
 def _send(state: State, peer: ServerId, progress: Progress) -> bool:
@@ -104,8 +104,8 @@ def _send(state: State, peer: ServerId, progress: Progress) -> bool:
     else:
         entries = state.memory_log.batch(progress.next, state.config.batch_entries, state.config.batch_bytes)
     message = AppendEntries(state.config.me, peer, state.term, prev_index, prev_term, state.commit, entries)
-    state.tell(message)
-    progress.commit_told = state.commit
+    state.send(message)
+    progress.commit_sent = state.commit
     progress.sent(entries[-1].index)
     return True
 
@@ -134,7 +134,7 @@ def _send_parts(state: State, peer: ServerId, snapshot_transfer: SnapshotTransfe
     """Send as much of a snapshot as may be under way."""
     for number in snapshot_transfer.take(state.config.snapshot_window):
         part = snapshot_transfer.part(number)
-        state.tell(InstallSnapshot(state.config.me, peer, state.term, part, number, snapshot_transfer.parts))
+        state.send(InstallSnapshot(state.config.me, peer, state.term, part, number, snapshot_transfer.parts))
 
 
 def _send_beat(state: State, peer: ServerId, progress: Progress) -> None:
@@ -144,8 +144,8 @@ def _send_beat(state: State, peer: ServerId, progress: Progress) -> None:
     if prev_term == UNKNOWN or progress.mode is Mode.SNAPSHOT:
         prev_index = prev_term = 0
     commit = state.commit if prev_index else 0
-    state.tell(AppendEntries(state.config.me, peer, state.term, prev_index, prev_term, commit, []))
-    progress.commit_told = max(progress.commit_told, min(commit, prev_index))
+    state.send(AppendEntries(state.config.me, peer, state.term, prev_index, prev_term, commit, []))
+    progress.commit_sent = max(progress.commit_sent, min(commit, prev_index))
 
 
 def beat(state: State) -> None:
@@ -268,4 +268,4 @@ def hand_over(state: State) -> None:
     """Tell the chosen successor to campaign, as soon as it has everything."""
     progress = state.progress.get(state.transfer_to)
     if progress is not None and progress.match == state.memory_log.last_index:
-        state.tell(TimeoutNow(state.config.me, state.transfer_to, state.term))
+        state.send(TimeoutNow(state.config.me, state.transfer_to, state.term))

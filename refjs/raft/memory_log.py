@@ -65,7 +65,7 @@ class MemoryLog:
         assert index > self.base_index, "what was compacted was committed"
         del self._entries[index - self.base_index - 1 :]
 
-    def let_go(self) -> None:
+    def free_memory(self) -> None:
         """Keep nothing in memory: the log is used no more."""
         self._entries = []
 

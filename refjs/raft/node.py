@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import assert_never, final
 
 from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import NOBODY, REFILLED, Ballot, Recovered, Store
+from refjs.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, HardState, Recovered, Store
 from refjs.raft.election import campaign, count_own_vote, may_campaign, on_request_vote, on_timeout_now, on_vote_reply
 from refjs.raft.encoding import encode_members
 from refjs.raft.follower import on_append, on_snapshot, regain_vote
@@ -243,9 +243,9 @@ class Raft:
         state = self.state
         state.now, state.renewing = now, True
         if state.leader and state.role is Role.FOLLOWER and not self.halted:
-            state.tell(SnapshotHeld(self.me, state.leader, state.term, 0, 0))
+            state.send(SnapshotHeld(self.me, state.leader, state.term, 0, 0))
 
-    def go_on_alone(self, data: bytes, now: Nanos, salvaged: Snapshot | None = None) -> None:
+    def recover_as_sole_member(self, data: bytes, now: Nanos, salvaged: Snapshot | None = None) -> None:
         """Give up what the disk has lost, since no other member has it, and lead, first of all with the entry ``data``.
 
         Only for who knows that there is no other member: what this server's log says of that may be old.  ``salvaged``
@@ -258,7 +258,7 @@ class Raft:
                 state.restore(salvaged)
             assert state.fenced and state.members.now == Members((self.me,)), "others may have it"  # noqa: PT018
             state.store.truncate_from(state.memory_log.last_index + 1)
-            state.set_ballot(Ballot(state.term + 1, self.me, 0))
+            state.set_hard_state(HardState(state.term + 1, self.me, 0))
             if data:
                 state.write(Entry(state.memory_log.last_index + 1, state.term, EntryKind.NORMAL, data))
         except DiskError as error:
@@ -273,13 +273,13 @@ class Raft:
         state = self.state
         if state.fenced and state.term >= term:
             return
-        vote = state.ballot.vote if state.term >= term else NOBODY
+        vote = state.hard_state.vote if state.term >= term else NOBODY
         try:
-            state.set_ballot(Ballot(max(state.term, term), vote, REFILLED))
+            state.set_hard_state(HardState(max(state.term, term), vote, UNTIL_CAUGHT_UP))
         except DiskError as error:
             self._halt(error)
 
-    def hasten(self, now: Nanos) -> None:
+    def campaign_now(self, now: Nanos) -> None:
         """Campaign at ``now``: this server was chosen to be the first leader of a new group."""
         self.state.election_at = now
 
@@ -313,9 +313,9 @@ class Raft:
         opening = not state.open
         try:
             state.synced(ticket)
-            if opening and state.open and state.ballot.fence:
+            if opening and state.open and state.hard_state.fence:
                 state.store.truncate_from(state.memory_log.last_index + 1)
-            if state.ballot.fence:
+            if state.hard_state.fence:
                 regain_vote(state)
             if state.role is not Role.LEADER:
                 count_own_vote(state)
@@ -331,16 +331,16 @@ class Raft:
         )
         state.snapshot_wanted = False
 
-    def compact(self, index: int, data: bytes, past_max: int = 0, *, anew: bool = False) -> None:
+    def compact(self, index: int, data: bytes, past_max: int = 0, *, again: bool = False) -> None:
         """Put ``data``, the state machine after ``index``, in the place of the entries up to there.
 
         For followers that lag these stay on the disk for a while, if they take no more than ``past_max`` bytes.
-        A snapshot after the same index is written again only ``anew``.
+        A snapshot after the same index is written again only ``again``.
         """
         state = self.state
         assert index <= state.applied, "a snapshot holds what was applied"
         is_newer = index > (state.snapshot.index if state.snapshot else 0)
-        if self.halted or not (is_newer or anew or state.snapshot_wanted):
+        if self.halted or not (is_newer or again or state.snapshot_wanted):
             return
         snapshot = Snapshot(index, state.memory_log.term_at(index), state.members.at(index), data)
         try:
@@ -357,7 +357,7 @@ class Raft:
         """Tell whether more is committed than ``ready`` has returned."""
         return self.state.applied < self.state.commit and not self.halted
 
-    def is_settled(self) -> bool:
+    def is_idle(self) -> bool:
         """Tell whether this server leads, and has nothing to send, to sync or to apply: ``ready`` need not be asked."""
         state = self.state
         return state.role is Role.LEADER and state.commit == state.applied and state.outbox.empty and has_fed(state)
@@ -409,10 +409,10 @@ class Raft:
         self.halted = str(error) or "the disk failed"
         state = self.state
         state.outbox.clear()
-        heirs = [peer for peer in state.progress if peer in state.members.peers]
-        if state.role is Role.LEADER and heirs:
-            heir = max(heirs, key=lambda peer: state.progress[peer].match)
-            state.outbox.send(TimeoutNow(self.me, heir, state.term), 0)
+        successors = [peer for peer in state.progress if peer in state.members.peers]
+        if state.role is Role.LEADER and successors:
+            successor = max(successors, key=lambda peer: state.progress[peer].match)
+            state.outbox.send(TimeoutNow(self.me, successor, state.term), 0)
         state.role, state.leader, state.progress = Role.FOLLOWER, NOBODY, {}
 
 
@@ -423,8 +423,8 @@ def _open(state: State, recovered: Recovered) -> None:
     """
     rules = state.config.rules
     if recovered.fresh:
-        state.store.create(newborn=recovered.newborn)
-    elif recovered.ballot_lost:
+        state.store.create(is_new_group=recovered.is_new_group)
+    elif recovered.hard_state_lost:
         state.fence_off_for_good()
     elif recovered.damage and (state.term == 0 or rules.vote_with_hole):  # who was in no term has promised nothing
         state.store.truncate_from(state.memory_log.last_index + 1)

@@ -29,7 +29,7 @@ class Progress:
     __slots__ = (
         "asked",
         "beats",
-        "commit_told",
+        "commit_sent",
         "fenced",
         "heard_at",
         "in_flight",
@@ -49,7 +49,7 @@ class Progress:
         self.asked = False  # the follower wants one, though it may have the log
         self.beats = 0  # heartbeats since it got on
         self.in_flight: list[int] = []  # the last indexes of the messages under way, when replicating
-        self.commit_told = 0
+        self.commit_sent = 0
         self.fenced = False  # whether it has no vote yet, as it said last: for who wants to make it a voter
         self.heard_at = heard_at
 
@@ -69,15 +69,15 @@ class Progress:
 
     def accepted(self, match: int) -> bool:
         """Note the follower's acceptance up to ``match``; tell whether that is news."""
-        news = match > self.match
-        if news:
+        advanced = match > self.match
+        if advanced:
             self.match = match
         while self.in_flight and self.in_flight[0] <= match:
             del self.in_flight[0]
         if self.mode is Mode.PROBE and match >= self.match:
             self.replicate()
         self.next = max(self.next, self.match + 1)
-        return news
+        return advanced
 
     def rejected(self, rejected_index: int, hint: int) -> bool:
         """Note that the logs agree no further than ``hint``; tell whether the answer was not an old one.
@@ -118,7 +118,7 @@ class Progress:
         """Return an independent copy."""
         copy = Progress(self.next, self.heard_at)
         copy.match, copy.mode, copy.waiting, copy.beats = self.match, self.mode, self.waiting, self.beats
-        copy.in_flight, copy.commit_told, copy.asked = self.in_flight.copy(), self.commit_told, self.asked
+        copy.in_flight, copy.commit_sent, copy.asked = self.in_flight.copy(), self.commit_sent, self.asked
         copy.fenced = self.fenced
         copy.snapshot_transfer = None if self.snapshot_transfer is None else self.snapshot_transfer.fork()
         return copy
@@ -132,7 +132,7 @@ class Progress:
             self.mode,
             self.waiting,
             self.beats,
-            self.commit_told,
+            self.commit_sent,
             snapshot_transfer,
             *self.in_flight,
         )

@@ -16,7 +16,7 @@ from refjs.raft.messages import InstallSnapshot, Snapshot
 class SnapshotTransfer:
     """The leader's end: how much of ``snapshot`` was sent, and how much the follower holds, in parts."""
 
-    __slots__ = ("_size", "_told", "held", "parts", "renews", "sent", "snapshot")
+    __slots__ = ("_reported", "_size", "held", "parts", "renews", "sent", "snapshot")
 
     def __init__(self, snapshot: Snapshot, size: int, *, renews: bool = False) -> None:
         """Send ``snapshot`` in parts of ``size`` bytes; ``renews`` where a follower has the log, and asked for it."""
@@ -26,7 +26,7 @@ class SnapshotTransfer:
         self.parts = max(1, -(-len(snapshot.data) // size))
         self.sent = 0
         self.held = 0
-        self._told = 0  # what the last answer said, which may have been overtaken by a later one
+        self._reported = 0  # what the last answer said, which may have been overtaken by a later one
 
     def part(self, number: int) -> Snapshot:
         """Return the snapshot with that part of its data alone."""
@@ -41,7 +41,7 @@ class SnapshotTransfer:
 
     def answered(self, held: int) -> bool:
         """Note how many parts the follower holds; tell whether those are more than before."""
-        self._told = held
+        self._reported = held
         more = held > self.held
         if more:
             self.held, self.sent = held, max(held, self.sent)
@@ -53,17 +53,17 @@ class SnapshotTransfer:
         Where the last answer told of fewer parts than an earlier one, the follower was restarted and has lost them.
         Where it told of all, its acceptance is lost, and the last part asks for another.
         """
-        self.sent = self.held = min(self._told, self.parts - 1)
+        self.sent = self.held = min(self._reported, self.parts - 1)
 
     def fork(self) -> SnapshotTransfer:
         """Return an independent copy, which shares the snapshot."""
         copy = SnapshotTransfer(self.snapshot, self._size, renews=self.renews)
-        copy.sent, copy.held, copy._told = self.sent, self.held, self._told
+        copy.sent, copy.held, copy._reported = self.sent, self.held, self._reported
         return copy
 
     def fingerprint(self) -> tuple[int, int, int, int]:
         """Return what tells this state from others."""
-        return self.snapshot.index, self.sent, self.held, self._told
+        return self.snapshot.index, self.sent, self.held, self._reported
 
 
 @final

@@ -9,7 +9,7 @@ from enum import StrEnum, unique
 from typing import final
 
 from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import NOBODY, Ballot, Recovered, Store
+from refjs.raft.durable_state import NOBODY, HardState, Recovered, Store
 from refjs.raft.encoding import decode_members
 from refjs.raft.memory_log import MemoryLog
 from refjs.raft.messages import Entry, EntryKind, Members, Message, RequestVote, Snapshot
@@ -39,8 +39,7 @@ class State:
 
     __slots__ = (
         "applied",
-        "ballot",
-        "ballot_ticket",
+        "catch_up_target",
         "commit",
         "config",
         "durable",
@@ -48,20 +47,21 @@ class State:
         "election_at",
         "election_timeout",
         "gathering",
+        "hard_state",
+        "hard_state_ticket",
         "heard_at",
         "heartbeat_at",
+        "is_new_group",
         "lead_began",
         "leader",
         "members",
         "memory_log",
-        "newborn",
         "now",
         "offered",
         "opening_ticket",
         "outbox",
         "progress",
         "quorum_at",
-        "refill",
         "renewing",
         "restoring",
         "rng",
@@ -81,7 +81,7 @@ class State:
         self.rng = rng
         self.now = now
         # What survives a restart.
-        self.ballot = recovered.ballot
+        self.hard_state = recovered.hard_state
         self.snapshot = None if recovered.snapshot is None else store.kept(recovered.snapshot)
         self.snapshot_wanted = False
         """Whether a follower needs a snapshot, and the disk has none that can be sent, or none any more."""
@@ -99,15 +99,15 @@ class State:
         self.restoring = recovered.snapshot  # what the state machine has yet to restore
         self.gathering: SnapshotParts | None = None  # what has come of a leader's snapshot
         self.renewing = False  # whether the state machine has lost something, and is to be the leader's
-        self.newborn = recovered.newborn
+        self.is_new_group = recovered.is_new_group
         """Whether a log that is empty is so because the group has just begun, and not because it was lost."""
-        self.refill = (0, 0)
+        self.catch_up_target = (0, 0)
         """The end of the log that a server without its disk must see before it votes, once a leader has told it."""
         # What the disk has.
         self.outbox = Outbox()
         self.durable = self.memory_log.last_index
         self.unsynced: list[tuple[int, int]] = []  # ticket and the last index it covers
-        self.ballot_ticket = 0
+        self.hard_state_ticket = 0
         self.opening_ticket = 0  # until it is done, the server takes no part
         # A candidate's, and a leader's.
         self.early: RequestVote | None = None  # who asked for a vote while we still heard a leader; not in fingerprints
@@ -123,18 +123,18 @@ class State:
 
     def _adopt_term_of_log(self) -> None:
         """Be at least in the term of the last entry: a crash may have taken its record, but then no vote was told."""
-        if self.memory_log.last_term > self.ballot.term:
-            self.ballot = Ballot(self.memory_log.last_term, NOBODY, self.ballot.fence)
+        if self.memory_log.last_term > self.hard_state.term:
+            self.hard_state = HardState(self.memory_log.last_term, NOBODY, self.hard_state.fence)
 
     @property
     def term(self) -> int:
         """The current term."""
-        return self.ballot.term
+        return self.hard_state.term
 
     @property
     def fenced(self) -> bool:
         """Tell whether this server has lost what it had promised to keep, and so may not vote (see ``following``)."""
-        return self.ballot.fence != 0
+        return self.hard_state.fence != 0
 
     @property
     def open(self) -> bool:
@@ -159,18 +159,18 @@ class State:
         self.election_timeout = self.rng.between(self.config.election_min, self.config.election_max)
         self.election_at = self.now + self.election_timeout
 
-    def set_ballot(self, ballot: Ballot) -> None:
+    def set_hard_state(self, hard_state: HardState) -> None:
         """Change term, vote or fence; nothing is told from now on before it is durable."""
-        assert ballot.term >= self.ballot.term, "terms never fall"
-        self.ballot = ballot
-        self.store.save_ballot(ballot)
+        assert hard_state.term >= self.hard_state.term, "terms never fall"
+        self.hard_state = hard_state
+        self.store.save_hard_state(hard_state)
         if not self.config.rules.vote_before_sync:
-            self.ballot_ticket = self.outbox.ticket()
+            self.hard_state_ticket = self.outbox.ticket()
 
     def follow(self, term: int, leader: ServerId) -> None:
         """Be a follower in ``term``, of ``leader`` where one is known."""
-        if term > self.ballot.term:
-            self.set_ballot(Ballot(term, NOBODY, self.ballot.fence))
+        if term > self.hard_state.term:
+            self.set_hard_state(HardState(term, NOBODY, self.hard_state.fence))
             self.gathering = None
         if self.role is Role.LEADER or (leader and leader != self.leader):
             self.reset_election()
@@ -181,13 +181,13 @@ class State:
             self.votes, self.progress, self.transfer_to = {}, {}, NOBODY
         self.leader, self.early, self.snapshot_wanted = leader, None, False
 
-    def tell(self, message: Message) -> None:
+    def send(self, message: Message) -> None:
         """Send ``message`` once the term and vote it speaks for are durable."""
-        self.outbox.send(message, self.ballot_ticket)
+        self.outbox.send(message, self.hard_state_ticket)
 
-    def tell_when_stored(self, message: Message, index: int) -> None:
+    def send_when_stored(self, message: Message, index: int) -> None:
         """Send ``message`` once, besides, the log is durable up to ``index``."""
-        after = self.ballot_ticket
+        after = self.hard_state_ticket
         if index > self.acknowledged:
             after = max(after, self._ticket_of(index))
         self.outbox.send(message, after)
@@ -257,28 +257,32 @@ class State:
 
     def fence_off(self) -> None:
         """Give up the vote: what was promised up to this term may be lost, so a new term begins without us."""
-        self.set_ballot(Ballot(self.term + 1, NOBODY, self.term + 1))
+        self.set_hard_state(HardState(self.term + 1, NOBODY, self.term + 1))
 
     def fence_off_for_good(self) -> None:
         """Give up the vote until an operator replaces this server: its last vote is unknown."""
-        self.set_ballot(Ballot(self.term, NOBODY, U64_MAX))
+        self.set_hard_state(HardState(self.term, NOBODY, U64_MAX))
 
     def fork(self, store: Store) -> State:
         """Return an independent copy that writes to ``store``."""
-        copy = State(self.config, store, Recovered(ballot=self.ballot), self.rng.fork(), self.now)
+        copy = State(self.config, store, Recovered(hard_state=self.hard_state), self.rng.fork(), self.now)
         copy.rng.state = self.rng.state
-        copy.ballot, copy.snapshot, copy.memory_log, copy.members = (
-            self.ballot,
+        copy.hard_state, copy.snapshot, copy.memory_log, copy.members = (
+            self.hard_state,
             self.snapshot,
             self.memory_log.fork(),
             self.members.fork(),
         )
         copy.role, copy.leader, copy.commit, copy.applied = self.role, self.leader, self.commit, self.applied
-        copy.snapshot_wanted, copy.renewing, copy.refill = self.snapshot_wanted, self.renewing, self.refill
-        copy.newborn = self.newborn
+        copy.snapshot_wanted, copy.renewing, copy.catch_up_target = (
+            self.snapshot_wanted,
+            self.renewing,
+            self.catch_up_target,
+        )
+        copy.is_new_group = self.is_new_group
         copy.restoring, copy.outbox, copy.durable = self.restoring, self.outbox.fork(), self.durable
         copy.gathering = None if self.gathering is None else self.gathering.fork()
-        copy.unsynced, copy.ballot_ticket = self.unsynced.copy(), self.ballot_ticket
+        copy.unsynced, copy.hard_state_ticket = self.unsynced.copy(), self.hard_state_ticket
         copy.early = self.early
         copy.opening_ticket, copy.votes = self.opening_ticket, self.votes.copy()
         copy.progress = {peer: progress.fork() for peer, progress in self.progress.items()}
@@ -295,9 +299,9 @@ class State:
         """Return what tells this state from others, but for its clocks and what was already handed out."""
         done = self.outbox.synced
         return (
-            self.ballot.term,
-            self.ballot.vote,
-            self.ballot.fence,
+            self.hard_state.term,
+            self.hard_state.vote,
+            self.hard_state.fence,
             self.memory_log.fingerprint(),
             self.members.now,
             self.members.lowered,
@@ -308,13 +312,13 @@ class State:
             self.applied,
             self.durable,
             tuple((ticket - done, index) for ticket, index in self.unsynced),
-            max(0, self.ballot_ticket - done),
+            max(0, self.hard_state_ticket - done),
             max(0, self.opening_ticket - done),
             tuple(sorted(self.votes.items())),
             tuple((peer, progress.fingerprint()) for peer, progress in self.progress.items()),
             self.lead_began,
             self.transfer_to,
-            self.refill,
+            self.catch_up_target,
             () if self.gathering is None else self.gathering.fingerprint(),
         )
 

@@ -21,17 +21,17 @@ def go_on_without_lost(replica: Replica) -> str:
         return ""
     for seq in [seq for seq in stream.schedules.fired if seq not in store]:
         del stream.schedules.fired[seq]
-    count_anew(replica)
+    recount(replica)
     return f"its index is damaged: messages {_ranges(store)} are lost"
 
 
-def count_anew(replica: Replica) -> None:
+def recount(replica: Replica) -> None:
     """Let consumers wait for, and count, only what is there: messages were lost, or entries about them."""
     stream, store = replica.stream, replica.stream.store
     for consumer in replica.consumers.values():
         for seq in [*consumer.outstanding(), *consumer.first]:
             if seq not in store:
-                consumer.removed(StoredMessage(seq, stream.stamp, b"", 0, b""), stream.stamp)
+                consumer.removed(StoredMessage(seq, stream.timestamp, b"", 0, b""), stream.timestamp)
         consumer.num_pending = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq)
 
 
@@ -52,11 +52,11 @@ def rebuild(data: bytes, entries: list[bytes], profile: Profile) -> tuple[Replic
     stream's configuration can be read.
     """
     reader = Reader(data)
-    revision, refilling = reader.u64(), reader.flag()
+    revision, restoring = reader.u64(), reader.flag()
     stream, lost = read_remains(reader, profile)
     last = stream.store.last_seq
     replica = Replica(stream.config, stream.created, profile)
-    replica.revision, replica.refilling, replica.stream = revision, refilling, stream
+    replica.revision, replica.restoring, replica.stream = revision, restoring, stream
     codec = GroupCodec()
     for entry in entries:
         try:

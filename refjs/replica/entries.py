@@ -39,12 +39,12 @@ class Adopt:
     ``config`` is canonical (``types.plain``).  An older revision than the one in force changes nothing.
     """
 
-    __slots__ = ("config", "revision", "stamp")
+    __slots__ = ("config", "revision", "timestamp")
 
-    def __init__(self, config: bytes, revision: int, stamp: Nanos) -> None:
+    def __init__(self, config: bytes, revision: int, timestamp: Nanos) -> None:
         self.config = config
         self.revision = revision
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
@@ -68,7 +68,7 @@ class Publishes:
 
 
 @final
-class Refill:
+class RestorePart:
     """A part of a backup, before the birth of the stream that is restored from it (STR-RST-003).
 
     The messages are as they were, the sequences go on behind ``last_seq``, and ``consumers`` are canonical
@@ -76,15 +76,15 @@ class Refill:
     because the server ended, the stream is born empty.
     """
 
-    __slots__ = ("consumers", "last_seq", "messages", "more", "stamp")
+    __slots__ = ("consumers", "last_seq", "messages", "more", "timestamp")
 
     def __init__(
-        self, messages: list[StoredMessage], last_seq: Seq, consumers: list[bytes], stamp: Nanos, *, more: bool
+        self, messages: list[StoredMessage], last_seq: Seq, consumers: list[bytes], timestamp: Nanos, *, more: bool
     ) -> None:
         self.messages = messages
         self.last_seq = last_seq
         self.consumers = consumers
-        self.stamp = stamp
+        self.timestamp = timestamp
         self.more = more
 
 
@@ -92,12 +92,12 @@ class Refill:
 class CreateConsumer:
     """Create a consumer, or put a new configuration in force where ``name`` exists."""
 
-    __slots__ = ("config", "name", "stamp")
+    __slots__ = ("config", "name", "timestamp")
 
-    def __init__(self, name: str, config: bytes, stamp: Nanos) -> None:
+    def __init__(self, name: str, config: bytes, timestamp: Nanos) -> None:
         self.name = name
         self.config = config
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
@@ -126,7 +126,7 @@ class ReleaseForConsumer:
 
 
 @final
-class LetGo:
+class RemoveUnneeded:
     """One step before a change to interest retention: remove the messages in ``[start, end)`` that nobody needs."""
 
     __slots__ = ("end", "start")
@@ -152,12 +152,12 @@ RareEntry: TypeAlias = (
     | CreateConsumer
     | DeleteConsumer
     | ReleaseForConsumer
-    | LetGo
+    | RemoveUnneeded
     | Expire
     | Removal
     | Configure
     | Adopt
-    | Refill
+    | RestorePart
     | Fire
     | PassOver
 )
@@ -171,12 +171,12 @@ _DELETE_CONSUMER: Final = 3
 _FOR_CONSUMER: Final = 4
 _ADOPT: Final = 5
 _PUBLISH_BATCH: Final = 6
-_REFILL: Final = 7
+_RESTORE_PART: Final = 7
 _COPIED: Final = 8
 _PASS_OVER: Final = 9
 _PUBLISHES: Final = 10
 _RELEASE_FOR_CONSUMER: Final = 11
-_LET_GO: Final = 12
+_REMOVE_UNNEEDED: Final = 12
 
 
 @final
@@ -233,15 +233,15 @@ def _write_rare(writer: Writer, entry: _OtherEntry) -> None:
             writer.u64(_ADOPT)
             writer.blob(entry.config)
             writer.u64(entry.revision)
-            writer.i64(entry.stamp)
-        case Refill():
-            _write_refill(writer, entry)
+            writer.i64(entry.timestamp)
+        case RestorePart():
+            _write_restore_part(writer, entry)
         case CreateConsumer():
             writer.u64(_CREATE_CONSUMER)
             writer.text(entry.name)
             writer.blob(entry.config)
-            writer.i64(entry.stamp)
-        case DeleteConsumer() | ReleaseForConsumer() | LetGo():
+            writer.i64(entry.timestamp)
+        case DeleteConsumer() | ReleaseForConsumer() | RemoveUnneeded():
             _write_removal(writer, entry)
         case ForConsumer():
             writer.u64(_FOR_CONSUMER)
@@ -257,7 +257,7 @@ def _write_rare(writer: Writer, entry: _OtherEntry) -> None:
             assert_never(entry)
 
 
-def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | LetGo) -> None:
+def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | RemoveUnneeded) -> None:
     match entry:
         case DeleteConsumer():
             writer.u64(_DELETE_CONSUMER)
@@ -267,22 +267,22 @@ def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | 
             writer.text(entry.name)
             writer.u64(entry.end)
             writer.u64(entry.start)
-        case LetGo():
-            writer.u64(_LET_GO)
+        case RemoveUnneeded():
+            writer.u64(_REMOVE_UNNEEDED)
             writer.u64(entry.end)
             writer.u64(entry.start)
         case _:
             assert_never(entry)
 
 
-def _write_refill(writer: Writer, entry: Refill) -> None:
-    writer.u64(_REFILL)
+def _write_restore_part(writer: Writer, entry: RestorePart) -> None:
+    writer.u64(_RESTORE_PART)
     writer.u64(len(entry.messages))
     for message in entry.messages:
         write_message(writer, message)
     writer.u64(entry.last_seq)
     writer.blobs(entry.consumers)
-    writer.i64(entry.stamp)
+    writer.i64(entry.timestamp)
     writer.flag(entry.more)
 
 
@@ -292,7 +292,7 @@ def _read_entry(reader: Reader) -> GroupEntry:
         return read_stream_entry(reader)
     if kind == _CREATE_CONSUMER:
         return CreateConsumer(reader.text(), reader.blob(), reader.i64())
-    if kind in {_DELETE_CONSUMER, _RELEASE_FOR_CONSUMER, _LET_GO}:
+    if kind in {_DELETE_CONSUMER, _RELEASE_FOR_CONSUMER, _REMOVE_UNNEEDED}:
         return _read_removal(reader, kind)
     if kind == _FOR_CONSUMER:
         return ForConsumer(reader.text(), read_consumer_entry(reader))
@@ -302,9 +302,9 @@ def _read_entry(reader: Reader) -> GroupEntry:
         return PublishBatch([_read_publish(reader) for _ in range(reader.count())])
     if kind == _PUBLISHES:
         return Publishes([_read_publish(reader) for _ in range(reader.count())])
-    if kind == _REFILL:
+    if kind == _RESTORE_PART:
         messages = [read_message(reader) for _ in range(reader.count())]
-        return Refill(messages, reader.u64(), reader.blobs(), reader.i64(), more=reader.flag())
+        return RestorePart(messages, reader.u64(), reader.blobs(), reader.i64(), more=reader.flag())
     if kind == _COPIED:
         return read_copied(reader)
     if kind == _PASS_OVER:
@@ -312,14 +312,14 @@ def _read_entry(reader: Reader) -> GroupEntry:
     raise CorruptData(f"unknown kind of group entry: {kind}")
 
 
-def _read_removal(reader: Reader, kind: int) -> DeleteConsumer | ReleaseForConsumer | LetGo:
+def _read_removal(reader: Reader, kind: int) -> DeleteConsumer | ReleaseForConsumer | RemoveUnneeded:
     if kind == _DELETE_CONSUMER:
         return DeleteConsumer(reader.text())
     if kind == _RELEASE_FOR_CONSUMER:
         name, end = reader.text(), reader.u64()
         return ReleaseForConsumer(name, reader.u64(), end)
     end = reader.u64()
-    return LetGo(reader.u64(), end)
+    return RemoveUnneeded(reader.u64(), end)
 
 
 def _read_publish(reader: Reader) -> Publish:

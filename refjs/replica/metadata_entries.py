@@ -40,23 +40,23 @@ class AssignStream:
     """The stream of ``config`` (canonical) exists in ``account``, kept by ``peers`` as the group ``group``.
 
     ``reply`` is where the client that asked for it waits: the stream's first leader answers.  ``revision`` counts the
-    configurations it has had; of two that create the same stream, the first one counts.  ``founders`` are the members
-    with which the group began, as long as its log need not tell others; ``move`` is there until the group has exactly
-    the members that ``peers`` names.  A stream with an ``upload`` is born when that has come (STR-RST-004).
+    configurations it has had; of two that create the same stream, the first one counts.  ``initial_members`` are the
+    members with which the group began, as long as its log need not tell others; ``move`` is there until the group has
+    exactly the members that ``peers`` names.  A stream with an ``upload`` is born when that has come (STR-RST-004).
     """
 
     __slots__ = (
         "account",
         "config",
-        "founders",
         "group",
+        "initial_members",
         "move",
         "name",
         "peers",
         "reply",
         "revision",
-        "stamp",
         "term",
+        "timestamp",
         "upload",
     )
 
@@ -68,9 +68,9 @@ class AssignStream:
         group: str,
         peers: list[str],
         reply: Subject,
-        stamp: Nanos,
+        timestamp: Nanos,
         revision: int = 1,
-        founders: list[str] | None = None,
+        initial_members: list[str] | None = None,
         move: Move | None = None,
         upload: Upload | None = None,
     ) -> None:
@@ -80,9 +80,9 @@ class AssignStream:
         self.group = group
         self.peers = peers
         self.reply = reply
-        self.stamp = stamp
+        self.timestamp = timestamp
         self.revision = revision
-        self.founders = peers if founders is None else founders
+        self.initial_members = peers if initial_members is None else initial_members
         self.move = move
         self.upload = upload
         self.term = 0
@@ -95,27 +95,37 @@ class AssignStream:
 
     def succeeded_by(self, config: bytes, revision: int) -> AssignStream:
         """Return the assignment of the same stream in another revision, for which no request waits."""
-        return self._with(config, revision, self.peers, self.founders, self.move)
+        return self._with(config, revision, self.peers, self.initial_members, self.move)
 
     def moved_to(self, peers: list[str], config: bytes, began: Nanos) -> AssignStream:
         """Return the assignment to other ``peers``, in the next revision; who had it before keeps it for now."""
         before = Move(self.peers, self.config, began) if self.move is None else self.move
         origin = before.origin + [peer for peer in self.peers if peer not in before.origin]
         move = Move(origin, before.config, before.began)
-        return self._with(config, self.revision + 1, peers, self.founders, move)
+        return self._with(config, self.revision + 1, peers, self.initial_members, move)
 
-    def settled(self, term: int) -> AssignStream:
+    def finalized(self, term: int) -> AssignStream:
         """Return the assignment when the group has its members: its log tells them, and who was left may forget."""
-        settled = self._with(self.config, self.revision, self.peers, [], None)
-        settled.term = max(term, self.term)
-        return settled
+        final = self._with(self.config, self.revision, self.peers, [], None)
+        final.term = max(term, self.term)
+        return final
 
     def _with(
-        self, config: bytes, revision: int, peers: list[str], founders: list[str], move: Move | None
+        self, config: bytes, revision: int, peers: list[str], initial_members: list[str], move: Move | None
     ) -> AssignStream:
-        reply, stamp = b"", self.stamp
+        reply, timestamp = b"", self.timestamp
         changed = AssignStream(
-            self.account, self.name, config, self.group, peers, reply, stamp, revision, founders, move, self.upload
+            self.account,
+            self.name,
+            config,
+            self.group,
+            peers,
+            reply,
+            timestamp,
+            revision,
+            initial_members,
+            move,
+            self.upload,
         )
         changed.term = self.term
         return changed
@@ -131,10 +141,10 @@ class ReassignStream:
     """The stream that is kept by ``group`` has ``config`` now; without ``update`` it is the one it has already.
 
     ``reply`` is where the client that asked for it waits: the stream's leader answers.  ``peers`` are the servers that
-    keep it from now on, none where they stay, and ``stamp`` is when that was decided.
+    keep it from now on, none where they stay, and ``timestamp`` is when that was decided.
     """
 
-    __slots__ = ("account", "basis", "config", "group", "kind", "name", "peers", "reply", "stamp", "update")
+    __slots__ = ("account", "basis", "config", "group", "kind", "name", "peers", "reply", "timestamp", "update")
 
     def __init__(  # noqa: PLR0913 - the record's fields
         self,
@@ -146,7 +156,7 @@ class ReassignStream:
         *,
         update: bool,
         peers: list[str] | None = None,
-        stamp: Nanos = 0,
+        timestamp: Nanos = 0,
         kind: str = "stream_update_response",
     ) -> None:
         self.account = account
@@ -158,19 +168,19 @@ class ReassignStream:
         self.kind = kind
         """That of the answer to an update."""
         self.peers = [] if peers is None else peers
-        self.stamp = stamp
+        self.timestamp = timestamp
         self.basis = 0
         """The revision that this was decided on, and applies to alone; 0 for any."""
 
     def applied_to(self, known: AssignStream) -> AssignStream:
         """Return the assignment that this makes of the known one."""
         if self.peers and self.peers != known.peers:
-            return known.moved_to(self.peers, self.config, self.stamp)
+            return known.moved_to(self.peers, self.config, self.timestamp)
         return known.succeeded_by(self.config, known.revision + 1 if self.update else known.revision)
 
 
 @final
-class SettleStream:
+class FinalizeStream:
     """The group of the stream has the members that ``revision`` of its assignment names, as was said in ``term``."""
 
     __slots__ = ("account", "group", "name", "revision", "term")
@@ -182,7 +192,7 @@ class SettleStream:
         self.revision = revision
         self.term = term
 
-    def settles(self, known: AssignStream) -> bool:
+    def finalizes(self, known: AssignStream) -> bool:
         """Tell whether this speaks of the present assignment, and brings news."""
         return known.move is not None and (known.group, known.revision) == (self.group, self.revision)
 
@@ -203,12 +213,12 @@ class RemoveStream:
         return self.group in ("", known.group)
 
 
-MetaEntry: TypeAlias = AssignStream | ReassignStream | SettleStream | RemoveStream
+MetaEntry: TypeAlias = AssignStream | ReassignStream | FinalizeStream | RemoveStream
 
 _ASSIGN: Final = 1
 _REMOVE: Final = 2
 _REASSIGN: Final = 3
-_SETTLE: Final = 4
+_FINALIZE_STREAM: Final = 4
 _ASSIGN_UPLOADED: Final = 5
 _REMOVE_GROUP: Final = 6
 _IN_TERM: Final = 8
@@ -230,7 +240,7 @@ class MetadataCodec:
                 writer.text(entry.group)
                 writer.texts(entry.peers)
                 writer.blob(entry.reply)
-                writer.i64(entry.stamp)
+                writer.i64(entry.timestamp)
                 writer.u64(entry.revision)
                 _write_move(writer, entry)
             case ReassignStream():
@@ -243,8 +253,8 @@ class MetadataCodec:
                 writer.flag(entry.update)
                 if entry.peers or entry.basis:  # what a lone server wrote has none
                     _write_decision(writer, entry)
-            case SettleStream():
-                writer.u64(_SETTLE)
+            case FinalizeStream():
+                writer.u64(_FINALIZE_STREAM)
                 writer.text(entry.account)
                 writer.text(entry.name)
                 writer.text(entry.group)
@@ -304,9 +314,9 @@ def _write_kind(writer: Writer, entry: AssignStream) -> None:
 
 def _write_move(writer: Writer, entry: AssignStream) -> None:
     """Write who founded the group and whence it moves; nothing for a group that is as it began."""
-    if entry.founders == entry.peers and entry.move is None:
+    if entry.initial_members == entry.peers and entry.move is None:
         return
-    writer.texts(entry.founders)
+    writer.texts(entry.initial_members)
     if entry.move is not None:
         writer.texts(entry.move.origin)
         writer.blob(entry.move.config)
@@ -315,7 +325,7 @@ def _write_move(writer: Writer, entry: AssignStream) -> None:
 
 def _write_decision(writer: Writer, entry: ReassignStream) -> None:
     writer.texts(entry.peers)
-    writer.i64(entry.stamp)
+    writer.i64(entry.timestamp)
     writer.text(entry.kind)
     writer.u64(entry.basis)
 
@@ -335,12 +345,12 @@ def _read_entry(reader: Reader) -> MetaEntry:
         account, name, config, group = reader.text(), reader.text(), reader.blob(), reader.text()
         entry = ReassignStream(account, name, config, group, reader.blob(), update=reader.flag())
         if not reader.at_end():
-            entry.peers, entry.stamp, entry.kind = reader.texts(), reader.i64(), reader.text()
+            entry.peers, entry.timestamp, entry.kind = reader.texts(), reader.i64(), reader.text()
             entry.basis = 0 if reader.at_end() else reader.u64()
         return entry
-    if kind == _SETTLE:
+    if kind == _FINALIZE_STREAM:
         account, name, group, revision = reader.text(), reader.text(), reader.text(), reader.u64()
-        return SettleStream(account, name, group, revision, 0 if reader.at_end() else reader.u64())
+        return FinalizeStream(account, name, group, revision, 0 if reader.at_end() else reader.u64())
     if kind == _REMOVE:
         return RemoveStream(reader.text(), reader.text())
     if kind == _REMOVE_GROUP:
@@ -358,7 +368,7 @@ def _read_in_term(reader: Reader) -> AssignStream:
 
 def _read_assignment(reader: Reader) -> AssignStream:
     account, name, config, group = reader.text(), reader.text(), reader.blob(), reader.text()
-    peers, reply, stamp, revision = reader.texts(), reader.blob(), reader.i64(), reader.u64()
-    founders = peers if reader.at_end() else reader.texts()
+    peers, reply, timestamp, revision = reader.texts(), reader.blob(), reader.i64(), reader.u64()
+    initial_members = peers if reader.at_end() else reader.texts()
     move = None if reader.at_end() else Move(reader.texts(), reader.blob(), reader.i64())
-    return AssignStream(account, name, config, group, peers, reply, stamp, revision, founders, move)
+    return AssignStream(account, name, config, group, peers, reply, timestamp, revision, initial_members, move)

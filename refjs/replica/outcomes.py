@@ -48,7 +48,7 @@ class BatchStored:
 
 
 @final
-class Judged:
+class PublishOutcomes:
     """What became of each of the messages that arrived in a row."""
 
     __slots__ = ("outcomes",)
@@ -57,7 +57,7 @@ class Judged:
         self.outcomes = outcomes
 
 
-GroupOutcome: TypeAlias = Outcome | Judged | BatchStored | Applied | ConsumerMade | ConsumerGone | Unexpected
+GroupOutcome: TypeAlias = Outcome | PublishOutcomes | BatchStored | Applied | ConsumerMade | ConsumerGone | Unexpected
 
 
 def replaces_others(outcome: GroupOutcome) -> bool:

@@ -22,15 +22,15 @@ from refjs.replica.entries import (
     DeleteConsumer,
     ForConsumer,
     GroupEntry,
-    LetGo,
     PublishBatch,
     Publishes,
     RareEntry,
-    Refill,
     ReleaseForConsumer,
+    RemoveUnneeded,
+    RestorePart,
 )
 from refjs.replica.incremental import LateCounts
-from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, Judged
+from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, PublishOutcomes
 from refjs.replica.start_position import find_start, start_to_count_from
 from refjs.storage.body_store import BodyStore
 from refjs.storage.codec import CorruptData, Reader, Writer, digest
@@ -61,7 +61,7 @@ from refjs.stream.snapshot import (
     copy_stream,
     read_stream,
     read_stream_index,
-    refill,
+    restore_messages,
     write_outline,
     write_stream,
     write_stream_index,
@@ -90,7 +90,7 @@ class Replica:
         self.stream = Stream(config, created, profile, body_store)
         self.revision = 0
         """Which revision of what the metadata says of the stream is in force; 0 before its birth."""
-        self.refilling = False
+        self.restoring = False
         """Whether more of a backup was to follow."""
         self.positions = Positions()
         """How far the origins of a mirror or of sources were copied."""
@@ -112,7 +112,7 @@ class Replica:
         if isinstance(entry, Publish):
             return self._publish(entry)
         if isinstance(entry, Publishes):
-            return Judged([self._publish(message) for message in entry.messages])
+            return PublishOutcomes([self._publish(message) for message in entry.messages])
         if isinstance(entry, ForConsumer):
             return self._for_consumer(entry)
         if isinstance(entry, Copied):
@@ -131,8 +131,8 @@ class Replica:
                 return Removed(0)
             case Adopt():
                 return self._adopt(entry)
-            case Refill():
-                return self._refill(entry)
+            case RestorePart():
+                return self._restore_part(entry)
             case Configure():
                 return self._configure(entry)
             case CreateConsumer():
@@ -142,7 +142,7 @@ class Replica:
             case _:
                 return self._apply_removal(entry)
 
-    def _apply_removal(self, entry: Removal | Expire | ReleaseForConsumer | LetGo) -> Outcome:
+    def _apply_removal(self, entry: Removal | Expire | ReleaseForConsumer | RemoveUnneeded) -> Outcome:
         match entry:
             case Purge():
                 return self._purge(entry)
@@ -152,34 +152,34 @@ class Replica:
                 return self._remove(entry)
             case ReleaseForConsumer():
                 return self._release_for_consumer(entry)
-            case LetGo():
-                return self._let_go(entry)
+            case RemoveUnneeded():
+                return self._remove_unneeded(entry)
             case _:
                 assert_never(entry)
 
-    def _publish(self, entry: Publish, *, judged: bool = False) -> Outcome:
+    def _publish(self, entry: Publish, *, checked: bool = False) -> Outcome:
         stream = self.stream
         consumers = self.interested(entry.subject) if self.consumers else ()
         wanted = bool(consumers) or stream.config.retention is not Retention.INTEREST
-        outcome = stream.publish(entry, wanted=wanted, judged=judged)
+        outcome = stream.publish(entry, wanted=wanted, checked=checked)
         if self.consumers or stream.removed:
-            self._tell_published(outcome, consumers)
+            self._notify_published(outcome, consumers)
         return outcome
 
-    def _tell_published(self, outcome: Outcome, consumers: tuple[Consumer, ...]) -> None:
+    def _notify_published(self, outcome: Outcome, consumers: tuple[Consumer, ...]) -> None:
         """Let consumers follow a message that was stored, or that no consumer wanted and that took the place of all."""
         if isinstance(outcome, Stored):
-            self._tell_stored(outcome, consumers)
+            self._notify_stored(outcome, consumers)
         elif isinstance(outcome, Skipped) and outcome.empties:
-            self._tell_removed()
-            self._tell_purged(b"")
+            self._notify_removed()
+            self._notify_purged(b"")
 
-    def _tell_stored(self, outcome: Stored, consumers: tuple[Consumer, ...]) -> None:
+    def _notify_stored(self, outcome: Stored, consumers: tuple[Consumer, ...]) -> None:
         for consumer in consumers:
             consumer.stored(outcome.message)
-        self._tell_removed()
+        self._notify_removed()
         if outcome.rolled_up:
-            self._tell_purged(outcome.message.subject if outcome.rolled_up == b"sub" else b"")
+            self._notify_purged(outcome.message.subject if outcome.rolled_up == b"sub" else b"")
 
     def _fire(self, entry: Fire) -> Outcome:
         schedule = self.stream.store.get(entry.seq)
@@ -188,9 +188,9 @@ class Replica:
             target = target_of(schedule)
         outcome = self.stream.fire(entry, wanted=self.is_wanted(target))
         if isinstance(outcome, Stored):
-            self._tell_stored(outcome, self.interested(target))
+            self._notify_stored(outcome, self.interested(target))
         else:
-            self._tell_removed()
+            self._notify_removed()
         return outcome
 
     def _copy(self, entry: Copied) -> Outcome | Unexpected:
@@ -206,7 +206,7 @@ class Replica:
         outcome = copy(stream, message, seq, wanted=self.is_wanted(message.subject))
         if not isinstance(outcome, Refused):
             self.positions.note(entry)
-        self._tell_published(outcome, consumers)
+        self._notify_published(outcome, consumers)
         return outcome
 
     def is_wanted(self, subject: Subject) -> bool:
@@ -217,9 +217,9 @@ class Replica:
         error = check_batch(self.stream, entry.messages)
         if error is not None:
             return Refused(error)
-        return BatchStored([self._publish(message, judged=True) for message in entry.messages])
+        return BatchStored([self._publish(message, checked=True) for message in entry.messages])
 
-    def _tell_purged(self, pattern: Subject) -> None:
+    def _notify_purged(self, pattern: Subject) -> None:
         """Let the consumers that are concerned by a purge of ``pattern`` (empty: of all) move on (CON-PRG-003)."""
         store = self.stream.store
         for consumer in self.consumers.values():
@@ -232,16 +232,16 @@ class Replica:
             elif any(is_subset(each, pattern) or is_subset(pattern, each) for each in filters):
                 consumer.purged(store.first_seq)
 
-    def _tell_removed(self, *, purged: bool = False) -> None:
+    def _notify_removed(self, *, purged: bool = False) -> None:
         for message in self.stream.take_removed():
             if self.late_counts.tallies:
                 self.late_counts.removed(message)
             for consumer in self._concerned(message.subject):
-                delivery = consumer.removed(message, self.stream.stamp, purged=purged)
+                delivery = consumer.removed(message, self.stream.timestamp, purged=purged)
                 if delivery is not None and consumer.wants(message.subject):
                     self.terminated.append((consumer.name, delivery))
 
-    def _tell_marked(self, markers: list[Stored]) -> None:
+    def _notify_marked(self, markers: list[Stored]) -> None:
         """Offer the markers that were stored to the consumers; one that is gone already concerns none."""
         for marker in [stored.message for stored in markers]:
             if self.stream.store.get(marker.seq) is marker:
@@ -256,12 +256,12 @@ class Replica:
         outcome = stream.apply(entry)
         if isinstance(outcome, Removed):
             stream.removed += known
-            self._tell_removed(purged=True)
+            self._notify_removed(purged=True)
             for consumer in consumers:
                 consumer.emptied()
                 self.late_counts.forget(consumer)
             self.is_emptied |= outcome.count > 0
-            self._tell_purged(entry.subject)
+            self._notify_purged(entry.subject)
         return outcome
 
     def _purge(self, entry: Purge) -> Outcome:
@@ -269,25 +269,25 @@ class Replica:
             return self._empty(entry)
         outcome = self._remove_purged(entry)
         if isinstance(outcome, Removed):
-            self._tell_purged(entry.subject)
+            self._notify_purged(entry.subject)
         return outcome
 
     def _remove_purged(self, entry: Purge | PurgeRange) -> Outcome:
         """Remove the messages that a purge selects, without moving the consumers forward."""
         outcome = self.stream.apply(entry)
-        self._tell_removed(purged=True)
+        self._notify_removed(purged=True)
         if isinstance(outcome, Removed):
             self.is_emptied |= outcome.count > 0 and not len(self.stream.store)
         return outcome
 
     def _remove(self, entry: Expire | DeleteMessage | MessageLost | TrimRange | TrimPerSubject) -> Outcome:
-        doomed = self.stream.store.get(entry.seq) if isinstance(entry, DeleteMessage) and entry.erases else None
+        to_remove = self.stream.store.get(entry.seq) if isinstance(entry, DeleteMessage) and entry.erases else None
         outcome = self.stream.apply(entry)
-        if doomed is not None and isinstance(outcome, Removed):
-            self.erased.append(doomed)
-        self._tell_removed()
+        if to_remove is not None and isinstance(outcome, Removed):
+            self.erased.append(to_remove)
+        self._notify_removed()
         if isinstance(outcome, Removed):
-            self._tell_marked(outcome.markers)
+            self._notify_marked(outcome.markers)
         return outcome
 
     def _begin_as(self, config: StreamConfig) -> None:
@@ -300,11 +300,11 @@ class Replica:
         if is_empty and not self.revision and not self.consumers and config != stream.config:
             self.stream = Stream(config, stream.created, self.profile, stream.store.body_store)
 
-    def _refill(self, entry: Refill) -> Outcome:
-        if not self.refilling and self.stream.config.first_seq:  # a backup has its own sequences
+    def _restore_part(self, entry: RestorePart) -> Outcome:
+        if not self.restoring and self.stream.config.first_seq:  # a backup has its own sequences
             self._begin_as(replace(self.stream.config, first_seq=0))
-        self.refilling = entry.more
-        refill(self.stream, entry.messages, entry.last_seq, entry.stamp)
+        self.restoring = entry.more
+        restore_messages(self.stream, entry.messages, entry.last_seq, entry.timestamp)
         if self.stream.config.mirror is not None:
             self.positions.recall_mirror(self.stream.store.last_seq)
         elif self.stream.config.sources:
@@ -324,12 +324,12 @@ class Replica:
             config = decode_stream_config(entry.config)
             self._begin_as(config)
             self.stream.config = config
-        if self.refilling:  # the server ended half-way
-            self.refilling = False
+        if self.restoring:  # the server ended half-way
+            self.restoring = False
             self.stream.store.clear()
             self.positions = Positions()
         self.revision = entry.revision
-        return self._configure(Configure(entry.config, entry.stamp))
+        return self._configure(Configure(entry.config, entry.timestamp))
 
     def _concerned(self, subject: Subject) -> list[Consumer]:
         """Return the consumers to whom a message on ``subject`` can mean something."""
@@ -340,16 +340,16 @@ class Replica:
         before = self.stream.config.retention
         outcome = self.stream.apply(entry)
         retention.changed(self.stream, before, self.interested, has_consumers=bool(self.consumers))
-        self._tell_removed()
+        self._notify_removed()
         return outcome
 
     def _create_consumer(self, entry: CreateConsumer) -> ConsumerMade:
         consumer = self.consumers.get(entry.name)
         if consumer is None:
             config = decode_consumer_config(entry.config)
-            seq = start_to_count_from(self.stream, config, entry.stamp) if self.late_counts.are_allowed else 0
-            start = Start(seq, 0, []) if seq else find_start(self.stream, config, entry.stamp)
-            consumer = Consumer(entry.name, config, entry.stamp, start)
+            seq = start_to_count_from(self.stream, config, entry.timestamp) if self.late_counts.are_allowed else 0
+            start = Start(seq, 0, []) if seq else find_start(self.stream, config, entry.timestamp)
+            consumer = Consumer(entry.name, config, entry.timestamp, start)
             if seq:
                 self.late_counts.begin(self.stream.store, consumer)
             self.consumers[entry.name] = consumer
@@ -367,17 +367,17 @@ class Replica:
         self._index(consumer)
         if consumer.filters != filters:
             self._follow_filter(consumer)
-            retention.let_go(self.stream, kept, self.interested)
-            self._tell_removed()
+            retention.remove_acked(self.stream, kept, self.interested)
+            self._notify_removed()
         return applied
 
     def _reset(self, consumer: Consumer, entry: Reset) -> Applied:
         kept = retention.kept_for(self.stream, consumer)
         applied = consumer.apply(entry)
-        self._count_anew(consumer)
+        self._recount(consumer)
         self._strayed.pop(consumer.name, None)
-        retention.let_go(self.stream, kept, self.interested)
-        self._tell_removed()
+        retention.remove_acked(self.stream, kept, self.interested)
+        self._notify_removed()
         return applied
 
     def _follow_filter(self, consumer: Consumer) -> None:
@@ -385,10 +385,10 @@ class Replica:
         store = self.stream.store
         first = [message for seq in consumer.first if (message := store.get(seq)) is not None]
         consumer.first = OrderedDict.fromkeys([each.seq for each in first if consumer.wants(each.subject)])
-        self._count_anew(consumer)
+        self._recount(consumer)
         self._note_strayed(consumer)
 
-    def _count_anew(self, consumer: Consumer) -> None:
+    def _recount(self, consumer: Consumer) -> None:
         """Count what waits for ``consumer``; later, where that is much and may wait."""
         store, late = self.stream.store, self.late_counts
         late.forget(consumer)
@@ -416,16 +416,16 @@ class Replica:
     def _release_for_consumer(self, entry: ReleaseForConsumer) -> Removed:
         store, before = self.stream.store, len(self.stream.store)
         messages = store.between(entry.start, entry.end, lambda _subject: True)
-        retention.let_go(self.stream, messages, self.without(entry.name))
-        self._tell_removed()
+        retention.remove_acked(self.stream, messages, self.without(entry.name))
+        self._notify_removed()
         return Removed(before - len(store))
 
-    def _let_go(self, entry: LetGo) -> Removed:
+    def _remove_unneeded(self, entry: RemoveUnneeded) -> Removed:
         """Do in a part of the stream what interest retention does when it comes into force."""
         before, all_go = len(self.stream.store), not self.consumers
         messages = self.stream.store.between(entry.start, entry.end, lambda each: all_go or bool(self.interested(each)))
-        retention.let_go(self.stream, messages, self.interested)
-        self._tell_removed()
+        retention.remove_acked(self.stream, messages, self.interested)
+        self._notify_removed()
         return Removed(before - len(self.stream.store))
 
     def _delete_consumer(self, name: str) -> ConsumerGone:
@@ -436,7 +436,7 @@ class Replica:
         self._strayed.pop(name, None)
         self.late_counts.forget(consumer)
         retention.consumer_deleted(self.stream, self.without(name), was_last=not self.consumers)
-        self._tell_removed()
+        self._notify_removed()
         return ConsumerGone(found=True)
 
     def _for_consumer(self, entry: ForConsumer) -> Applied:
@@ -448,9 +448,9 @@ class Replica:
         if isinstance(entry.entry, Reset):
             return self._reset(consumer, entry.entry)
         applied = consumer.apply(self._still_there(entry.entry))
-        if applied.settled:
-            retention.acknowledged(self.stream, applied.settled, self.interested)
-            self._tell_removed()
+        if applied.removed:
+            retention.acknowledged(self.stream, applied.removed, self.interested)
+            self._notify_removed()
         return applied
 
     def _still_there(self, entry: ConsumerEntry) -> ConsumerEntry:
@@ -459,7 +459,7 @@ class Replica:
             store = self.stream.store
             for seq in entry.seqs:
                 if seq not in store:
-                    return Deliver([each for each in entry.seqs if each in store], entry.stamp, entry.revision)
+                    return Deliver([each for each in entry.seqs if each in store], entry.timestamp, entry.revision)
         return entry
 
     def _index(self, consumer: Consumer) -> None:
@@ -497,7 +497,7 @@ class Replica:
     def _encode(self, write: Callable[[Writer, Stream], None]) -> bytes:
         writer = Writer()
         writer.u64(self.revision)
-        writer.flag(self.refilling)
+        writer.flag(self.restoring)
         write(writer, self.stream)
         self._write_rest(writer)
         return writer.done()
@@ -518,8 +518,8 @@ class Replica:
     def restore(cls, data: bytes, profile: Profile, body_store: BodyStore | None = None) -> Replica:
         """Return the replica whose ``snapshot`` is ``data``, with its messages on ``body_store``."""
         reader = Reader(data)
-        revision, refilling = reader.u64(), reader.flag()
-        return cls._of(revision, read_stream(reader, profile, body_store), reader, refilling=refilling)
+        revision, restoring = reader.u64(), reader.flag()
+        return cls._of(revision, read_stream(reader, profile, body_store), reader, restoring=restoring)
 
     def index(self) -> bytes:
         """Return the state without the messages, as a checkpoint for ``from_index``.
@@ -529,7 +529,7 @@ class Replica:
         writer = Writer()
         writer.u64(_INDEX_VERSION)
         writer.u64(self.revision)
-        writer.flag(self.refilling)
+        writer.flag(self.restoring)
         write_stream_index(writer, self.stream)
         self.finish_counts()
         self._write_rest(writer)
@@ -542,16 +542,16 @@ class Replica:
         version = reader.u64()
         if not 1 <= version <= _INDEX_VERSION:
             raise CorruptData(f"an index of version {version}, known: {_INDEX_VERSION}")
-        revision, refilling = reader.u64(), reader.flag()
+        revision, restoring = reader.u64(), reader.flag()
         stream = read_stream_index(reader, profile, body_store, has_columns=version > 1)
-        return cls._of(revision, stream, reader, refilling=refilling)
+        return cls._of(revision, stream, reader, restoring=restoring)
 
     def copied_to(self, body_store: BodyStore) -> tuple[Replica, list[str]]:
         """Return a copy with its messages on ``body_store``, and what of them could not be read."""
         stream, lost = copy_stream(self.stream, body_store)
         writer = Writer()
         self._write_rest(writer)
-        return self._of(self.revision, stream, Reader(writer.done()), refilling=self.refilling), lost
+        return self._of(self.revision, stream, Reader(writer.done()), restoring=self.restoring), lost
 
     def _write_rest(self, writer: Writer) -> None:
         writer.u64(len(self.consumers))
@@ -561,11 +561,11 @@ class Replica:
         self.positions.write(writer)
 
     @classmethod
-    def _of(cls, revision: int, stream: Stream, reader: Reader, *, refilling: bool) -> Replica:
+    def _of(cls, revision: int, stream: Stream, reader: Reader, *, restoring: bool) -> Replica:
         """Return the replica of a stream and of the consumers that stand next."""
         replica = cls(stream.config, stream.created, stream.profile)
         replica.revision = revision
-        replica.refilling = refilling
+        replica.restoring = restoring
         replica.stream = stream
         for _ in range(reader.count()):
             consumer = read_consumer(reader)

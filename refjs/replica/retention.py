@@ -20,7 +20,7 @@ Interested: TypeAlias = "Callable[[Subject], tuple[Consumer, ...]]"
 """Returns the consumers that want messages on a subject."""
 
 
-def let_go(stream: Stream, messages: Iterable[StoredMessage], interested: Interested) -> None:
+def remove_acked(stream: Stream, messages: Iterable[StoredMessage], interested: Interested) -> None:
     """Remove those of ``messages`` that no consumer needs any more (STR-RET-001, STR-RET-005)."""
     for message in list(messages):
         if not any(consumer.owes(message) for consumer in interested(message.subject)):
@@ -30,7 +30,7 @@ def let_go(stream: Stream, messages: Iterable[StoredMessage], interested: Intere
 def acknowledged(stream: Stream, seqs: list[Seq], interested: Interested) -> None:
     """Follow a consumer that has settled the messages at ``seqs``."""
     if stream.config.retention is not Retention.LIMITS:
-        let_go(stream, [message for seq in seqs if (message := stream.store.get(seq)) is not None], interested)
+        remove_acked(stream, [message for seq in seqs if (message := stream.store.get(seq)) is not None], interested)
 
 
 def kept_for(stream: Stream, consumer: Consumer) -> list[StoredMessage]:

@@ -29,19 +29,19 @@ class StreamBodies(BodyStore):
         self._codec = GroupCodec()
 
     def put(self, data: bytes, origin: int = 0) -> int:
-        place = self.segments.put(MARK.pack(origin) + data)
-        self.claim(place, len(data))
-        return place
+        location = self.segments.put(MARK.pack(origin) + data)
+        self.claim(location, len(data))
+        return location
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
-        places = self.segments.put_all(pieces, _NO_ORIGIN)
-        if places:  # all in one segment
-            self.claim(places[0], sum(map(len, pieces)) + _OVERHEAD * (len(pieces) - 1))
-        return places
+        locations = self.segments.put_all(pieces, _NO_ORIGIN)
+        if locations:  # all in one segment
+            self.claim(locations[0], sum(map(len, pieces)) + _OVERHEAD * (len(pieces) - 1))
+        return locations
 
-    def read(self, place: int) -> bytes:
+    def read(self, location: int) -> bytes:
         try:
-            index, data = self.segments.read(place)
+            index, data = self.segments.read(location)
             if index == 0:
                 return data[MARK.size :]
             entry = self._codec.decode(data[MARK.size :])
@@ -53,22 +53,22 @@ class StreamBodies(BodyStore):
             raise LostBodyError(f"entry {index} is no message")
         return entry.body
 
-    def claim(self, place: int, size: int) -> None:
-        self.segments.usage.claim(place, size + _OVERHEAD)
+    def claim(self, location: int, size: int) -> None:
+        self.segments.usage.claim(location, size + _OVERHEAD)
 
-    def release(self, place: int, size: int) -> None:
-        self.segments.usage.release(place, size + _OVERHEAD)
+    def release(self, location: int, size: int) -> None:
+        self.segments.usage.release(location, size + _OVERHEAD)
 
     def release_all(self) -> None:
         self.segments.usage.release_all()
 
-    def erase(self, place: int) -> None:
-        """Overwrite what was put at ``place``, and what it was made from; nothing happens where it is lost already."""
+    def erase(self, location: int) -> None:
+        """Overwrite the body at ``location`` and the record it was made from.  Do nothing if it is already lost."""
         try:
-            index, data = self.segments.read(place)
+            index, data = self.segments.read(location)
         except (LostBodyError, WrongKey):
             return
         origin: int = MARK.unpack_from(data)[0] if index == 0 else 0
-        self.segments.erase(place)
+        self.segments.erase(location)
         if origin:
             self.segments.erase(origin)

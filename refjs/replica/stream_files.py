@@ -56,7 +56,7 @@ class StreamFiles:
         else:
             self._clear_former()
         log = self._log(self._keys.current)
-        log.open(config, self._assignment.stamp, profile)
+        log.open(config, self._assignment.timestamp, profile)
         return log
 
     def _look_at_files(self) -> None:
@@ -97,7 +97,7 @@ class StreamFiles:
     def _move(self, key: str, config: StreamConfig, profile: Profile) -> StreamLog:
         """Copy the stream from where another key, or none, has put it."""
         former = self._log(key)
-        former.open(config, self._assignment.stamp, profile)
+        former.open(config, self._assignment.timestamp, profile)
         log = self._begin(config, profile)
         if not log.take_over(former):
             self._disk.replace(f"{self._directory(key)}/{_KEPT}", b"1")
@@ -123,7 +123,7 @@ class StreamFiles:
         self._clear(key)
         self._disk.replace(f"{self._directory(key)}/{_UNFINISHED}", b"1")
         log = self._log(key)
-        log.open(config, self._assignment.stamp, profile)
+        log.open(config, self._assignment.timestamp, profile)
         return log
 
     def _finish(self, log: StreamLog) -> None:

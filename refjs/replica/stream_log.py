@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.consumer.entries import Deliver
-from refjs.replica.damaged_state import count_anew, go_on_without_lost
+from refjs.replica.damaged_state import go_on_without_lost, recount
 from refjs.replica.entries import ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import MARK, StreamBodies
@@ -41,7 +41,7 @@ _POSTPONED_MAX: Final = 16
 _MOVED_MIN: Final = 48
 _MOVED_MAX: Final = 256
 """How many messages are moved in a turn: as many as may have to be for those that it stores, within these bounds."""
-_PREFACES: Final = 4
+_CHECKPOINTS: Final = 4
 """A segment grows to as many times the size of its preface, so that writing states costs little."""
 _WASTED: Final = 3
 """So many whole segments may be unused: as many are while messages come and go at one pace."""
@@ -70,7 +70,7 @@ class StreamLog(Log[GroupEntry]):
         """Whether a client is told that an entry is kept that was not flushed yet; deliveries are no promise."""
         self._erased: list[int] = []
         """Where messages are that must be overwritten before any answer leaves."""
-        self._preface_size = 0
+        self._checkpoint_size = 0
         self._ended = False
         self._sparse = 0
         """The segment that is being emptied, 0 for none."""
@@ -93,20 +93,22 @@ class StreamLog(Log[GroupEntry]):
         self.replica = Replica(config, created, profile, self.body_store)
         if found.is_new:
             self._segments.roll(b"")
-        elif found.preface:
-            self.replica = Replica.from_index(found.preface, profile, self.body_store)
-            self._preface_size = len(found.preface)
+        elif found.checkpoint:
+            self.replica = Replica.from_index(found.checkpoint, profile, self.body_store)
+            self._checkpoint_size = len(found.checkpoint)
         lost = go_on_without_lost(self.replica)
         self._replay(found)
         if self.lines:  # of damage
-            count_anew(self.replica)
+            recount(self.replica)
         if found.torn_bytes:
             text = f"{found.torn_bytes} bytes at the end of its log were never synced and are cut off"
-            self._tell(Level.WARN, text)
+            self._log_line(Level.WARN, text)
         elif found.unwritten:
-            self._tell(Level.WARN, f"{', '.join(found.unwritten)} is empty: what was written there was never synced")
+            self._log_line(
+                Level.WARN, f"{', '.join(found.unwritten)} is empty: what was written there was never synced"
+            )
         if lost:
-            self._tell(Level.ERROR, lost)
+            self._log_line(Level.ERROR, lost)
         if self._leave_out_missing() or found.holes or lost:
             self.checkpoint()
 
@@ -122,10 +124,10 @@ class StreamLog(Log[GroupEntry]):
             ]
             lost = [message.seq for message in messages if message.find_loss() is not None]
             for seq in lost:
-                self.replica.apply(MessageLost(seq, self.replica.stream.stamp))
+                self.replica.apply(MessageLost(seq, self.replica.stream.timestamp))
             if lost:
                 is_any = True
-                self._tell(Level.ERROR, f"{what}; {_messages(lost)} lost")
+                self._log_line(Level.ERROR, f"{what}; {_messages(lost)} lost")
         self.replica.terminated.clear()
         return is_any
 
@@ -138,7 +140,7 @@ class StreamLog(Log[GroupEntry]):
             self._segments.next_index = index + 1
         self.replica.terminated.clear()
         if damage is not None:
-            self._tell(Level.ERROR, f"{damage}; messages from {self.replica.stream.store.last_seq + 1} on are lost")
+            self._log_line(Level.ERROR, f"{damage}; messages from {self.replica.stream.store.last_seq + 1} on are lost")
         self.checkpoint()
 
     def take_over(self, former: StreamLog) -> bool:
@@ -148,14 +150,14 @@ class StreamLog(Log[GroupEntry]):
         self._segments.next_index = former._segments.next_index
         self.lines += former.lines
         for error in lost:
-            self._tell(Level.ERROR, error)
+            self._log_line(Level.ERROR, error)
         self.checkpoint()
         return not lost
 
     def _replay(self, found: Opened) -> None:
         expected = found.first_index
         holes = {hole.first: hole for hole in found.holes if hole.last == 0 or hole.first <= hole.last}
-        for index, data, place in found.entries:
+        for index, data, location in found.entries:
             last: Seq = MARK.unpack_from(data)[0]
             if index != expected:
                 self._skip_to(last, holes.get(expected))
@@ -165,9 +167,9 @@ class StreamLog(Log[GroupEntry]):
             try:
                 entry = self._codec.decode(data[MARK.size :])
             except CorruptData as error:
-                self._tell(Level.ERROR, f"entry {index} cannot be read and is left out: {error}")
+                self._log_line(Level.ERROR, f"entry {index} cannot be read and is left out: {error}")
                 continue
-            self._place(entry, place)
+            self._set_locations(entry, location)
             self.replica.apply(entry)
             paging.make_room(self.replica.stream.store)
         self.replica.terminated.clear()
@@ -179,7 +181,7 @@ class StreamLog(Log[GroupEntry]):
             self._skip_to(self.replica.stream.store.last_seq + most, tail)
         for hole in found.holes:
             if 0 < hole.last < hole.first:
-                self._tell(Level.ERROR, f"{_where(hole)}; what the stream holds is complete but for messages there")
+                self._log_line(Level.ERROR, f"{_where(hole)}; what the stream holds is complete but for messages there")
 
     def _skip_to(self, last: Seq, hole: Hole | None, why: str = "entries of its log are missing") -> None:
         """Go on behind a hole; the sequences in it are lost."""
@@ -187,20 +189,20 @@ class StreamLog(Log[GroupEntry]):
         self.replica.stream.lose(last)
         where = why if hole is None else _where(hole)
         what = f"messages {first} to {last} are lost" if first <= last else "no message is lost, but what befell some"
-        self._tell(Level.ERROR, f"{where}; {what}")
+        self._log_line(Level.ERROR, f"{where}; {what}")
 
-    def _tell(self, level: Level, text: str) -> None:
+    def _log_line(self, level: Level, text: str) -> None:
         self.lines.append(LogLine(level, f"JetStream stream {self._called}: {text}"))
 
-    def _place(self, entry: GroupEntry, place: int) -> None:
+    def _set_locations(self, entry: GroupEntry, location: int) -> None:
         """Let those who store what is in ``entry`` know where it is on disk."""
         if isinstance(entry, Publish):
-            entry.place = place
+            entry.location = location
         elif isinstance(entry, Copied):
-            entry.message.place = place
+            entry.message.location = location
         elif isinstance(entry, PublishBatch):
             for message in entry.messages:
-                message.place = -place
+                message.location = -location
 
     # -- proposing ----------------------------------------------------------------------------------------------
 
@@ -211,11 +213,11 @@ class StreamLog(Log[GroupEntry]):
         index = segments.next_index
         mark = self.replica.stream.store.last_seq.to_bytes(MARK.size, "little")
         if isinstance(entry, Publish):
-            entry.place = segments.append(index, mark + self._codec.publishes.encode(entry))
+            entry.location = segments.append(index, mark + self._codec.publishes.encode(entry))
         elif isinstance(entry, Publishes):
             index = self._append_row(entry.messages)
         else:
-            self._place(entry, segments.append(index, mark + self._codec.encode(entry)))
+            self._set_locations(entry, segments.append(index, mark + self._codec.encode(entry)))
         self._committed.append((index, entry))
         if not self.has_promised and not (isinstance(entry, ForConsumer) and isinstance(entry.entry, Deliver)):
             self.has_promised = True
@@ -230,7 +232,7 @@ class StreamLog(Log[GroupEntry]):
         index = segments.next_index
         for message in messages:
             mark = last_seq.to_bytes(MARK.size, "little")
-            message.place = segments.append(index, mark + publishes.encode(message))
+            message.location = segments.append(index, mark + publishes.encode(message))
             index += 1
             last_seq += 1
         return index - 1
@@ -249,8 +251,8 @@ class StreamLog(Log[GroupEntry]):
         return not self._ended
 
     def erase(self, message: StoredMessage) -> None:
-        if message.place:
-            self._erased.append(abs(message.place))
+        if message.location:
+            self._erased.append(abs(message.location))
 
     # -- keeping ------------------------------------------------------------------------------------------------
 
@@ -280,7 +282,7 @@ class StreamLog(Log[GroupEntry]):
         return True
 
     def _size_max(self) -> int:
-        return max(SEGMENT_MIN, _PREFACES * self._preface_size)
+        return max(SEGMENT_MIN, _CHECKPOINTS * self._checkpoint_size)
 
     def _has_waste(self) -> bool:
         """Tell whether there is work to be done so that space is given back."""
@@ -331,10 +333,10 @@ class StreamLog(Log[GroupEntry]):
         erased, self._erased = self._erased, []
         if self._sparse:  # there may be copies of what was moved
             self._empty(1 << 60)
-        if self._has_moved or any(place >> SEGMENT_SHIFT == self._segments.number for place in erased):
+        if self._has_moved or any(location >> SEGMENT_SHIFT == self._segments.number for location in erased):
             self.checkpoint()
-        for place in erased:
-            self.body_store.erase(place)
+        for location in erased:
+            self.body_store.erase(location)
         self._segments.remove_copies()
 
     def checkpoint(self) -> None:
@@ -342,9 +344,9 @@ class StreamLog(Log[GroupEntry]):
         if not self._sparse and not self._states_due:
             self._sparse, self._emptied_to = self._segments.usage.sparse(), 0
         self._has_moved = False
-        preface = self.replica.index()
-        self._preface_size = len(preface)
-        self._segments.roll(preface)
+        checkpoint = self.replica.index()
+        self._checkpoint_size = len(checkpoint)
+        self._segments.roll(checkpoint)
 
     def _empty(self, most: int) -> None:
         """Move as many messages at ``most`` out of a segment that has few left, so that it can go."""

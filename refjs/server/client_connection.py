@@ -82,7 +82,7 @@ class ClientConnection(SocketConnection):
             if host.tracer is not None:
                 host.tracer.incoming(self._label(), operations)
             host.turn(Received(self._conn, operations))
-            if host.crowded:
+            if host.congested:
                 self._stall()
 
     def _stall(self) -> None:

@@ -18,7 +18,7 @@ from refjs.types.time_text import format_duration
 from refjs.types.units import SECOND, ConnId, Nanos
 
 _MAPPED_IPV4: Final = "::ffff:"
-_CROWDED: Final = (3, 4)
+_CONGESTED_BYTES: Final = (3, 4)
 """From which part of ``max_pending`` on the writers to a reader are held back."""
 _CHUNK: Final = 1 << 16
 _LOOK_SECONDS: Final = 0.1
@@ -34,7 +34,7 @@ class Host(Protocol):
     stalled_clients: int
     stalls: bool
     """Whether the writers to a crowded reader are held back."""
-    crowded: bool
+    congested: bool
     """Whether a reader has so much before it that its writers should slow down."""
 
     @property
@@ -145,19 +145,19 @@ class SocketConnection(asyncio.Protocol):
         self._written += len(data)
         waiting = self._transport.get_write_buffer_size()
         if waiting and (self._watch is None or waiting > self._host.limits.max_pending // 2):  # a little always does
-            self._judge(waiting)
+            self._check_backlog(waiting)
 
     def pending(self) -> int:
         """Return how many bytes wait for the reader."""
         return self._transport.get_write_buffer_size()
 
-    def _judge(self, waiting: int) -> None:
+    def _check_backlog(self, waiting: int) -> None:
         allowed = self._host.limits.max_pending
-        part, whole = _CROWDED
+        part, whole = _CONGESTED_BYTES
         if waiting > allowed and self._excess_watch is None:
             self._watch_excess(0)
         if waiting * whole > allowed * part and self._host.stalls:
-            self._host.crowded = True
+            self._host.congested = True
         if self._watch is None:
             self._watch_progress()
 

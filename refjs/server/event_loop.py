@@ -78,7 +78,7 @@ class Machine(Protocol):
 class Peers(Protocol):
     """The other servers of the cluster, as far as they can be reached."""
 
-    def tell(self, effects: Sequence[NodeEffect]) -> Sequence[Effect]:
+    def send_to_peers(self, effects: Sequence[NodeEffect]) -> Sequence[Effect]:
         """Write what a turn has for other servers, and return the rest."""
 
 
@@ -113,7 +113,7 @@ class EventLoop:
         self.clock = clock
         self.log = log
         self.stalled_clients = 0
-        self.crowded = False
+        self.congested = False
         self.stalls = True
         self.reload: Callable[[], Awaitable[str]] = no_file
         """Reads the configuration again; returns why it was not taken, or an empty text."""
@@ -129,7 +129,7 @@ class EventLoop:
         self._on_failure = on_failure
         self._failed = False
         self._loop = asyncio.get_running_loop()
-        self._conversations: dict[ConnId, SocketConnection] = {}
+        self._tasks: dict[ConnId, SocketConnection] = {}
         self._leaving: deque[ConnectionClosed] = deque()
         self.takes_leafs = False
         """Whether leaf nodes may come by WebSocket as well: there is a listener for them."""
@@ -138,7 +138,7 @@ class EventLoop:
         self.cluster: cluster.Node | None = None
         """The same as ``broker``, where it is one of several."""
         self.peers: Peers | None = None
-        self._alarm: asyncio.TimerHandle | None = None
+        self._timer: asyncio.TimerHandle | None = None
         self._armed_for: Nanos = 0
         self._is_syncing = False
         self._unsynced: list[int] = []
@@ -155,12 +155,12 @@ class EventLoop:
         self.stalls = stalls
         self.tracer = tracer
         if limits != before:
-            for conversation in self._conversations.values():
+            for conversation in self._tasks.values():
                 conversation.limit(limits)
 
     def pending(self, conn: ConnId) -> int:
         """Return how many bytes wait for a connection to take them."""
-        conversation = self._conversations.get(conn)
+        conversation = self._tasks.get(conn)
         return 0 if conversation is None else conversation.pending()
 
     def look(self, name: str, query: Mapping[str, str]) -> Answer | None:
@@ -180,12 +180,12 @@ class EventLoop:
 
     def has_room(self) -> bool:
         """Tell whether one more connection leaves the store the files that it needs."""
-        return len(self._conversations) < self._room
+        return len(self._tasks) < self._room
 
     @property
-    def founded(self) -> bool:
+    def bootstrapped(self) -> bool:
         """Whether this server is a member of a JetStream cluster, or was."""
-        return self.cluster is not None and self.cluster.founded
+        return self.cluster is not None and self.cluster.bootstrapped
 
     def hear(self, event: NodeEvent) -> None:
         """Give a server of a cluster one event, which may be about the others, and do what it asks."""
@@ -200,12 +200,12 @@ class EventLoop:
         if self._failed:
             return
         now = self.clock.now()
-        self.crowded = False
+        self.congested = False
         try:
             effects = step(event, now)
-            for effect in effects if self.peers is None else self.peers.tell(effects):
+            for effect in effects if self.peers is None else self.peers.send_to_peers(effects):
                 if isinstance(effect, Send):  # as most are
-                    conversation = self._conversations.get(effect.conn)
+                    conversation = self._tasks.get(effect.conn)
                     if conversation is not None:
                         conversation.send(effect.data)
                 else:
@@ -231,16 +231,16 @@ class EventLoop:
         while due is not None and due <= end and not self._failed:
             self.clock.move_to(due)
             self.turn(DeadlineReached())
-            for conn, conversation in list(self._conversations.items()):
+            for conn, conversation in list(self._tasks.items()):
                 if isinstance(conversation, ClientConnection):
                     self.turn(Received(conn, [Pong()]))
                 else:
                     self.turn(LeafReceived(conn, [Pong()]))
             due = self.broker.next_deadline()
         self.clock.move_to(end)
-        if self._alarm is not None:
-            self._alarm.cancel()
-        self._ring()
+        if self._timer is not None:
+            self._timer.cancel()
+        self._on_timeout()
 
     def fail(self, error: Exception) -> None:
         """Stop serving: nothing may be acknowledged on a state that cannot be trusted."""
@@ -251,7 +251,7 @@ class EventLoop:
     def enter(self, conversation: SocketConnection) -> ConnId:
         """Give a new connection its number."""
         conn = self.number()
-        self._conversations[conn] = conversation
+        self._tasks[conn] = conversation
         if conn == 1:
             self._loop.call_soon(self.met)
         return conn
@@ -266,7 +266,7 @@ class EventLoop:
 
         Where many go at once, each with many subscriptions, the clients that stay are served in between.
         """
-        del self._conversations[conn]
+        del self._tasks[conn]
         self._leaving.append(ConnectionClosed(conn, reason))
         if len(self._leaving) == 1:
             self._loop.call_soon(self._see_off)
@@ -279,11 +279,11 @@ class EventLoop:
 
     def connected(self) -> list[ConnId]:
         """Return all connections."""
-        return list(self._conversations)
+        return list(self._tasks)
 
-    def let_go(self, conn: ConnId) -> bool:
+    def close_for_shutdown(self, conn: ConnId) -> bool:
         """Close a connection of a server that ends; tell whether it was there."""
-        conversation = self._conversations.get(conn)
+        conversation = self._tasks.get(conn)
         if conversation is None:
             return False
         conversation.close(_SHUTDOWN)
@@ -295,15 +295,15 @@ class EventLoop:
         self._failed = True
         self.passwords.close()
         self._syncs.close()
-        if self._alarm is not None:
-            self._alarm.cancel()
-        for conversation in list(self._conversations.values()):
+        if self._timer is not None:
+            self._timer.cancel()
+        for conversation in list(self._tasks.values()):
             conversation.close(_SHUTDOWN)
 
     def _perform(self, effect: CloseConnection | SyncDisk | CheckPassword | Reload | LogLine | SendPeer) -> None:
         match effect:
             case CloseConnection():
-                conversation = self._conversations.get(effect.conn)
+                conversation = self._tasks.get(effect.conn)
                 if conversation is not None:
                     conversation.close(effect.reason, effect.retry_after)
             case SyncDisk():
@@ -341,11 +341,11 @@ class EventLoop:
     def _check_password(self, asked: CheckPassword) -> None:
         """Check a password beside the loop: that takes a tenth of a second, and others have better things to do."""
 
-        def tell(checked: asyncio.Future[bool]) -> None:
+        def send_to_peers(checked: asyncio.Future[bool]) -> None:
             if not checked.cancelled():
                 self.turn(PasswordChecked(asked.conn, checked.result()))
 
-        self.passwords.matches(asked.digest, asked.password).add_done_callback(tell)
+        self.passwords.matches(asked.digest, asked.password).add_done_callback(send_to_peers)
 
     async def _reload(self, ticket: int) -> None:
         """Read the configuration again, between two turns."""
@@ -376,15 +376,15 @@ class EventLoop:
     def _arm(self, now: Nanos) -> None:
         """See to it that we wake at the deadline; an alarm that rings too early is set again."""
         due = self.broker.next_deadline()
-        if due is None or (self._alarm is not None and self._armed_for <= due):
+        if due is None or (self._timer is not None and self._armed_for <= due):
             return
-        if self._alarm is not None:
-            self._alarm.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
         self._armed_for = due
-        self._alarm = self._loop.call_later(max(0, due - now) / SECOND, self._ring)
+        self._timer = self._loop.call_later(max(0, due - now) / SECOND, self._on_timeout)
 
-    def _ring(self) -> None:
-        self._alarm = None
+    def _on_timeout(self) -> None:
+        self._timer = None
         now = self.clock.now()
         due = self.broker.next_deadline()
         if due is not None and due <= now:

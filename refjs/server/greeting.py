@@ -55,7 +55,7 @@ def _state(name: str, *, on: bool) -> str:
 def _has_plain_passwords(options: ServerOptions) -> bool:
     security = options.security
     users = [*security.users, *(user for account in security.accounts for user in account.users)]
-    if options.lone_user and not users[0].password:
+    if options.single_user and not users[0].password:
         return False
     return any(user.name and not user.password.startswith("$2") for user in users)
 

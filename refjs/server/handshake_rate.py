@@ -37,11 +37,11 @@ class HandshakeRate:
         if self._begun <= limit:
             return True
         if not self._rejected:
-            loop.call_at(self._window_ends, self._tell, log)
+            loop.call_at(self._window_ends, self._log_rejections, log)
         self._rejected += 1
         return False
 
-    def _tell(self, log: Log) -> None:
+    def _log_rejections(self, log: Log) -> None:
         log.write(Level.WARN, f"Rejected {self._rejected} connections due to TLS rate limiting")
         self._rejected = 0
 

@@ -28,17 +28,17 @@ async def retire(node: EventLoop, announcement: Announcement) -> None:
         return
     await _sleep(node.limits.lame_duck_grace_period)
     node.log.note("Closing existing clients")
-    await _let_go(node)
+    await _close_gradually(node)
 
 
-async def _let_go(node: EventLoop) -> None:
+async def _close_gradually(node: EventLoop) -> None:
     """Close the connections in no order, as far apart as the duration allows and at most a second."""
     left = node.connected()
     random.shuffle(left)
     limits = node.limits
     apart = min(SECOND, (limits.lame_duck_duration - limits.lame_duck_grace_period) // max(1, len(left)))
     for index, conn in enumerate(left):
-        if node.let_go(conn) and index + 1 < len(left):
+        if node.close_for_shutdown(conn) and index + 1 < len(left):
             await _sleep(random.randint(apart // 2, apart))  # noqa: S311 (clients come back at different moments)
 
 

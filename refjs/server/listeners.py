@@ -27,7 +27,7 @@ from refjs.server.listen import (
     split_address,
 )
 from refjs.server.log.logs import Log
-from refjs.server.machine.descriptors import TurnedAway
+from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import ServerOptions, TlsConfig
 from refjs.server.ports import RANDOM_PORT
 from refjs.server.websocket_listener import WebSocketListener
@@ -69,7 +69,7 @@ class ClientListener:
 
         def accept() -> asyncio.Protocol:
             if not node.has_room():
-                return TurnedAway(log)
+                return RejectedConnection(log)
             client = node.accept()
             if self._tls is None:
                 return client

@@ -21,7 +21,7 @@ from refjs.server.monitor import Reply
 Answer: TypeAlias = Callable[[str], Reply]
 """Returns the reply to a request for a path and a query."""
 
-PATIENCE_SECONDS: Final = 5.0
+TIMEOUT_SECONDS: Final = 5.0
 """How long a request may take to come, and its answer to be taken."""
 _LINGER_SECONDS: Final = 0.5
 _READ_SIZE: Final = 1 << 16
@@ -31,7 +31,7 @@ _ORIGIN: Final = re.compile(rb"[A-Za-z][A-Za-z0-9+.-]*://[^/?#]*")
 """What precedes the path where a client believes to speak to a proxy (RFC 9112, section 3.2.2)."""
 _BAD_ESCAPE: Final = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 _HOST: Final = re.compile(rb"[A-Za-z0-9!$%&'()*+,.:;=\[\]_~-]*")
-_COMPLAINTS: Final = {
+_ERROR_TEXTS: Final = {
     "Missing mandatory Host: header": ": missing required Host header",
     "Only Transfer-Encoding: chunked is supported": "",
 }
@@ -48,9 +48,9 @@ class Malformed(Exception):  # noqa: N818 - what the request is
         self.detail = detail
 
 
-async def converse(answer: Answer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def serve_connection(answer: Answer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Answer the requests of one connection until it ends, or must end."""
-    conversation = _Conversation(answer, reader, writer)
+    conversation = _HttpConnection(answer, reader, writer)
     try:
         while await conversation.answer_one():
             pass
@@ -64,7 +64,7 @@ async def converse(answer: Answer, reader: asyncio.StreamReader, writer: asyncio
 
 
 @final
-class _Conversation:
+class _HttpConnection:
     def __init__(self, answer: Answer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._answer = answer
         self._reader = reader
@@ -83,7 +83,7 @@ class _Conversation:
                 return False
         self._served = True
         try:
-            async with asyncio.timeout(PATIENCE_SECONDS):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 is_whole = await self._read(request)
             if request.head is None:
                 return False
@@ -94,7 +94,7 @@ class _Conversation:
         is_served = bool(reply.kind) or reply.status == HTTPStatus.OK
         stays = is_whole and is_served and _stays(head)
         self._writer.write(_encoded(reply, head, stays=stays))
-        async with asyncio.timeout(PATIENCE_SECONDS):
+        async with asyncio.timeout(TIMEOUT_SECONDS):
             await self._writer.drain()
         self._early = request.rest() if stays else b""
         return stays
@@ -187,7 +187,7 @@ def _malformed(error: h11.RemoteProtocolError) -> Malformed:
         return Malformed(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
     if error.error_status_hint == HTTPStatus.NOT_IMPLEMENTED:
         return Malformed(HTTPStatus.NOT_IMPLEMENTED)
-    return Malformed(HTTPStatus.BAD_REQUEST, _COMPLAINTS.get(str(error), ""))
+    return Malformed(HTTPStatus.BAD_REQUEST, _ERROR_TEXTS.get(str(error), ""))
 
 
 def _refusal(fault: Malformed) -> bytes:

@@ -43,7 +43,7 @@ class MonitorListener:
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self._writers.add(writer)
-            await monitor_http.converse(monitor.answer, reader, writer)
+            await monitor_http.serve_connection(monitor.answer, reader, writer)
             self._writers.discard(writer)
 
         self._server = await asyncio.start_server(serve, sock=listener, ssl=context, backlog=BACKLOG)

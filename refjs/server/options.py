@@ -271,10 +271,10 @@ class NotServed(NamedTuple):
     """A setting of nats-server that refjs does without, and where it stands; a flag has no place."""
 
     name: str
-    place: str = ""
+    location: str = ""
 
     def __str__(self) -> str:
-        return f"{self.name} ({self.place})" if self.place else self.name
+        return f"{self.name} ({self.location})" if self.location else self.name
 
 
 CIPHER_NAMES: Final = {"aes": "AES-GCM", "chacha": "ChaCha20-Poly1305"}
@@ -379,7 +379,7 @@ class ServerOptions:
     feature_flags: tuple[tuple[str, bool], ...] = ()
     limits: Limits = field(default_factory=Limits)
     security: SecurityConfig = field(default_factory=SecurityConfig)
-    lone_user: bool = False
+    single_user: bool = False
     """Whether the one user of ``security`` was told by ``user`` and ``password``, and not in a list."""
     tls: TlsConfig | None = None
     """Of the clients' listener."""

@@ -29,7 +29,7 @@ class _Fixed(NamedTuple):
     value: Callable[[ServerOptions], str]
 
 
-class _Told(NamedTuple):
+class _Reloadable(NamedTuple):
     """What may change: how the log calls it, and its value as shown."""
 
     name: str
@@ -80,30 +80,30 @@ _FIXED: Final = (
         "FeatureFlags", lambda o: f"map[{' '.join(f'{name}:{go_flag(on)}' for name, on in sorted(o.feature_flags))}]"
     ),
 )
-_TOLD_FIRST: Final = (
-    _Told("trace", lambda o: go_flag(o.trace)),
-    _Told("trace_verbose", lambda o: go_flag(o.trace_system)),
-    _Told("trace_headers", lambda o: go_flag(o.trace_headers)),
-    _Told("debug", lambda o: go_flag(o.debug)),
-    _Told("logtime", lambda o: go_flag(o.log_time)),
-    _Told("logtime_utc", lambda o: go_flag(o.log_time_utc)),
-    _Told("max_connections", lambda o: str(o.limits.max_connections)),
+_LOGGED_FIRST: Final = (
+    _Reloadable("trace", lambda o: go_flag(o.trace)),
+    _Reloadable("trace_verbose", lambda o: go_flag(o.trace_system)),
+    _Reloadable("trace_headers", lambda o: go_flag(o.trace_headers)),
+    _Reloadable("debug", lambda o: go_flag(o.debug)),
+    _Reloadable("logtime", lambda o: go_flag(o.log_time)),
+    _Reloadable("logtime_utc", lambda o: go_flag(o.log_time_utc)),
+    _Reloadable("max_connections", lambda o: str(o.limits.max_connections)),
 )
-_TOLD_NEXT: Final = (
-    _Told("ping_interval", lambda o: format_duration(o.limits.ping_interval)),
-    _Told("ping_max", lambda o: str(o.limits.ping_max)),
-    _Told("authorization timeout", lambda o: go_seconds(o.security.timeout)),
-    _Told("max_control_line", lambda o: str(o.limits.max_control_line)),
-    _Told("max_payload", lambda o: str(o.limits.max_payload)),
+_LOGGED_NEXT: Final = (
+    _Reloadable("ping_interval", lambda o: format_duration(o.limits.ping_interval)),
+    _Reloadable("ping_max", lambda o: str(o.limits.ping_max)),
+    _Reloadable("authorization timeout", lambda o: go_seconds(o.security.timeout)),
+    _Reloadable("max_control_line", lambda o: str(o.limits.max_control_line)),
+    _Reloadable("max_payload", lambda o: str(o.limits.max_payload)),
 )
-_TOLD_FILES: Final = (
-    _Told("pid_file", lambda o: o.pid_file),
-    _Told("ports_file_dir", lambda o: o.ports_file_dir),
-    _Told("log_file", lambda o: o.log_file),
+_LOGGED_FILES: Final = (
+    _Reloadable("pid_file", lambda o: o.pid_file),
+    _Reloadable("ports_file_dir", lambda o: o.ports_file_dir),
+    _Reloadable("log_file", lambda o: o.log_file),
 )
-_TOLD_LAST: Final = (
-    _Told("write_deadline", lambda o: format_duration(o.limits.write_deadline)),
-    _Told("max_traced_msg_len", lambda o: str(o.max_traced_size)),
+_LOGGED_LAST: Final = (
+    _Reloadable("write_deadline", lambda o: format_duration(o.limits.write_deadline)),
+    _Reloadable("max_traced_msg_len", lambda o: str(o.max_traced_size)),
 )
 
 
@@ -118,18 +118,18 @@ def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
     lines: list[str] = []
     if old.client_advertise != new.client_advertise:
         lines.append(f"Reload: client_advertise = {new.client_advertise}")
-    lines += _told(_TOLD_FIRST, old, new)
+    lines += _describe_changes(_LOGGED_FIRST, old, new)
     lines += ["Reloaded: authorization users", "Reloaded: accounts", *_credentials(old, new)]
-    lines += _told(_TOLD_NEXT, old, new)
+    lines += _describe_changes(_LOGGED_NEXT, old, new)
     if old.no_fast_producer_stall != new.no_fast_producer_stall:
         will = "will not" if new.no_fast_producer_stall else "will"
         lines.append(f"Reloaded: fast producers {will} be stalled")
     lines += _links(old, new)
     lines += ["Reloaded: JetStream"] if old.jetstream != new.jetstream else _bounds(old.js, new.js)
-    lines += [line for line in _told(_TOLD_FILES, old, new) if line != _NO_PID_FILE]
+    lines += [line for line in _describe_changes(_LOGGED_FILES, old, new) if line != _NO_PID_FILE]
     if _routes(old.cluster) != _routes(new.cluster):
         lines.append("Reloaded: cluster routes")
-    lines += _told(_TOLD_LAST, old, new)
+    lines += _describe_changes(_LOGGED_LAST, old, new)
     before, after = old.tls or TlsConfig(), new.tls or TlsConfig()
     if before.timeout != after.timeout:
         lines.append(f"Reloaded: tls timeout = {go_seconds(after.timeout)}")
@@ -194,7 +194,7 @@ def _without_routes(cluster: ClusterConfig | None) -> ClusterConfig | None:
     return None if cluster is None else replace(cluster, routes=())
 
 
-def _place(cluster: ClusterConfig | None) -> tuple[str, int]:
+def _cluster_address(cluster: ClusterConfig | None) -> tuple[str, int]:
     """Return where routes come in; a server that is alone has no such place."""
     return ("", 0) if cluster is None else (cluster.host, cluster.port)
 
@@ -216,7 +216,7 @@ def _request_limits(js: JetStreamConfig) -> tuple[int, int, int, Nanos]:
     return js.max_ack_pending, js.max_ha_assets, js.max_request_batch, js.duplicate_window
 
 
-def _told(fields: tuple[_Told, ...], old: ServerOptions, new: ServerOptions) -> Iterator[str]:
+def _describe_changes(fields: tuple[_Reloadable, ...], old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     for field in fields:
         if field.value(old) != field.value(new):
             yield f"Reloaded: {field.name} = {field.value(new)}"
@@ -224,7 +224,7 @@ def _told(fields: tuple[_Told, ...], old: ServerOptions, new: ServerOptions) -> 
 
 def _credentials(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     """Yield what is said of a lone user or a token."""
-    before, after = _lone_user(old), _lone_user(new)
+    before, after = _single_user(old), _single_user(new)
     if before[0] != after[0]:
         yield "Reloaded: authorization username"
     if before[1] != after[1]:
@@ -233,8 +233,8 @@ def _credentials(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
         yield "Reloaded: authorization token"
 
 
-def _lone_user(options: ServerOptions) -> tuple[str, str]:
-    if not options.lone_user:
+def _single_user(options: ServerOptions) -> tuple[str, str]:
+    if not options.single_user:
         return "", ""
     user = options.security.users[0]
     return user.name, user.password
@@ -253,7 +253,9 @@ def _refusals(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     yield from _jetstream(old, new)
     if old.websocket != new.websocket:
         yield f"{_UNSUPPORTED} Websocket"
-    for name, was, now in zip(("host", "port"), _place(old.cluster), _place(new.cluster), strict=True):
+    for name, was, now in zip(
+        ("host", "port"), _cluster_address(old.cluster), _cluster_address(new.cluster), strict=True
+    ):
         if was != now:
             yield f"{_UNSUPPORTED} cluster {name}: old={was}, new={now}"
     yield from leafnode_reload.refusals(old.leafnodes, new.leafnodes)

@@ -53,7 +53,7 @@ from refjs.types.units import ConnId, Nanos, ServerId
 
 if TYPE_CHECKING:
     from refjs.cluster.node import Node
-    from refjs.server.links.routes import Places, Routes
+    from refjs.server.links.routes import Endpoints, Routes
     from refjs.server.monitor_listener import MonitorListener
 
 _WINDOW: Final = 32
@@ -62,7 +62,7 @@ MiB."""
 _TEMPORARY: Final = "The option `default_js_domain` is a temporary backwards compatibility measure and will be removed"
 
 
-class _Seams(TypedDict):
+class _Dependencies(TypedDict):
     """What a broker is given of the process that it runs in."""
 
     crypto: LibraryCrypto
@@ -150,7 +150,7 @@ class Server:
         self._node.stalls = not self.options.no_fast_producer_stall
         self._node.reload, self._node.met = self._reread, self.met
         self._node.tracer = self._tracer()
-        self._tell_facts(loaded=self._started)
+        self._update_facts(loaded=self._started)
         if self.options.monitor.port or self.options.monitor.tls_port:
             await self._start_monitor(self._node, sockets)
         if self._leafnodes is not None:
@@ -203,7 +203,7 @@ class Server:
             )
         )
         if node.cluster is not None:
-            _place(node.cluster, options)
+            _set_placement(node.cluster, options)
         if self._routes is not None and options.cluster is not None:
             self._routes.reload(options.cluster, *self._reached(options.cluster))
         everybody = options.security.callout is not None  # a user that the service let in goes at any reload
@@ -211,10 +211,10 @@ class Server:
             if isinstance(self._outside.claims, MemoryClaims):
                 self._outside.claims.replace(options.resolver.preload)
             node.turn(SecurityChanged(security))
-        told = (before.client_advertise, before.tls, before.allow_non_tls)
-        if told != (options.client_advertise, options.tls, options.allow_non_tls):
+        reported = (before.client_advertise, before.tls, before.allow_non_tls)
+        if reported != (options.client_advertise, options.tls, options.allow_non_tls):
             node.turn(Announced(self._announcement()))
-        self._tell_facts(loaded=self._clock.now())
+        self._update_facts(loaded=self._clock.now())
         for line in lines:
             self.log.note(line)
         if before.jetstream != options.jetstream:
@@ -253,7 +253,7 @@ class Server:
         await asyncio.sleep(0)  # the transports close in the next turn of the loop
         self._close_store()
 
-    def tell_who_leaves(self, left: Callable[[], None]) -> None:
+    def on_disconnect(self, left: Callable[[], None]) -> None:
         """Have ``left`` called whenever a connection has ended and nothing is kept of it."""
         assert self._node is not None, "the server has been started"
         self._node.left = left
@@ -281,7 +281,7 @@ class Server:
             return None
         return protocol_trace.Tracer(self.log, shown_max=options.max_traced_size, headers_only=options.trace_headers)
 
-    def _tell_facts(self, loaded: Nanos) -> None:
+    def _update_facts(self, loaded: Nanos) -> None:
         """Let monitoring show what is configured, with the ports that are in use."""
         ports = {"leaf": self._leafnodes.port} if self._leafnodes is not None else {}
         if self.listeners.websocket is not None:
@@ -404,15 +404,15 @@ class Server:
             ),
             sockets,
         )
-        routes.announce = self._tell_clients
+        routes.announce = self._advertise_urls
         self._gauges.routes = routes.views
         return routes
 
-    def _tell_clients(self, places: Places) -> None:
+    def _advertise_urls(self, positions: Endpoints) -> None:
         """Let clients and leaf nodes know where else they can go."""
         assert self._node is not None, "the server has been started"
-        self._elsewhere = (places.clients, places.websockets, places.leafnodes)
-        self.broker.options.cluster_name = places.cluster
+        self._elsewhere = (positions.clients, positions.websockets, positions.leafnodes)
+        self.broker.options.cluster_name = positions.cluster
         self._node.turn(Announced(self._announcement()))
 
     def _announcement(self, *, lame_duck: bool = False) -> Announcement:
@@ -457,7 +457,7 @@ class Server:
             cluster_name=self._routes.hello().cluster if self._routes is not None else "",
         )
         now, seed = self._clock.now(), int.from_bytes(os.urandom(8))
-        seams: _Seams = {"crypto": self._crypto, "outside": self._outside, "process": self._gauges}
+        seams: _Dependencies = {"crypto": self._crypto, "outside": self._outside, "process": self._gauges}
         try:
             if self._routes is None:
                 return Broker(options, now=now, seed=seed, disk=self._disk, keys=self._store_keys(), **seams), None
@@ -478,7 +478,7 @@ class Server:
             raise StartError(f"Can't start JetStream: {error}") from error
         except ClaimsError as error:
             raise StartError(str(error)) from error
-        _place(member, self.options)
+        _set_placement(member, self.options)
         return member.broker, member
 
     def _store_keys(self) -> Keyring:
@@ -514,7 +514,7 @@ class Server:
             self.failure.set_exception(error)
 
 
-def _place(member: Node, options: ServerOptions) -> None:
+def _set_placement(member: Node, options: ServerOptions) -> None:
     """Tell a server of a cluster which streams it may keep, and how it is to spread them while it leads."""
     from refjs.cluster.placement import Spread
 

@@ -27,7 +27,7 @@ from refjs.server.listen import (
     split_address,
 )
 from refjs.server.log.logs import Log
-from refjs.server.machine.descriptors import TurnedAway
+from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import ServerOptions, WebSocketConfig
 from refjs.types.log_line import Level
 
@@ -84,7 +84,7 @@ class WebSocketListener:
 
         def accept() -> asyncio.Protocol:
             if not node.has_room():
-                return TurnedAway(log)
+                return RejectedConnection(log)
             layer = websocket_layer.WebSocketLayer(self._config, welcome, log, self._waiting, lambda: node.max_payload)
             if self._tls is None:
                 return layer

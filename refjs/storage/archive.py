@@ -100,17 +100,17 @@ class ArchiveReader:
         if end > len(self._rest):
             return None, 0
         rest = self._rest
-        stamp = ts >> 1 if ts & 1 == 0 else -((ts + 1) >> 1)
-        return ArchiveRecord(bytes(rest[at:body]), stamp, seq, bytes(rest[body:data]), bytes(rest[data:end])), end
+        timestamp = ts >> 1 if ts & 1 == 0 else -((ts + 1) >> 1)
+        return ArchiveRecord(bytes(rest[at:body]), timestamp, seq, bytes(rest[body:data]), bytes(rest[data:end])), end
 
     def _number(self, at: int) -> tuple[int, int]:
         """Return the number at ``at`` and where it ends; 0 where that is still to come."""
         number = shift = 0
-        for place in range(at, min(at + _NUMBER_MAX, len(self._rest))):
-            byte = self._rest[place]
+        for index in range(at, min(at + _NUMBER_MAX, len(self._rest))):
+            byte = self._rest[index]
             number |= (byte & 0x7F) << shift
             if byte < 0x80:  # noqa: PLR2004 - the last of a number
-                return number, place + 1
+                return number, index + 1
             shift += 7
         if len(self._rest) - at >= _NUMBER_MAX:
             raise CorruptData(_INVALID)

@@ -29,16 +29,16 @@ class BodyStore(ABC):
         return [self.put(data) for data in pieces]
 
     @abstractmethod
-    def read(self, place: int) -> bytes:
-        """Return what was put at ``place``; raise ``LostBodyError`` where the disk has lost it."""
+    def read(self, offset: int) -> bytes:
+        """Return what was put at ``offset``; raise ``LostBodyError`` where the disk has lost it."""
 
     @abstractmethod
-    def claim(self, place: int, size: int) -> None:
-        """Note that ``size`` bytes which came to ``place`` by another way, with an entry of the log, are in use."""
+    def claim(self, offset: int, size: int) -> None:
+        """Note that ``size`` bytes which came to ``offset`` by another way, with an entry of the log, are in use."""
 
     @abstractmethod
-    def release(self, place: int, size: int) -> None:
-        """Note that the ``size`` bytes at ``place`` are in use no more."""
+    def release(self, offset: int, size: int) -> None:
+        """Note that the ``size`` bytes at ``offset`` are in use no more."""
 
     @abstractmethod
     def release_all(self) -> None:

@@ -27,8 +27,8 @@ class CompactedLog:
         stretch = log.stretch().up_to(index, f"{self._directory}/{log.first_index}")
         self._disk.link(log.name, stretch.name)
         self.stretches = [each for each in self.stretches if each.name != stretch.name]
-        sizes = [each.size_behind(0) for each in self.stretches]
-        while self.stretches and (sizes[0] == 0 or sum(sizes) + stretch.size_behind(0) > size):
+        sizes = [each.size_after(0) for each in self.stretches]
+        while self.stretches and (sizes[0] == 0 or sum(sizes) + stretch.size_after(0) > size):
             self._disk.remove(self.stretches.pop(0).name)
             del sizes[0]
         self.stretches.append(stretch)
@@ -39,11 +39,11 @@ class CompactedLog:
             self._disk.remove(stretch.name)
         self.stretches = []
 
-    def mend(self, log: Wal, recovery: Recovery) -> Recovery:
+    def repair(self, log: Wal, recovery: Recovery) -> Recovery:
         """Return ``recovery``, or a better one where ``log`` has only lost the state that it begins with."""
         if recovery.damage is not None and recovery.damage.at == 0:
             for stretch in reversed(self.stretches):
-                mended = log.recover_from(stretch.name)
-                if mended is not None:
-                    return mended
+                repaired = log.recover_from(stretch.name)
+                if repaired is not None:
+                    return repaired
         return recovery

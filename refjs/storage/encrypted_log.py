@@ -48,7 +48,7 @@ class EncryptedFile:
                 problem = "the configured key is another one" if self._keys.current else "its key is not configured"
                 raise WrongKey(f"what is stored is encrypted, and {problem}")
 
-    def settle(self) -> tuple[str, Cipher | None]:
+    def open_with_current_key(self) -> tuple[str, Cipher | None]:
         """Return the file and its cipher, written anew with the current key where a former one was used.
 
         A damaged log stays under its key: what it lacks must not be forgotten.  Raises ``WrongKey`` as ``check`` does.
@@ -57,26 +57,26 @@ class EncryptedFile:
         current = self._keys.current
         known = [key for key in self._keys.former if self._is_there(key)]
         if known and not self._is_there(current) and not self._rewrite(known[0]):
-            return self._place(known[0])
+            return self._locate(known[0])
         for key in known:
             self._disk.remove(self._name(key))
-        return self._place(current)
+        return self._locate(current)
 
-    def _place(self, key: str) -> tuple[str, Cipher | None]:
+    def _locate(self, key: str) -> tuple[str, Cipher | None]:
         return self._name(key), self._keys.cipher(key, self._purpose)
 
     def _rewrite(self, key: str) -> bool:
         """Write the log anew; tell whether all of it could be read."""
-        held, current = Wal(self._disk, *self._place(key)).recover(), self._keys.current
-        preface = held.preface if self._moved is None else self._moved(key, current, held.preface)
-        if held.damage is not None or preface is None:
+        held, current = Wal(self._disk, *self._locate(key)).recover(), self._keys.current
+        checkpoint = held.checkpoint if self._moved is None else self._moved(key, current, held.checkpoint)
+        if held.damage is not None or checkpoint is None:
             return False
-        Wal(self._disk, *self._place(current)).reset(held.first_index, preface, held.records)
+        Wal(self._disk, *self._locate(current)).reset(held.first_index, checkpoint, held.records)
         self._disk.sync_now()
         return True
 
 
 def open_sealed(disk: Disk, name: str, keys: Keyring, codec: Codec[E]) -> tuple[DurableLog[E], list[tuple[int, E]]]:
     """Open the log called ``name``, whichever of the ``keys`` it was written with; may raise ``WrongKey``."""
-    file, cipher = EncryptedFile(disk, keys, name, stem=name, suffix=".log").settle()
+    file, cipher = EncryptedFile(disk, keys, name, stem=name, suffix=".log").open_with_current_key()
     return DurableLog.open(disk, file, codec, cipher)

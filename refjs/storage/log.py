@@ -130,7 +130,7 @@ class DurableLog(Log[E]):
         self._committed: list[tuple[int, E]] = []
         self.damage: Damage | None = wal.damage
         self.torn_bytes = 0
-        self.mended = ""
+        self.repaired = ""
         """What was damaged and is whole again, for the operator."""
         self.snapshot = b""
 
@@ -142,7 +142,7 @@ class DurableLog(Log[E]):
         wal = Wal(disk, name, cipher)
         recovery = wal.recover()
         log = DurableLog(wal, codec)
-        log.torn_bytes, log.snapshot, log.mended = recovery.torn_bytes, recovery.preface, recovery.mended
+        log.torn_bytes, log.snapshot, log.repaired = recovery.torn_bytes, recovery.checkpoint, recovery.repaired
         entries: list[tuple[int, E]] = []
         for number, data in enumerate(recovery.records):
             index = recovery.first_index + number

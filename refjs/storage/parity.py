@@ -28,22 +28,22 @@ def guard_size(size: int) -> int:
     return _CHECK_SIZE * _blocks(size) + _width(size) + _BLOCK
 
 
-def mend(data: bytes, guarded: bytes) -> bytes:
+def repair(data: bytes, guarded: bytes) -> bytes:
     """Return ``data`` with what is damaged restored by its guard, as far as that goes: the caller checks the whole."""
     width = _width(len(data))
-    mended = bytearray(data)
+    repaired = bytearray(data)
     damaged = _damaged(data, guarded)
     for at in damaged:
-        mended[at : at + _BLOCK] = bytes(min(_BLOCK, len(data) - at))
-    total = _sum(mended, width) ^ int.from_bytes(guarded[-_BLOCK - width : -_BLOCK], "little")
+        repaired[at : at + _BLOCK] = bytes(min(_BLOCK, len(data) - at))
+    total = _sum(repaired, width) ^ int.from_bytes(guarded[-_BLOCK - width : -_BLOCK], "little")
     missing = total.to_bytes(width, "little")
     for at in damaged:
         size = min(_BLOCK, len(data) - at)
-        mended[at : at + size] = missing[at % width : at % width + size]
-    return bytes(mended)
+        repaired[at : at + size] = missing[at % width : at % width + size]
+    return bytes(repaired)
 
 
-def sound_size(data: bytes, guarded: bytes) -> int:
+def intact_size(data: bytes, guarded: bytes) -> int:
     """Return how many bytes of ``data`` are certainly whole, from its beginning on."""
     damaged = _damaged(data, guarded)
     return damaged[0] if damaged else len(data)

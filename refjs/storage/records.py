@@ -77,20 +77,20 @@ def pack_loose(pieces: list[bytes], beginning: bytes) -> list[bytes]:
     return records
 
 
-def solid_size(data: bytes) -> int:
+def written_size(data: bytes) -> int:
     """Return where the last zeros of a file begin: a closing mark behind that place was never written."""
     return len(data.rstrip(b"\0"))
 
 
-def look(data: bytes, at: int, solid: int) -> Found:
-    """Tell what stands at ``at`` in a file of which ``solid`` bytes were written."""
-    if solid <= at + FRAME_SIZE:
+def look(data: bytes, at: int, written: int) -> Found:
+    """Tell what stands at ``at`` in a file of which ``written`` bytes were written."""
+    if written <= at + FRAME_SIZE:
         return Found(TORN, 0)
     size, number, checksum, frame_checksum = _CHECKED.unpack_from(data, at)
     if _crc32(data[at : at + _FRAME.size]) != frame_checksum:
         return Found(BAD_FRAME, 0, "a record's frame does not check")
     end = at + FRAME_SIZE + size
-    if solid <= end:
+    if written <= end:
         return Found(TORN, number)
     if data[end : end + 1] != _CLOSE or _crc32(data[at + FRAME_SIZE : end]) != checksum:
         return Found(size, number, "a record's data does not check")
@@ -105,29 +105,29 @@ def length(head: bytes) -> int:
     return size
 
 
-def next_record(data: bytes, at: int, solid: int) -> int:
-    """Return where the next whole record begins at or behind ``at``, whatever stands between; ``solid`` for none."""
-    while at < solid:
+def next_record(data: bytes, at: int, written: int) -> int:
+    """Return where the next whole record begins at or behind ``at``, whatever stands between; ``written`` for none."""
+    while at < written:
         if number_at(data, at + _FRAME.size) == _crc32(data[at : at + _FRAME.size]):
-            found = look(data, at, solid)
+            found = look(data, at, written)
             if found.size >= 0 and not found.problem:
                 return at
-        mark = data.find(_CLOSE, at, solid)
+        mark = data.find(_CLOSE, at, written)
         if mark < 0:
             break
         at = mark + 1
-    return solid
+    return written
 
 
-def find_record(data: bytes, number: int, at: int, solid: int) -> int:
+def find_record(data: bytes, number: int, at: int, written: int) -> int:
     """Return where the whole record ``number`` begins at or behind ``at``, whatever stands before; -1 for nowhere."""
     wanted = number.to_bytes(8, "little")
-    place = data.find(wanted, at + _NUMBER_AT)
-    while place >= 0:
-        found = look(data, place - _NUMBER_AT, solid)
+    offset = data.find(wanted, at + _NUMBER_AT)
+    while offset >= 0:
+        found = look(data, offset - _NUMBER_AT, written)
         if found.size >= 0 and not found.problem:
-            return place - _NUMBER_AT
-        place = data.find(wanted, place + 1)
+            return offset - _NUMBER_AT
+        offset = data.find(wanted, offset + 1)
     return -1
 
 
@@ -159,7 +159,7 @@ class RecordReader:
         end = self._offsets[count] if count < len(self._offsets) else self._end
         return RecordReader(name, self.first_index, self._offsets[:count], end)
 
-    def size_behind(self, index: int) -> int:
+    def size_after(self, index: int) -> int:
         """Return how many bytes the records behind ``index`` take."""
         at = max(0, index + 1 - self.first_index)
         return self._end - self._offsets[at] if at < len(self._offsets) else 0
@@ -175,14 +175,14 @@ class RecordReader:
         """
         offsets, at = self._offsets, first - self.first_index
         begin = offsets[at]
-        behind = max(at + 1, bisect_right(offsets, begin + size) - 1)
-        end = offsets[behind] if behind < len(offsets) else self._end
+        after = max(at + 1, bisect_right(offsets, begin + size) - 1)
+        end = offsets[after] if after < len(offsets) else self._end
         try:
             data = disk.read_part(self.name, begin, end - begin)
         except Unreadable:
             return []
         records: list[bytes] = []
-        for number in range(at, behind):
+        for number in range(at, after):
             start = offsets[number] - begin
             found = look(data, start, len(data))
             if found.size < 0 or found.problem or found.number != self.first_index + number:

@@ -49,17 +49,17 @@ class SegmentUsage:
     def __contains__(self, number: int) -> bool:
         return number in self._uses
 
-    def claim(self, place: int, size: int) -> None:
+    def claim(self, location: int, size: int) -> None:
         """Note that ``size`` more bytes are in use."""
-        number = place >> SEGMENT_SHIFT
+        number = location >> SEGMENT_SHIFT
         use = self._uses.get(number)
         if use is None:
             use = self._uses[number] = _Use()
         use.used += size
 
-    def release(self, place: int, size: int) -> None:
+    def release(self, location: int, size: int) -> None:
         """Note that ``size`` bytes are in use no more."""
-        use = self._uses.get(place >> SEGMENT_SHIFT)
+        use = self._uses.get(location >> SEGMENT_SHIFT)
         if use is not None:
             use.used -= size
             self.released += size
@@ -88,7 +88,7 @@ class SegmentUsage:
                 del self._uses[known]
             use.was_dead = use.is_dead()
 
-    def bury(self, newest: int) -> None:
+    def drop_unused(self, newest: int) -> None:
         """Let every segment before ``newest`` go at once of which nothing is in use."""
         dead = [number for number, use in self._uses.items() if use.is_dead() and number < newest]
         for number in dead:

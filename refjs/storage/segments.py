@@ -36,7 +36,7 @@ from refjs.storage.records import (
     number_at,
     pack,
     pack_loose,
-    solid_size,
+    written_size,
 )
 from refjs.storage.segment_usage import SegmentUsage
 
@@ -73,7 +73,7 @@ class Hole:
 class Opened:
     """What was found: the newest preface that can be read, and the entries behind it as index, data and place."""
 
-    preface: bytes = b""
+    checkpoint: bytes = b""
     first_index: int = 1
     """Of the entries behind the preface."""
     entries: list[tuple[int, bytes, int]] = field(default_factory=list)
@@ -107,12 +107,12 @@ class ReadCache:
         It goes on for at least ``size`` bytes from there, unless the file ends before.
         """
         ahead = _NEAR
-        for place, (file, begin, data) in enumerate(self._windows):
+        for index, (file, begin, data) in enumerate(self._windows):
             if file == number and begin <= at <= begin + len(data):
                 if at + size <= begin + len(data):
                     return data, at - begin
                 ahead = _AHEAD  # a reader that comes to the end of a window goes on
-                del self._windows[place]
+                del self._windows[index]
                 break
         data = self._disk.read_part(self._name(number), at, max(size, ahead))
         self._windows.insert(0, (number, at, data))
@@ -138,7 +138,7 @@ class Segments:
         self._directory = directory
         self._cipher = cipher
         self._gathered: list[bytes] = []
-        self._places: list[int] = []
+        self._locations: list[int] = []
         """Where the first of what is gathered will stand; found when something of it is read."""
         self._written = 0
         self._windows = ReadCache(disk, self.name)
@@ -153,29 +153,29 @@ class Segments:
         """Read the newest preface and all behind it; raise ``WrongKey``, having changed nothing, for another key's."""
         numbers = self._numbers()
         found = Opened()
-        behind: list[tuple[int, bytes, int]] = []
+        after: list[tuple[int, bytes, int]] = []
         for number in reversed(numbers):
             self.number = max(self.number, number)
             data = self._disk.read(self.name(number))
-            begin, problem = self._read_preface(number, data, found)
+            begin, problem = self._read_checkpoint(number, data, found)
             if not problem and self._outlives_former(number):
                 problem = f"what it needs of {self.name(number - 1)} was never synced"
-                self.usage, self.next_index, found.preface, found.first_index = SegmentUsage(), 1, b"", 1
-            if problem and solid_size(data) <= begin:  # it was never written to its end
+                self.usage, self.next_index, found.checkpoint, found.first_index = SegmentUsage(), 1, b"", 1
+            if problem and written_size(data) <= begin:  # it was never written to its end
                 found.torn_bytes += len(data)
                 found.unwritten.append(self.name(number))
                 self._disk.remove(self.name(number))
                 continue
-            behind.append((number, data, begin))
+            after.append((number, data, begin))
             if not problem:
                 self._remove_unknown(numbers, number)
                 break
             found.holes.append(Hole(self.name(number), 0, begin, 2, 1, problem))
-        for number, data, begin in reversed(behind):
+        for number, data, begin in reversed(after):
             self._read_records(number, data, begin, found)
-        found.is_new = not behind
-        if behind:  # not one that was removed: what follows goes on in the file that was read last
-            self.number = behind[0][0]
+        found.is_new = not after
+        if after:  # not one that was removed: what follows goes on in the file that was read last
+            self.number = after[0][0]
         return found
 
     def _outlives_former(self, number: int) -> bool:
@@ -195,7 +195,7 @@ class Segments:
 
         What that state does not know goes; with None it is everything.
         """
-        self.usage, self._gathered, self._places = SegmentUsage(), [], []
+        self.usage, self._gathered, self._locations = SegmentUsage(), [], []
         if usage is not None:
             self.usage.read(usage)
         numbers = self._numbers()
@@ -238,7 +238,7 @@ class Segments:
             short.append((number, f"{name} has {left} of its {size} bytes" if left else f"{name} is gone or empty"))
         return short
 
-    def _read_preface(self, number: int, data: bytes, found: Opened) -> tuple[int, str]:
+    def _read_checkpoint(self, number: int, data: bytes, found: Opened) -> tuple[int, str]:
         """Take up the preface of a file; return where its records begin, and what is wrong with it."""
         if not _has_header(data):
             return _HEADER_SIZE, "the header does not check"
@@ -252,39 +252,41 @@ class Segments:
             raise WrongKey(f"{self.name(number)} is {'' if is_sealed else 'not '}encrypted")
         if number == 1:  # before it there was nothing
             return begin, ""
-        preface = data[_HEADER_SIZE:begin]
-        if len(preface) != length or crc32(preface) != checksum:
+        checkpoint = data[_HEADER_SIZE:begin]
+        if len(checkpoint) != length or crc32(checkpoint) != checksum:
             return begin, "the preface does not check"
-        reader = Reader(self._open_sealed(preface, number, 0))
+        reader = Reader(self._open_sealed(checkpoint, number, 0))
         try:
             self.usage.read(reader)
         except CorruptData as error:
             return begin, f"the preface cannot be read: {error}"
-        found.preface = reader.rest()
+        found.checkpoint = reader.rest()
         found.first_index = self.next_index = first_index
         return begin, ""
 
     def _read_records(self, number: int, data: bytes, at: int, found: Opened) -> None:
-        name, solid, whole = self.name(number), solid_size(data), _has_header(data)
+        name, written, whole = self.name(number), written_size(data), _has_header(data)
         if not whole:  # the header would say how long the preface is: no mark ends that
-            at = max(at, find_record(data, self.next_index, at, solid))
+            at = max(at, find_record(data, self.next_index, at, written))
         while at < len(data):
-            record = look(data, at, solid)
+            record = look(data, at, written)
             if record.size == TORN:
                 break
             if record.problem or (record.number and record.number < self.next_index):
-                behind = at + 1 if record.size < 0 else at + record.size + OVERHEAD  # its mark may be what is damaged
-                end = next_record(data, behind, solid)
+                after = at + 1 if record.size < 0 else at + record.size + OVERHEAD  # its mark may be what is damaged
+                end = next_record(data, after, written)
                 problem = record.problem or "a record stands where it does not belong"
-                found.holes.append(Hole(name, at, end, self.next_index, self._index_at(data, end, solid) - 1, problem))
+                found.holes.append(
+                    Hole(name, at, end, self.next_index, self._index_at(data, end, written) - 1, problem)
+                )
                 whole = False
                 at = end
                 continue
             begin = at + FRAME_SIZE
             if record.number:
-                place = (number << SEGMENT_SHIFT) | at
+                location = (number << SEGMENT_SHIFT) | at
                 content = self._open_sealed(data[begin : begin + record.size], number, at)
-                found.entries.append((record.number, content, place))
+                found.entries.append((record.number, content, location))
                 self.next_index = record.number + 1
             at += record.size + OVERHEAD
         if at < len(data) and whole:
@@ -294,10 +296,10 @@ class Segments:
         if not whole:
             self.usage.keep(number)
 
-    def _index_at(self, data: bytes, at: int, solid: int) -> int:
+    def _index_at(self, data: bytes, at: int, written: int) -> int:
         """Return the index of the first entry at or behind ``at``; 1 where there is none."""
-        while at < solid:
-            record = look(data, at, solid)
+        while at < written:
+            record = look(data, at, written)
             if record.problem or record.size == TORN:
                 break
             if record.number:
@@ -328,10 +330,10 @@ class Segments:
         if self._cipher is not None:
             return [self._gather(0, beginning + data) for data in pieces]
         records = pack_loose(pieces, beginning)
-        places = list(accumulate(map(len, records), initial=(self.number << SEGMENT_SHIFT) | self.size))
+        locations = list(accumulate(map(len, records), initial=(self.number << SEGMENT_SHIFT) | self.size))
         self._gathered += records
-        self.size = places.pop() & _OFFSET
-        return places
+        self.size = locations.pop() & _OFFSET
+        return locations
 
     def _gather(self, index: int, data: bytes) -> int:
         at = self.size
@@ -350,20 +352,20 @@ class Segments:
     def flush(self) -> None:
         """Write what was gathered."""
         if self._gathered:
-            gathered, self._gathered, self._places = self._gathered, [], []
+            gathered, self._gathered, self._locations = self._gathered, [], []
             self._disk.append(self.name(self.number), b"".join(gathered))
             self._written = self.size
 
-    def roll(self, preface: bytes) -> None:
-        """Begin a new file with ``preface``, the owner's state after all entries so far."""
+    def roll(self, checkpoint: bytes) -> None:
+        """Begin a new file with ``checkpoint``, the owner's state after all entries so far."""
         self.flush()
         if self.number:
             self.usage.close(self.number, self.size)
-        self._begin(preface)
+        self._begin(checkpoint)
 
-    def _begin(self, preface: bytes) -> None:
+    def _begin(self, checkpoint: bytes) -> None:
         number = self.number + 1
-        content = b"" if number == 1 else self._preface(number, preface)
+        content = b"" if number == 1 else self._checkpoint(number, checkpoint)
         head = _HEADER.pack(
             _MAGIC, VERSION, self._cipher is not None, number, self.next_index, len(content), crc32(content)
         )
@@ -371,7 +373,7 @@ class Segments:
         self._disk.append(self.name(number), data)
         self.number, self.size, self._written = number, len(data), len(data)
 
-    def _preface(self, number: int, state: bytes) -> bytes:
+    def _checkpoint(self, number: int, state: bytes) -> bytes:
         writer = Writer()
         self.usage.write(writer)
         content = writer.done() + state
@@ -388,9 +390,9 @@ class Segments:
 
     # -- reading ------------------------------------------------------------------------------------------------
 
-    def read(self, place: int) -> tuple[int, bytes]:
-        """Return the index (0: none) and the data at ``place``; raise ``LostBodyError`` where they are lost."""
-        number, at = place >> SEGMENT_SHIFT, place & _OFFSET
+    def read(self, location: int) -> tuple[int, bytes]:
+        """Return the index (0: none) and the data at ``location``; raise ``LostBodyError`` where they are lost."""
+        number, at = location >> SEGMENT_SHIFT, location & _OFFSET
         if number == self.number and at >= self._written:
             data, begin = self._find_gathered(at), 0
             record = look(data, begin, len(data))
@@ -403,13 +405,13 @@ class Segments:
 
     def _find_gathered(self, at: int) -> bytes:
         """Return the record that is to be written at ``at``, or nothing."""
-        places, gathered = self._places, self._gathered
-        place = places[-1] + len(gathered[len(places) - 1]) if places else self._written
-        for record in gathered[len(places) :]:
-            places.append(place)
-            place += len(record)
-        found = bisect_left(places, at)
-        return gathered[found] if found < len(places) and places[found] == at else b""
+        locations, gathered = self._locations, self._gathered
+        location = locations[-1] + len(gathered[len(locations) - 1]) if locations else self._written
+        for record in gathered[len(locations) :]:
+            locations.append(location)
+            location += len(record)
+        found = bisect_left(locations, at)
+        return gathered[found] if found < len(locations) and locations[found] == at else b""
 
     def _read_record(self, number: int, at: int) -> tuple[bytes, int, Found]:
         """Return a part of a file, where in it the record at ``at`` begins, and what stands there."""
@@ -429,9 +431,9 @@ class Segments:
 
     # -- erasing ------------------------------------------------------------------------------------------------
 
-    def erase(self, place: int) -> None:
-        """Overwrite what stands at ``place``, which must be in an older file: it would be read at the next start."""
-        number, at = place >> SEGMENT_SHIFT, place & _OFFSET
+    def erase(self, location: int) -> None:
+        """Overwrite what stands at ``location``, which must be in an older file: it would be read at the next start."""
+        number, at = location >> SEGMENT_SHIFT, location & _OFFSET
         assert number < self.number, "a log that is still to be read cannot lose an entry"
         size = length(self._disk.read_part(self.name(number), at, FRAME_SIZE))
         if size > 0:
@@ -440,7 +442,7 @@ class Segments:
 
     def remove_copies(self) -> None:
         """Remove at once the older files that were emptied: they have copies of what is somewhere else now."""
-        self.usage.bury(self.number - 1)
+        self.usage.drop_unused(self.number - 1)
         if self.usage.has_dead():
             self._disk.sync_now()
             self.clean()

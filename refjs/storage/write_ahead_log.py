@@ -25,7 +25,7 @@ from zlib import crc32
 from refjs.lazy_dataclass import dataclass
 from refjs.storage.cipher import Cipher
 from refjs.storage.disk import Disk, DiskError, Unreadable
-from refjs.storage.parity import guard, guard_size, mend, sound_size
+from refjs.storage.parity import guard, guard_size, intact_size, repair
 from refjs.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
@@ -36,19 +36,19 @@ from refjs.storage.records import (
     next_record,
     number_at,
     pack,
-    solid_size,
+    written_size,
 )
 
 VERSION: Final = 2
 _UNGUARDED: Final = 1
-_BAD_PREFACE: Final = "the preface does not check"
+_BAD_CHECKPOINT: Final = "the preface does not check"
 _MAGIC: Final = b"rjwl"
 _HEADER: Final = Struct("<4sIQQI")  # magic, version, first index, preface length, preface checksum
 _CHECK: Final = Struct("<I")
 _HEADER_SIZE: Final = _HEADER.size + _CHECK.size
 _ASIDE: Final = ".damaged"
 _RECORD: Final = b"entry"
-_PREFACE: Final = b"preface"
+_CHECKPOINT: Final = b"preface"
 
 
 @final
@@ -60,12 +60,12 @@ class Recovery:
     """
 
     first_index: int
-    preface: bytes
+    checkpoint: bytes
     records: list[bytes]
     damage: Damage | None
     torn_bytes: int
     missing: bool
-    mended: str = ""
+    repaired: str = ""
     """What was damaged and is whole again, for the operator."""
 
 
@@ -101,12 +101,12 @@ class Wal:
     __slots__ = (
         "_begin",
         "_beginning",
+        "_checkpoint",
         "_cipher",
         "_disk",
         "_gathered",
-        "_mended",
         "_offsets",
-        "_preface",
+        "_repaired",
         "_size",
         "_tail_unsure",
         "damage",
@@ -126,10 +126,10 @@ class Wal:
         """Where the records begin."""
         self._gathered: list[bytes] = []
         self._tail_unsure = False
-        self._preface = b""
+        self._checkpoint = b""
         self._beginning: tuple[int, bytes, list[bytes]] = (1, b"", [])
         """What the file is to begin with where it is not there, or not to be read."""
-        self._mended = ""
+        self._repaired = ""
 
     @property
     def next_index(self) -> int:
@@ -155,28 +155,28 @@ class Wal:
             data = self._disk.read(self.name)
         except Unreadable:
             return self._damaged(0, "the disk cannot read it", 1, b"", [])
-        solid = solid_size(data)
-        if solid == 0:
+        written = written_size(data)
+        if written == 0:
             return Recovery(1, b"", [], None, len(data), missing=True)
         problem = self._read_header(data)
         if problem:
             return self._damaged(0, problem, 1, b"", [])
-        preface = self._opened(self._preface, _PREFACE) if self._preface else b""
-        self._preface = b""  # its owner keeps it, and not the log
-        return self._read_records(data, preface)
+        checkpoint = self._opened(self._checkpoint, _CHECKPOINT) if self._checkpoint else b""
+        self._checkpoint = b""  # its owner keeps it, and not the log
+        return self._read_records(data, checkpoint)
 
-    def _read_records(self, data: bytes, preface: bytes) -> Recovery:
+    def _read_records(self, data: bytes, checkpoint: bytes) -> Recovery:
         records: list[bytes] = []
-        at, solid = self._size, solid_size(data)
+        at, written = self._size, written_size(data)
         while at < len(data):
-            found = look(data, at, solid)
+            found = look(data, at, written)
             if found.size == TORN:
                 break
             problem = found.problem
             if not problem and found.number != self.next_index:
                 problem = f"record {found.number} stands in the place of {self.next_index}"
             if problem:
-                return self._damaged(at, problem, self.next_index, preface, records)
+                return self._damaged(at, problem, self.next_index, checkpoint, records)
             begin = at + FRAME_SIZE
             records.append(self._opened(data[begin : begin + found.size], _RECORD))
             self._offsets.append(at)
@@ -185,7 +185,7 @@ class Wal:
         torn = len(data) - at
         if torn:
             self._disk.truncate(self.name, at)
-        return Recovery(self.first_index, preface, records, None, torn, missing=False, mended=self._mended)
+        return Recovery(self.first_index, checkpoint, records, None, torn, missing=False, repaired=self._repaired)
 
     def recover_from(self, former: str) -> Recovery | None:
         """Return what is here though the preface is lost, by what the log was before it: the file ``former`` has that.
@@ -200,50 +200,52 @@ class Wal:
         if not known or before.first_index + len(known) != head.first_index:
             return None
         self.damage, self.first_index, self._size = None, head.first_index, head.begin + head.length
-        behind = self._read_records(data, b"")
-        first_index, preface, records = before.first_index, before.preface, known + behind.records
+        after = self._read_records(data, b"")
+        first_index, checkpoint, records = before.first_index, before.checkpoint, known + after.records
         self.first_index, self._offsets, self._size = first_index, [], 0
-        self._beginning = first_index, preface, records
-        if behind.damage is None:
-            self.damage = Damage(self.name, 0, head.first_index, _BAD_PREFACE)  # so that the file is put aside
-            self.reset(first_index, preface, records)
-        mended = f"{self.name}: the preface was damaged and could be made anew"
-        return Recovery(first_index, preface, records, behind.damage, behind.torn_bytes, missing=False, mended=mended)
+        self._beginning = first_index, checkpoint, records
+        if after.damage is None:
+            self.damage = Damage(self.name, 0, head.first_index, _BAD_CHECKPOINT)  # so that the file is put aside
+            self.reset(first_index, checkpoint, records)
+        repaired = f"{self.name}: the preface was damaged and could be made anew"
+        return Recovery(
+            first_index, checkpoint, records, after.damage, after.torn_bytes, missing=False, repaired=repaired
+        )
 
     def _read_header(self, data: bytes) -> str:
         """Read header and preface; return what is wrong with them, or nothing."""
         head = _read_head(data)
         if isinstance(head, str):
             return head
-        preface = self._whole(head, data[head.begin : head.begin + head.length])
-        if preface is None:
-            return _BAD_PREFACE
-        self.first_index, self._preface = head.first_index, preface
+        checkpoint = self._whole(head, data[head.begin : head.begin + head.length])
+        if checkpoint is None:
+            return _BAD_CHECKPOINT
+        self.first_index, self._checkpoint = head.first_index, checkpoint
         self._size = self._begin = head.begin + head.length
         return ""
 
-    def _whole(self, head: _Head, preface: bytes) -> bytes | None:
+    def _whole(self, head: _Head, checkpoint: bytes) -> bytes | None:
         """Return the preface, restored by its guard, in the file as well, where it is damaged; None if that fails."""
-        if len(preface) == head.length and crc32(preface) == head.checksum:
-            return preface
-        if len(preface) != head.length or head.begin == _HEADER_SIZE:
+        if len(checkpoint) == head.length and crc32(checkpoint) == head.checksum:
+            return checkpoint
+        if len(checkpoint) != head.length or head.begin == _HEADER_SIZE:
             return None
-        mended = mend(preface, self._disk.read_part(self.name, _HEADER_SIZE, head.begin - _HEADER_SIZE))
-        if crc32(mended) != head.checksum:
+        repaired = repair(checkpoint, self._disk.read_part(self.name, _HEADER_SIZE, head.begin - _HEADER_SIZE))
+        if crc32(repaired) != head.checksum:
             return None
-        self._disk.overwrite(self.name, head.begin, mended)
-        self._mended = f"{self.name}: the preface was damaged and could be restored"
-        return mended
+        self._disk.overwrite(self.name, head.begin, repaired)
+        self._repaired = f"{self.name}: the preface was damaged and could be restored"
+        return repaired
 
-    def read_preface(self) -> bytes:
+    def read_checkpoint(self) -> bytes:
         """Return the preface as the file has it now; raise ``DiskError`` where that is damaged."""
         head = _read_head(self._disk.read_part(self.name, 0, _HEADER_SIZE))
         if isinstance(head, str):
             raise DiskError(f"{self.name}: {head}")
-        preface = self._whole(head, self._disk.read_part(self.name, head.begin, head.length))
-        if preface is None:
-            raise DiskError(f"{self.name}: {_BAD_PREFACE}")
-        return self._opened(preface, _PREFACE) if preface else b""
+        checkpoint = self._whole(head, self._disk.read_part(self.name, head.begin, head.length))
+        if checkpoint is None:
+            raise DiskError(f"{self.name}: {_BAD_CHECKPOINT}")
+        return self._opened(checkpoint, _CHECKPOINT) if checkpoint else b""
 
     def _opened(self, data: bytes, context: bytes) -> bytes:
         return data if self._cipher is None else self._cipher.open(data, context)
@@ -251,10 +253,10 @@ class Wal:
     def _sealed(self, data: bytes, context: bytes) -> bytes:
         return data if self._cipher is None else self._cipher.seal(data, context)
 
-    def _damaged(self, at: int, reason: str, index: int, preface: bytes, records: list[bytes]) -> Recovery:
+    def _damaged(self, at: int, reason: str, index: int, checkpoint: bytes, records: list[bytes]) -> Recovery:
         self._size = at
         self.damage = Damage(self.name, at, index, reason)
-        return Recovery(self.first_index, preface, records, self.damage, 0, missing=False, mended=self._mended)
+        return Recovery(self.first_index, checkpoint, records, self.damage, 0, missing=False, repaired=self._repaired)
 
     def stretch(self) -> RecordReader:
         """Return where the records are in the file, as long as none is removed."""
@@ -267,12 +269,12 @@ class Wal:
     def last_found(self) -> int:
         """Return the last index of which there is a record here, or in what was put aside because of a hole."""
         data, last = self._readable(f"{self.name}{_ASIDE}"), self.next_index - 1
-        solid = solid_size(data)
-        at = next_record(data, 0, solid)
-        while at < solid:
-            found = look(data, at, solid)
+        written = written_size(data)
+        at = next_record(data, 0, written)
+        while at < written:
+            found = look(data, at, written)
             last = max(last, found.number)
-            at = next_record(data, at + found.size + OVERHEAD, solid)
+            at = next_record(data, at + found.size + OVERHEAD, written)
         return last
 
     def remains(self) -> tuple[bytes, list[bytes]]:
@@ -284,17 +286,17 @@ class Wal:
         head = _read_head(data)
         if isinstance(head, str) or head.begin == _HEADER_SIZE or self._cipher is not None:
             return b"", []
-        end, solid = head.begin + head.length, solid_size(data)
+        end, written = head.begin + head.length, written_size(data)
         guarded = data[_HEADER_SIZE : head.begin]
-        preface = mend(data[head.begin : end].ljust(head.length, b"\0"), guarded)
+        checkpoint = repair(data[head.begin : end].ljust(head.length, b"\0"), guarded)
         records: list[bytes] = []
-        while end < solid:
-            found = look(data, end, solid)
+        while end < written:
+            found = look(data, end, written)
             if found.size < 0 or found.problem or found.number != head.first_index + len(records):
                 break
             records.append(data[end + FRAME_SIZE : end + FRAME_SIZE + found.size])
             end += found.size + OVERHEAD
-        return preface[: sound_size(preface, guarded)], records
+        return checkpoint[: intact_size(checkpoint, guarded)], records
 
     def append(self, index: int, data: bytes) -> None:
         """Append one record; ``index`` must be ``next_index``."""
@@ -349,11 +351,11 @@ class Wal:
         del self._offsets[keep:]
         self._size = size
 
-    def reset(self, first_index: int, preface: bytes, records: list[bytes]) -> None:
-        """Begin anew, atomically: ``preface`` stands for all before ``first_index``, ``records`` follow it."""
+    def reset(self, first_index: int, checkpoint: bytes, records: list[bytes]) -> None:
+        """Begin anew, atomically: ``checkpoint`` stands for all before ``first_index``, ``records`` follow it."""
         self._gathered = []
         self._put_aside()
-        kept = self._sealed(preface, _PREFACE) if preface else b""
+        kept = self._sealed(checkpoint, _CHECKPOINT) if checkpoint else b""
         head = _HEADER.pack(_MAGIC, VERSION, first_index, len(kept), crc32(kept))
         parts = [head, _CHECK.pack(crc32(head)), guard(kept) if kept else b"", kept]
         size = begin = sum(map(len, parts))

@@ -24,16 +24,16 @@ _LAST_MSG_ID: Final = "Nats-Expected-Last-Msg-Id"
 
 def check_batch(stream: Stream, messages: list[Publish]) -> ApiError | None:
     """Return why ``stream`` may not store ``messages`` together, or None."""
-    judge = _Judge(stream)
+    checker = _BatchChecker(stream)
     for message in messages:
-        error = judge.judge(message)
+        error = checker.check(message)
         if error is not None:
             return error
     return None
 
 
 @final
-class _Judge:
+class _BatchChecker:
     """What the messages that were judged so far would have made of the stream."""
 
     def __init__(self, stream: Stream) -> None:
@@ -43,7 +43,7 @@ class _Judge:
         self._written: dict[Subject, int] = {}
         self._ids: set[bytes] = set()
 
-    def judge(self, message: Publish) -> ApiError | None:
+    def check(self, message: Publish) -> ApiError | None:
         """Return why ``message`` may not follow those before it, or None."""
         error = self._check(message, read_conditions(message.body[: message.header_size]))
         self._count += 1
@@ -80,7 +80,7 @@ class _Judge:
     def _check_id(self, message: Publish, conditions: Conditions) -> ApiError | None:
         """Check that neither the batch nor the stream has the message already (STR-BAT-009)."""
         if conditions.msg_id:
-            if conditions.msg_id in self._ids or self._stream.window.find(conditions.msg_id, message.stamp):
+            if conditions.msg_id in self._ids or self._stream.window.find(conditions.msg_id, message.timestamp):
                 return table.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE
             self._ids.add(conditions.msg_id)
         return None

@@ -46,9 +46,9 @@ def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int =
             most, row = most - 1, pages.get(seq)
             assert row is not None, "moving a message does not remove it"
             try:
-                data = body_store.read(row.place)
+                data = body_store.read(row.location)
             except LostBodyError:
                 continue
-            body_store.release(row.place, row.size)
+            body_store.release(row.location, row.size)
             pages.move(seq, body_store.put(data))
     return 0 if pages.forget_segment(segment, max(most // _PAGE_COST, 1)) else max(pages.end, 1)

@@ -126,7 +126,7 @@ def write_copied(writer: Writer, entry: Copied) -> None:
     writer.blob(message.subject)
     writer.u64(message.header_size)
     writer.blob(message.body)
-    writer.i64(message.stamp)
+    writer.i64(message.timestamp)
 
 
 def read_copied(reader: Reader) -> Copied:
@@ -134,5 +134,5 @@ def read_copied(reader: Reader) -> Copied:
     key, previous, seq, identity = reader.text(), reader.u64(), reader.u64(), reader.blob()
     subject: Subject = reader.blob()
     header_size, body = reader.u64(), reader.blob()
-    stamp: Nanos = reader.i64()
-    return Copied(key, previous, seq, identity, Publish(subject, header_size, body, stamp))
+    timestamp: Nanos = reader.i64()
+    return Copied(key, previous, seq, identity, Publish(subject, header_size, body, timestamp))

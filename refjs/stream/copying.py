@@ -28,9 +28,9 @@ def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool) -> PublishOu
     conditions = _conditions_of(entry)
     rollup, msg_id = _rollup_of(stream, conditions), b"" if conditions is None else conditions.msg_id
     if not seq:
-        stream.stamp = max(stream.stamp, entry.stamp)
-        stream.window.forget(entry.stamp)
-        known = stream.window.find(msg_id, entry.stamp) if msg_id else 0
+        stream.timestamp = max(stream.timestamp, entry.timestamp)
+        stream.window.forget(entry.timestamp)
+        known = stream.window.find(msg_id, entry.timestamp) if msg_id else 0
         if known:
             return Duplicate(known)
     error = _refusal(stream, entry, rollup, mirrored=seq != 0) if wanted else None
@@ -45,12 +45,12 @@ def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool) -> PublishOu
         stream.store.pass_over(seq)
     stream.last_msg_id = msg_id
     if msg_id and not seq:
-        stream.window.remember(msg_id, stream.store.last_seq + 1, entry.stamp)
+        stream.window.remember(msg_id, stream.store.last_seq + 1, entry.timestamp)
     if not wanted:
-        return stream.skip(entry.stamp, rollup)
-    message = stream.store.append(entry.subject, entry.header_size, entry.body, entry.stamp, entry.place)
+        return stream.skip(entry.timestamp, rollup)
+    message = stream.store.append(entry.subject, entry.header_size, entry.body, entry.timestamp, entry.location)
     previous = message.older_seq
-    stream.settle(message, rollup)
+    stream.enforce_limits(message, rollup)
     return Stored(message, rollup, previous)
 
 

@@ -31,8 +31,8 @@ class DuplicateWindow:
 
     def find(self, msg_id: bytes, now: Nanos) -> Seq:
         """Return where ``msg_id`` was stored inside the window that ends at ``now``, or 0; nothing changes."""
-        stamp, seq = self._known.get(msg_id, _NEVER)
-        return seq if now - stamp < self.window else 0
+        timestamp, seq = self._known.get(msg_id, _NEVER)
+        return seq if now - timestamp < self.window else 0
 
     def remember(self, msg_id: bytes, seq: Seq, now: Nanos) -> None:
         """Note that ``msg_id`` was stored at ``seq``, whatever was known of it."""
@@ -55,11 +55,11 @@ class DuplicateWindow:
     def _put_in_order(self) -> None:
         """Sort the IDs by their times: an old one behind a younger one would be forgotten too late."""
         if not self._is_ordered:
-            self.ages = deque(sorted(self.ages, key=self._stamp_of))
+            self.ages = deque(sorted(self.ages, key=self._timestamp_of))
             self._encoded.invalidate()
             self._is_ordered = True
 
-    def _stamp_of(self, msg_id: bytes) -> Nanos:
+    def _timestamp_of(self, msg_id: bytes) -> Nanos:
         return self._known[msg_id][0]
 
     def write(self, writer: Writer) -> None:
@@ -73,12 +73,12 @@ class DuplicateWindow:
         """Return the window that ``write`` wrote."""
         window = cls(reader.i64())
         for _ in range(reader.count()):
-            stamp, msg_id, seq = reader.i64(), reader.blob(), reader.u64()
-            window.remember(msg_id, seq, stamp)
+            timestamp, msg_id, seq = reader.i64(), reader.blob(), reader.u64()
+            window.remember(msg_id, seq, timestamp)
         return window
 
     def check_invariants(self) -> None:
         """Assert every invariant."""
         assert len(self.ages) == len(self._known)
-        stamps = [self._known[msg_id][0] for msg_id in self.ages]
-        assert stamps == sorted(stamps) or not self._is_ordered
+        timestamps = [self._known[msg_id][0] for msg_id in self.ages]
+        assert timestamps == sorted(timestamps) or not self._is_ordered

@@ -29,8 +29,8 @@ class _Block:
     def __init__(self, msg_ids: list[bytes], known: KnownIds) -> None:
         writer = Writer()
         for msg_id in msg_ids:
-            stamp, seq = known[msg_id]
-            writer.i64(stamp)
+            timestamp, seq = known[msg_id]
+            writer.i64(timestamp)
             writer.blob(msg_id)
             writer.u64(seq)
         self.data = writer.done()

@@ -18,34 +18,35 @@ from refjs.types.units import Nanos, Seq, Subject
 class Publish:
     """A message offered to the stream; whether it is stored is decided when the entry is applied.
 
-    ``place`` is where its log keeps the entry, as ``StoredMessage.place`` has it, and no part of what the entry says.
+    ``location`` is where its log keeps the entry, as ``StoredMessage.location`` has it, and no part of what the entry
+    says.
     """
 
-    __slots__ = ("body", "header_size", "place", "stamp", "subject")
+    __slots__ = ("body", "header_size", "location", "subject", "timestamp")
 
-    def __init__(self, subject: Subject, header_size: int, body: bytes, stamp: Nanos) -> None:
+    def __init__(self, subject: Subject, header_size: int, body: bytes, timestamp: Nanos) -> None:
         self.subject = subject
         self.header_size = header_size
         self.body = body
-        self.stamp = stamp
-        self.place = 0
+        self.timestamp = timestamp
+        self.location = 0
 
 
 def made_from(entry: Publish, header_size: int, body: bytes) -> Publish:
     """Return ``entry`` with another body."""
-    made = Publish(entry.subject, header_size, body, entry.stamp)
-    made.place = -abs(entry.place)
+    made = Publish(entry.subject, header_size, body, entry.timestamp)
+    made.location = -abs(entry.location)
     return made
 
 
 @final
 class Expire:
-    """Time has reached ``stamp``: what is older than ``max_age`` goes (STR-LIM-010)."""
+    """Time has reached ``timestamp``: what is older than ``max_age`` goes (STR-LIM-010)."""
 
-    __slots__ = ("stamp",)
+    __slots__ = ("timestamp",)
 
-    def __init__(self, stamp: Nanos) -> None:
-        self.stamp = stamp
+    def __init__(self, timestamp: Nanos) -> None:
+        self.timestamp = timestamp
 
 
 @final
@@ -55,13 +56,13 @@ class Purge:
     The newest ``keep`` of those messages stay.
     """
 
-    __slots__ = ("keep", "seq", "stamp", "subject")
+    __slots__ = ("keep", "seq", "subject", "timestamp")
 
-    def __init__(self, subject: Subject, seq: Seq, keep: int, stamp: Nanos = 0) -> None:
+    def __init__(self, subject: Subject, seq: Seq, keep: int, timestamp: Nanos = 0) -> None:
         self.subject = subject
         self.seq = seq
         self.keep = keep
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
@@ -71,24 +72,24 @@ class PurgeRange:
     The step does not move consumers forward.  The ``Purge`` that follows the last step does that.
     """
 
-    __slots__ = ("end", "stamp", "start", "subject")
+    __slots__ = ("end", "start", "subject", "timestamp")
 
-    def __init__(self, subject: Subject, start: Seq, end: Seq, stamp: Nanos) -> None:
+    def __init__(self, subject: Subject, start: Seq, end: Seq, timestamp: Nanos) -> None:
         self.subject = subject
         self.start = start
         self.end = end
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
 class DeleteMessage:
     """Remove the message at ``seq``; where it ``erases``, from every disk, too (STR-MDEL-001)."""
 
-    __slots__ = ("erases", "seq", "stamp")
+    __slots__ = ("erases", "seq", "timestamp")
 
-    def __init__(self, seq: Seq, stamp: Nanos = 0, *, erases: bool = False) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos = 0, *, erases: bool = False) -> None:
         self.seq = seq
-        self.stamp = stamp
+        self.timestamp = timestamp
         self.erases = erases
 
 
@@ -99,12 +100,12 @@ class Fire:
     ``target`` is where the message goes; empty: where the schedule says, which no transform changes.
     """
 
-    __slots__ = ("following", "seq", "stamp", "target")
+    __slots__ = ("following", "seq", "target", "timestamp")
 
-    def __init__(self, seq: Seq, following: bytes, stamp: Nanos, target: Subject = b"") -> None:
+    def __init__(self, seq: Seq, following: bytes, timestamp: Nanos, target: Subject = b"") -> None:
         self.seq = seq
         self.following = following
-        self.stamp = stamp
+        self.timestamp = timestamp
         self.target = target
 
 
@@ -112,23 +113,23 @@ class Fire:
 class MessageLost:
     """The disk has lost the message at ``seq``.  The message is removed even if the configuration denies deletes."""
 
-    __slots__ = ("seq", "stamp")
+    __slots__ = ("seq", "timestamp")
 
-    def __init__(self, seq: Seq, stamp: Nanos) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos) -> None:
         self.seq = seq
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
 class TrimRange:
     """One step towards a lower ``max_msgs``, ``max_bytes`` or ``max_age``: remove all messages in ``[start, end)``."""
 
-    __slots__ = ("end", "stamp", "start")
+    __slots__ = ("end", "start", "timestamp")
 
-    def __init__(self, start: Seq, end: Seq, stamp: Nanos) -> None:
+    def __init__(self, start: Seq, end: Seq, timestamp: Nanos) -> None:
         self.start = start
         self.end = end
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
@@ -138,24 +139,24 @@ class TrimPerSubject:
     For each message in ``[start, end)``, remove the oldest message of its subject if the subject is over the limit.
     """
 
-    __slots__ = ("end", "limit", "stamp", "start")
+    __slots__ = ("end", "limit", "start", "timestamp")
 
-    def __init__(self, start: Seq, end: Seq, limit: int, stamp: Nanos) -> None:
+    def __init__(self, start: Seq, end: Seq, limit: int, timestamp: Nanos) -> None:
         self.start = start
         self.end = end
         self.limit = limit
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 @final
 class Configure:
     """Put ``config`` (canonical, ``types.plain``) in force, pruning what it no longer admits (STR-UPD-007)."""
 
-    __slots__ = ("config", "stamp")
+    __slots__ = ("config", "timestamp")
 
-    def __init__(self, config: bytes, stamp: Nanos) -> None:
+    def __init__(self, config: bytes, timestamp: Nanos) -> None:
         self.config = config
-        self.stamp = stamp
+        self.timestamp = timestamp
 
 
 Removal: TypeAlias = Purge | PurgeRange | DeleteMessage | MessageLost | TrimRange | TrimPerSubject
@@ -183,21 +184,21 @@ def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
             writer.blob(entry.subject)
             writer.u64(entry.header_size)
             writer.blob(entry.body)
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
         case Expire():
             writer.u64(_EXPIRE)
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
         case Purge() | PurgeRange() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject():
             _write_removal(writer, entry)
         case Configure():
             writer.u64(_CONFIGURE)
             writer.blob(entry.config)
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
         case Fire():
             writer.u64(_FIRE_AT if entry.target else _FIRE)
             writer.u64(entry.seq)
             writer.blob(entry.following)
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
             if entry.target:
                 writer.blob(entry.target)
         case _:
@@ -211,31 +212,31 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
             writer.blob(entry.subject)
             writer.u64(entry.seq)
             writer.u64(entry.keep)
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
         case PurgeRange():
             writer.u64(_PURGE_RANGE)
             writer.blob(entry.subject)
             writer.u64(entry.end)
             writer.u64(0)  # The stored format has an unused field here.
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
             writer.u64(entry.start)
         case DeleteMessage():
             writer.u64(_ERASE if entry.erases else _DELETE)
             writer.u64(entry.seq)
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
         case MessageLost():
             writer.u64(_MESSAGE_LOST)
             writer.u64(entry.seq)
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
         case TrimRange():
             writer.u64(_TRIM_RANGE)
             writer.u64(entry.end - 1)  # Both trims store the last sequence of their range.
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
             writer.u64(entry.start)
         case TrimPerSubject():
             writer.u64(_TRIM_PER_SUBJECT)
             writer.u64(entry.end - 1)
-            writer.i64(entry.stamp)
+            writer.i64(entry.timestamp)
             writer.u64(entry.limit)
             writer.u64(entry.start)
         case _:
@@ -246,13 +247,13 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
 class PublishEncoder:
     """Encodes publishes as ``write_stream_entry`` does, behind ``prefix``; what many in a row share is encoded once."""
 
-    __slots__ = ("_begin", "_end", "_prefix", "_stamp", "_subject")
+    __slots__ = ("_begin", "_end", "_prefix", "_subject", "_timestamp")
 
     def __init__(self, prefix: bytes) -> None:
         self._prefix = prefix
         self._subject: Subject | None = None
         self._begin = b""
-        self._stamp: Nanos = 0
+        self._timestamp: Nanos = 0
         self._end = varint(0)
 
     def encode(self, entry: Publish) -> bytes:
@@ -262,8 +263,8 @@ class PublishEncoder:
             writer.u64(_PUBLISH)
             writer.blob(entry.subject)
             self._subject, self._begin = entry.subject, self._prefix + writer.done()
-        if entry.stamp != self._stamp:
-            self._stamp, self._end = entry.stamp, varint(zigzag(entry.stamp))
+        if entry.timestamp != self._timestamp:
+            self._timestamp, self._end = entry.timestamp, varint(zigzag(entry.timestamp))
         body = entry.body
         return b"%b%b%b%b%b" % (self._begin, varint(entry.header_size), varint(len(body)), body, self._end)
 
@@ -288,18 +289,18 @@ def _read_removal(reader: Reader, kind: int) -> Removal:
     if kind == _PURGE:
         return Purge(reader.blob(), reader.u64(), reader.u64(), reader.i64())
     if kind == _PURGE_RANGE:
-        subject, end, _unused, stamp = reader.blob(), reader.u64(), reader.u64(), reader.i64()
-        return PurgeRange(subject, reader.u64(), end, stamp)
+        subject, end, _unused, timestamp = reader.blob(), reader.u64(), reader.u64(), reader.i64()
+        return PurgeRange(subject, reader.u64(), end, timestamp)
     if kind in {_DELETE, _ERASE}:
         return DeleteMessage(reader.u64(), reader.i64(), erases=kind == _ERASE)
     if kind == _MESSAGE_LOST:
         return MessageLost(reader.u64(), reader.i64())
     if kind == _TRIM_RANGE:
-        last, stamp = reader.u64(), reader.i64()
-        return TrimRange(reader.u64(), last + 1, stamp)
+        last, timestamp = reader.u64(), reader.i64()
+        return TrimRange(reader.u64(), last + 1, timestamp)
     if kind == _TRIM_PER_SUBJECT:
-        last, stamp, limit = reader.u64(), reader.i64(), reader.u64()
-        return TrimPerSubject(reader.u64(), last + 1, limit, stamp)
+        last, timestamp, limit = reader.u64(), reader.i64(), reader.u64()
+        return TrimPerSubject(reader.u64(), last + 1, limit, timestamp)
     raise CorruptData(f"unknown kind of stream entry: {kind}")
 
 

@@ -28,8 +28,8 @@ _CHAIN: Final = Struct("<I")
 _LINK: Final = Struct("<Q")
 _ROW_SIZE: Final = _ROW.size
 _ROW_NUMBERS: Final = _ROW_SIZE // _CHAIN.size
-_PLACE_AT: Final = 20
-_PLACE_END: Final = 6
+_LOCATION_AT: Final = 20
+_LOCATION_END: Final = 6
 """The number in a row that is the upper half of its place."""
 _OLDER_AT: Final = 28
 _NEWER_AT: Final = 36
@@ -39,24 +39,24 @@ _NEWER_AT: Final = 36
 class IndexRow:
     """What the index knows of a message."""
 
-    __slots__ = ("chain", "header_size", "newer", "older", "place", "size", "ts")
+    __slots__ = ("chain", "header_size", "location", "newer", "older", "size", "ts")
 
     def __init__(self, values: tuple[int, int, int, Nanos, int, Seq, Seq]) -> None:
-        self.chain, self.header_size, self.size, self.ts, self.place, self.older, self.newer = values
+        self.chain, self.header_size, self.size, self.ts, self.location, self.older, self.newer = values
 
 
 @final
 class _Page:
     """Rows of neighbouring sequences; ``rows`` is empty while only the body store has them."""
 
-    __slots__ = ("count", "highest", "is_changed", "is_loaded", "lowest", "place", "rows", "size", "twin")
+    __slots__ = ("count", "highest", "is_changed", "is_loaded", "location", "lowest", "rows", "size", "twin")
 
     def __init__(self) -> None:
         self.rows = bytearray()
         self.is_loaded = True
         self.is_changed = True
         self.count = 0
-        self.place = 0
+        self.location = 0
         self.twin = 0
         """Where the second copy is."""
         self.size = 0
@@ -102,7 +102,7 @@ class MessageIndex:
         """Add the rows of ``messages``, which must lie behind all others, each with the number of its chain."""
         page, rows, above, last = _Page(), bytearray(), 0, -1
         for message, chain in zip(messages, chains, strict=True):
-            seq, place = message.seq, message.place
+            seq, location = message.seq, message.location
             if seq >= above:
                 assert seq >= self.end
                 page = self._begin_page(seq // ROWS)
@@ -111,10 +111,10 @@ class MessageIndex:
             if at > len(rows):
                 rows.extend(bytes(at - len(rows)))
             rows += _ROW.pack(
-                chain, message.header_size, message.size, message.ts, place, message.older_seq, message.newer_seq
+                chain, message.header_size, message.size, message.ts, location, message.older_seq, message.newer_seq
             )
             page.count += 1
-            segment = place >> SEGMENT_SHIFT
+            segment = location >> SEGMENT_SHIFT
             if segment != last:
                 page.lowest = min(page.lowest, segment) if page.lowest else segment
                 page.highest, last = max(page.highest, segment), segment
@@ -170,10 +170,10 @@ class MessageIndex:
                 for at in range(seq % ROWS * _ROW_SIZE, len(rows), _ROW_SIZE):
                     if _chain_at(rows, at):
                         return number * ROWS + at // _ROW_SIZE
-            seq = self._behind(number) * ROWS
+            seq = self._page_after(number) * ROWS
         return 0
 
-    def _behind(self, number: int) -> int:
+    def _page_after(self, number: int) -> int:
         """Return the number of the first page behind ``number``, or where it would be."""
         if number + 1 in self._pages:
             return number + 1
@@ -221,10 +221,12 @@ class MessageIndex:
                 if chain:
                     yield seq, chain
 
-    def places(self) -> list[tuple[int, int]]:
+    def locations(self) -> list[tuple[int, int]]:
         """Return where the bodies and the pages are in the body store, each with its size."""
-        bodies = [(row.place, row.size) for _, row in self.all()]  # first: pages may be written while others are read
-        pages = [(place, page.size) for page in self._pages.values() for place in (page.place, page.twin)]
+        bodies = [
+            (row.location, row.size) for _, row in self.all()
+        ]  # first: pages may be written while others are read
+        pages = [(location, page.size) for page in self._pages.values() for location in (page.location, page.twin)]
         return [each for each in bodies + pages if each[0]]
 
     def around(self, segment: int, start: Seq = 0) -> list[int]:
@@ -237,11 +239,11 @@ class MessageIndex:
     def inside(self, segment: int, number: int) -> list[Seq]:
         """Return the sequences of a page whose bodies are in ``segment``."""
         rows = self._rows(number, self._pages[number])
-        places, shift = _place_ends_in(rows), SEGMENT_SHIFT - 32
-        if not any(each >> shift == segment for each in dict.fromkeys(places)):  # most have none
+        locations, shift = _location_ends_in(rows), SEGMENT_SHIFT - 32
+        if not any(each >> shift == segment for each in dict.fromkeys(locations)):  # most have none
             return []
         chains = _chains_in(rows, 0)
-        return [number * ROWS + at for at, each in enumerate(places) if each >> shift == segment and chains[at]]
+        return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
 
     def all(self) -> Iterator[tuple[Seq, IndexRow]]:
         """Yield all rows; ``link`` may be called meanwhile."""
@@ -252,12 +254,12 @@ class MessageIndex:
         rows = enumerate(_ROW.iter_unpack(self._rows(number, page)), number * ROWS)
         return [(seq, IndexRow(values)) for seq, values in rows if values[0]]
 
-    def move(self, seq: Seq, place: int) -> None:
-        """Note that the body of ``seq`` is at ``place`` now."""
+    def move(self, seq: Seq, location: int) -> None:
+        """Note that the body of ``seq`` is at ``location`` now."""
         self.has_moved = True
-        self._write(seq, _PLACE_AT, place)
+        self._write(seq, _LOCATION_AT, location)
         page = self._pages[seq // ROWS]
-        page.highest = max(page.highest, place >> SEGMENT_SHIFT)
+        page.highest = max(page.highest, location >> SEGMENT_SHIFT)
 
     def drop_lost(self) -> list[Seq]:
         """Forget the pages of which the body store has lost both copies; return the first sequence of each."""
@@ -277,7 +279,7 @@ class MessageIndex:
         No more than ``most``; return whether there were no more.
         """
         for number, page in self._pages.items():
-            if segment in (page.place >> SEGMENT_SHIFT, page.twin >> SEGMENT_SHIFT) and not page.is_changed:
+            if segment in (page.location >> SEGMENT_SHIFT, page.twin >> SEGMENT_SHIFT) and not page.is_changed:
                 if most == 0:
                     return False
                 most -= 1
@@ -315,20 +317,20 @@ class MessageIndex:
         """Write pages, and then their copies: what damages a stretch of the disk is to spare one of the two."""
         for page in pages:
             self._release(page)
-            page.size, page.place = len(page.rows), self._body_store.put(bytes(page.rows))
+            page.size, page.location = len(page.rows), self._body_store.put(bytes(page.rows))
         for page in pages:
             page.twin, page.is_changed = self._body_store.put(bytes(page.rows)), False
 
     def _read(self, page: _Page) -> bytes:
         try:
-            return self._body_store.read(page.place)
+            return self._body_store.read(page.location)
         except LostBodyError:
             page.is_changed = True  # so that there are two copies again
             return self._body_store.read(page.twin)
 
     def _release(self, page: _Page) -> None:
-        if page.place:
-            self._body_store.release(page.place, page.size)
+        if page.location:
+            self._body_store.release(page.location, page.size)
             self._body_store.release(page.twin, page.size)
 
     def save(self, most: int) -> bool:
@@ -347,7 +349,7 @@ class MessageIndex:
         writer.u64(len(pages))
         writer.column(list(self._pages))
         writer.column([page.count for page in pages])
-        writer.column([page.place for page in pages])
+        writer.column([page.location for page in pages])
         writer.column([page.twin for page in pages])
         writer.column([page.size for page in pages])
         writer.column([page.lowest for page in pages])
@@ -360,7 +362,7 @@ class MessageIndex:
         columns = [reader.column(count) for _ in range(_FIELDS)] if has_columns else []
         for values in zip(*columns, strict=True) if columns else [reader.u64s() for _ in range(count)]:
             page = _Page()
-            number, page.count, page.place, page.twin, page.size, page.lowest, page.highest = values
+            number, page.count, page.location, page.twin, page.size, page.lowest, page.highest = values
             page.is_loaded = page.is_changed = False
             self._pages[number] = page
             self.count += page.count
@@ -374,12 +376,12 @@ def _chains_in(rows: bytearray, first: int) -> list[int]:
     return numbers.tolist()
 
 
-def _place_ends_in(rows: bytearray) -> list[int]:
+def _location_ends_in(rows: bytearray) -> list[int]:
     """Return the upper halves of the places where the bodies of all rows are, or were."""
-    places = array("I", rows)[_PLACE_END::_ROW_NUMBERS]
+    locations = array("I", rows)[_LOCATION_END::_ROW_NUMBERS]
     if byteorder == "big":
-        places.byteswap()
-    return places.tolist()
+        locations.byteswap()
+    return locations.tolist()
 
 
 def _chain_at(rows: bytearray, at: int) -> int:

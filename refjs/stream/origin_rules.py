@@ -153,13 +153,13 @@ def _is_filter(subject: str) -> bool:
     return not subject or is_valid_config_subject(subject.encode())
 
 
-def _is_place(subject: str) -> bool:
+def _is_literal_subject(subject: str) -> bool:
     return is_valid_literal(subject.encode()) and is_valid_config_subject(subject.encode())
 
 
 def _is_consumer(source: StreamSource, consumer: SourceConsumer) -> bool:
     """Tell whether a consumer made for the copying is well named; it alone says where to begin, and what is wanted."""
-    if _is_no_name(consumer.name) or not _is_place(consumer.deliver_subject):
+    if _is_no_name(consumer.name) or not _is_literal_subject(consumer.deliver_subject):
         return False
     return not (source.filter_subject or source.opt_start_seq or source.opt_start_time is not None)
 
@@ -175,14 +175,14 @@ def _overlap(transforms: list[SubjectTransform]) -> bool:
 
 def _check_deliver(external: ExternalStream) -> ApiError | None:
     """Check where the messages of an origin elsewhere arrive (STR-MIR-013)."""
-    if external.deliver and not _is_place(external.deliver):
+    if external.deliver and not _is_literal_subject(external.deliver):
         return table.STREAM_INVALID_EXTERNAL_DELIVERY_SUBJ.filled(external.deliver)
     return None
 
 
 def _check_api(external: ExternalStream) -> ApiError | None:
     """Check how an origin elsewhere is asked (STR-MIR-013)."""
-    if external.api and not _is_place(external.api):
+    if external.api and not _is_literal_subject(external.api):
         reason = f'stream external api prefix "{external.api}" must be a valid subject without wildcards'
         return table.STREAM_INVALID_CONFIG.filled(reason)
     return table.STREAM_EXTERNAL_API_OVERLAP.filled(external.api, _API) if external.api == _API else None
@@ -203,7 +203,7 @@ def check_cycle(config: StreamConfig, others: Others) -> ApiError | None:
             if source.external is not None:
                 continue
             if source.name in seen:
-                if _comes_back(reader, source):
+                if _forms_cycle(reader, source):
                     return _CYCLE
             elif source.name in others and reader.name not in followed:
                 waiting.append(others[source.name])
@@ -211,7 +211,7 @@ def check_cycle(config: StreamConfig, others: Others) -> ApiError | None:
     return None
 
 
-def _comes_back(reader: StreamConfig, source: StreamSource) -> bool:
+def _forms_cycle(reader: StreamConfig, source: StreamSource) -> bool:
     if source is reader.mirror:
         return True
     wanted = source.filter_subject.encode()

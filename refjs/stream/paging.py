@@ -26,7 +26,7 @@ _SPILLED_PER_STEP: Final = 1024
 
 def make_room(store: MessageStore) -> None:
     """Spill older messages to disk if the cache is over one of its thresholds."""
-    store.is_crowded = False
+    store.must_spill = False
     if len(store.cached) > CACHED_MAX or store.cached_bytes > CACHED_BYTES_MAX:
         spill_to_disk(store, 0 if store.cached_bytes > CACHED_BYTES_MAX else _KEPT)
 
@@ -55,16 +55,16 @@ def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
     unwritten: list[StoredMessage] = []
     for message in messages:
         if message.size == 0:
-            message.place = 0
-        elif message.place > 0:
-            body_store.claim(message.place, message.size)
-        elif message.place:
-            message.place = body_store.put(message.body, -message.place)
+            message.location = 0
+        elif message.location > 0:
+            body_store.claim(message.location, message.size)
+        elif message.location:
+            message.location = body_store.put(message.body, -message.location)
         else:
             unwritten.append(message)
-    places = body_store.put_all([message.body for message in unwritten])
-    for message, place in zip(unwritten, places, strict=True):
-        message.place = place
+    locations = body_store.put_all([message.body for message in unwritten])
+    for message, location in zip(unwritten, locations, strict=True):
+        message.location = location
 
 
 def save_index(store: MessageStore, most: int) -> bool:

@@ -129,7 +129,7 @@ def _check_schedule(config: StreamConfig, entry: Publish, block: bytes) -> ApiEr
     if not get(block, _PATTERN):
         return None
     pattern = pattern_of(block)
-    if pattern is None or pattern.first_after(entry.stamp, utc) is None:
+    if pattern is None or pattern.first_after(entry.timestamp, utc) is None:
         return table.MESSAGE_SCHEDULES_PATTERN_INVALID
     ttl = parse_ttl(get(block, _TTL))
     if ttl == INVALID:
@@ -182,7 +182,7 @@ def rolled_up(entry: Publish, conditions: Conditions) -> Publish:
     if not has(block, _ROLLS_UP):  # an empty one stands before ours, and hides it
         conditions.rollup = b"sub"
     block = with_headers(block, [(_ROLLS_UP, b"sub")])
-    return Publish(entry.subject, len(block), block + entry.body[entry.header_size :], entry.stamp)
+    return Publish(entry.subject, len(block), block + entry.body[entry.header_size :], entry.timestamp)
 
 
 def ended_by(block: bytes) -> Subject:
@@ -227,7 +227,7 @@ def fired(store: MessageStore, schedule: StoredMessage, entry: Fire) -> Publish:
     if rollup:
         pairs.append((_ROLLS_UP, rollup))
     made = build(b"", pairs)
-    return Publish(entry.target or target_of(schedule), len(made), made + origin.payload(), entry.stamp)
+    return Publish(entry.target or target_of(schedule), len(made), made + origin.payload(), entry.timestamp)
 
 
 def _is_left_out(name: bytes) -> bool:
@@ -264,9 +264,9 @@ class Schedules:
     def write(self, writer: Writer) -> None:
         """Append the canonical encoding."""
         writer.u64(len(self.fired))
-        for seq, stamp in sorted(self.fired.items()):
+        for seq, timestamp in sorted(self.fired.items()):
             writer.u64(seq)
-            writer.i64(stamp)
+            writer.i64(timestamp)
 
     def read(self, reader: Reader) -> None:
         """Become what ``write`` wrote."""

@@ -81,8 +81,8 @@ def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
     except CorruptData:
         pass  # here the bytes end
     stream = Stream(head.config, head.created, profile)
-    refill(stream, messages, last_seq, head.stamp)
-    stream.stamp, stream.window, stream.last_msg_id = head.stamp, head.window, head.last_msg_id
+    restore_messages(stream, messages, last_seq, head.timestamp)
+    stream.timestamp, stream.window, stream.last_msg_id = head.timestamp, head.window, head.last_msg_id
     for seq in stream.schedules.fired:
         stream.schedules.fired[seq] = head.schedules.fired.get(seq, 0)
     return stream, messages[-1].seq + 1 if messages else first_seq
@@ -131,7 +131,7 @@ def _write_head(writer: Writer, stream: Stream) -> None:
     """Append everything but the messages."""
     writer.blob(encode_config(stream.config))
     writer.i64(stream.created)
-    writer.i64(stream.stamp)
+    writer.i64(stream.timestamp)
     writer.blob(stream.last_msg_id)
     stream.window.write(writer)
     stream.schedules.write(writer)
@@ -151,7 +151,7 @@ def _write_frame(writer: Writer, stream: Stream) -> None:
 def _read_head(reader: Reader, profile: Profile, body_store: BodyStore | None) -> Stream:
     config = decode_stream_config(reader.blob())
     stream = Stream(config, reader.i64(), profile, body_store)
-    stream.stamp = reader.i64()
+    stream.timestamp = reader.i64()
     stream.last_msg_id = reader.blob()
     stream.window = DuplicateWindow.read(reader)
     stream.schedules.read(reader)
@@ -165,10 +165,10 @@ def fork(stream: Stream) -> Stream:
     return read_stream(Reader(writer.done()), stream.profile)
 
 
-def refill(stream: Stream, messages: list[StoredMessage], last_seq: Seq, stamp: Nanos) -> None:
+def restore_messages(stream: Stream, messages: list[StoredMessage], last_seq: Seq, timestamp: Nanos) -> None:
     """Store ``messages`` behind those that are there, and go on behind ``last_seq``; no limit is asked.
 
-    IDs are known again as after a restart: those of stored messages within the window that ends at ``stamp``.
+    IDs are known again as after a restart: those of stored messages within the window that ends at ``timestamp``.
     """
     store, window = stream.store, stream.window
     for message in messages:
@@ -178,8 +178,8 @@ def refill(stream: Stream, messages: list[StoredMessage], last_seq: Seq, stamp: 
         if stream.config.allow_msg_schedules:
             stream.schedules.add(message, store)
         stream.last_msg_id = get(message.headers(), b"Nats-Msg-Id") or b"" if message.header_size else b""
-        recent = stamp - message.ts < window.window
-        if stream.last_msg_id and recent and not window.find(stream.last_msg_id, stamp):
+        recent = timestamp - message.ts < window.window
+        if stream.last_msg_id and recent and not window.find(stream.last_msg_id, timestamp):
             window.remember(stream.last_msg_id, message.seq, message.ts)
     if last_seq > store.last_seq or len(store) == 0:
         store.pass_over(max(store.last_seq, last_seq) + 1)

@@ -100,7 +100,7 @@ class MessageStore(Home):
         self.pages: MessageIndex | None = None if body_store is None else MessageIndex(body_store)
         self.cached_bytes = 0
         """The total size of the bodies that were added since the last spill to disk."""
-        self.is_crowded = False
+        self.must_spill = False
         """Whether the cache has passed a threshold, so that the host should call ``paging.make_room``."""
         self.lost: list[Seq] = []
         """The first sequence of each index page that could not be read when the index was loaded."""
@@ -125,10 +125,10 @@ class MessageStore(Home):
 
     # -- changing -----------------------------------------------------------------------------------------------
 
-    def append(self, subject: Subject, header_size: int, body: bytes, ts: Nanos, place: int = 0) -> StoredMessage:
-        """Store a message at the next sequence and return it; ``place`` is that of its body, if it is on disk."""
+    def append(self, subject: Subject, header_size: int, body: bytes, ts: Nanos, location: int = 0) -> StoredMessage:
+        """Store a message at the next sequence and return it; ``location`` is that of its body, if it is on disk."""
         message = StoredMessage(self.last_seq + 1, ts, subject, header_size, body)
-        message.place = place
+        message.location = location
         self.add(message)
         return message
 
@@ -144,7 +144,7 @@ class MessageStore(Home):
         self.cached[seq] = message
         self.cached_bytes += message.size
         if self.pages is not None and (len(self.cached) > CACHED_MAX or self.cached_bytes > CACHED_BYTES_MAX):
-            self.is_crowded = True
+            self.must_spill = True
         self.bytes += size_of(self.storage, message.subject, message.header_size, message.size)
         chain = self.subjects.values.get(message.subject)
         if chain is None:
@@ -208,7 +208,7 @@ class MessageStore(Home):
             row = self.pages.get(seq)
             assert row is not None, "only what is stored can be removed"
             self.pages.remove(seq)
-            self._release(row.place, row.size)
+            self._release(row.location, row.size)
             self._unlink(message.subject, row.older, row.newer)
         self.bytes -= size_of(self.storage, message.subject, message.header_size, message.size)
         for tally in self.tallies:
@@ -240,9 +240,9 @@ class MessageStore(Home):
         self.chains[chain.number] = None
         self.free_numbers.append(chain.number)
 
-    def _release(self, place: int, size: int) -> None:
+    def _release(self, location: int, size: int) -> None:
         if size and self.body_store is not None:
-            self.body_store.release(place, size)
+            self.body_store.release(location, size)
 
     def find_first(self) -> None:
         """Let the first sequence be that of the oldest message."""
@@ -271,7 +271,7 @@ class MessageStore(Home):
         self.cached, self.newest, self.subjects = {}, None, SubjectTree()
         self.chains, self.free_numbers = [None], []
 
-    def let_go(self) -> None:
+    def free_memory(self) -> None:
         """Keep nothing in memory: nothing is asked any more, and garbage is collected seldom."""
         self.is_gone = True
         self._discard()
@@ -296,17 +296,17 @@ class MessageStore(Home):
         chain = self.chains[row.chain]
         assert chain is not None, "a subject chain exists as long as it has messages"
         message = StoredMessage(seq, row.ts, chain.subject, row.header_size, self if row.size else b"")
-        message.size, message.place = row.size, row.place
+        message.size, message.location = row.size, row.location
         return message
 
     def read_body(self, message: StoredMessage) -> bytes:
         assert self.body_store is not None
-        place, pages = message.place, self.pages
+        location, pages = message.location, self.pages
         if pages is not None and pages.has_moved:  # Compaction may have moved the body since the message was built.
             row = pages.get(message.seq)
-            place = place if row is None else row.place
+            location = location if row is None else row.location
         try:
-            return self.body_store.read(place)
+            return self.body_store.read(location)
         except LostBodyError as error:
             if self.body_store.is_strict:
                 raise
@@ -342,9 +342,9 @@ class MessageStore(Home):
         """Return the oldest message."""
         return self.get(self.first_seq)
 
-    def places(self) -> list[tuple[int, int]]:
+    def locations(self) -> list[tuple[int, int]]:
         """Return all that is in use of the body store: where it is, and its size."""
-        return [] if self.pages is None else self.pages.places()
+        return [] if self.pages is None else self.pages.locations()
 
     def messages(self) -> Iterator[StoredMessage]:
         """Yield the messages, oldest first."""
@@ -478,4 +478,4 @@ class MessageStore(Home):
         assert not messages or messages[0].seq == self.first_seq
         assert messages or self.first_seq == self.last_seq + 1 or self.last_seq == 0
         assert sum(chain.count for _, chain in self.subjects.items_matching(b">")) == len(messages)
-        assert self.pages is None or self.is_crowded or len(self.cached) <= CACHED_MAX
+        assert self.pages is None or self.must_spill or len(self.cached) <= CACHED_MAX

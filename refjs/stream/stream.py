@@ -77,7 +77,7 @@ class Stream:
         self.schedules = Schedules()
         self.window = DuplicateWindow(config.duplicate_window)
         self.last_msg_id = b""
-        self.stamp: Nanos = created
+        self.timestamp: Nanos = created
         self.removed: list[StoredMessage] = []
         """What went since ``take_removed`` was called."""
 
@@ -134,7 +134,7 @@ class Stream:
             return Refused(table.STREAM_NOT_MATCH)
         if wanted.ttl not in (NO_TTL, INVALID) and self.profile.per_message_ttl and not self.config.allow_msg_ttl:
             return Refused(table.MESSAGE_TTL_DISABLED)
-        known = self.window.find(wanted.msg_id, entry.stamp) if wanted.msg_id else 0
+        known = self.window.find(wanted.msg_id, entry.timestamp) if wanted.msg_id else 0
         if known and self.profile.dup_before_expected:
             return Duplicate(known)
         refusal = self.check_sequences(entry, wanted)
@@ -183,7 +183,7 @@ class Stream:
         """Return why there is no room for ``entry``, or None; with discard old there always is."""
         if self.config.discard is not Discard.NEW:
             return None
-        return find_no_room(self.config, self.store, entry, rolls_up=rolls_up, in_batch=in_batch)
+        return find_limit_error(self.config, self.store, entry, rolls_up=rolls_up, in_batch=in_batch)
 
     def _last_seq_of(self, pattern: Subject) -> Seq:
         chain = self.store.subjects.get(pattern)
@@ -200,7 +200,7 @@ class Stream:
             case Publish():
                 return self.publish(entry, wanted=True)
             case Expire():
-                return self._expire(entry.stamp)
+                return self._expire(entry.timestamp)
             case Purge():
                 return self._purge(entry)
             case PurgeRange():
@@ -220,48 +220,48 @@ class Stream:
             case _:
                 assert_never(entry)
 
-    def publish(self, entry: Publish, *, wanted: bool, judged: bool = False) -> PublishOutcome:
+    def publish(self, entry: Publish, *, wanted: bool, checked: bool = False) -> PublishOutcome:
         """Apply a publish; ``wanted`` False under interest retention consumes the sequence and keeps nothing.
 
-        What was ``judged`` with its batch is not judged again.
+        What was ``checked`` with its batch is not judged again.
         """
-        self.stamp = max(self.stamp, entry.stamp)
+        self.timestamp = max(self.timestamp, entry.timestamp)
         if self.window.ages:
-            self.window.forget(entry.stamp)
+            self.window.forget(entry.timestamp)
         if self.takes_any and wanted and not entry.header_size:
             return self._keep(entry, None)
         conditions = _conditions_of(entry)
-        outcome = None if judged else self._check_offer(entry, conditions)
+        outcome = None if checked else self._check_offer(entry, conditions)
         if outcome is not None:
             return outcome
         if not wanted:
-            self._remember(conditions, self.store.last_seq + 1, entry.stamp)
-            return self.skip(entry.stamp, b"" if conditions is None else conditions.rollup)
+            self._remember(conditions, self.store.last_seq + 1, entry.timestamp)
+            return self.skip(entry.timestamp, b"" if conditions is None else conditions.rollup)
         entry_stored = entry if conditions is None else self._as_stored(entry, conditions)
         if isinstance(entry_stored, Refused):
             return entry_stored
-        refused = None if judged else self._check_store(entry_stored, conditions)
+        refused = None if checked else self._check_store(entry_stored, conditions)
         return self._keep(entry_stored, conditions) if refused is None else refused
 
-    def skip(self, stamp: Nanos, rollup: bytes) -> Skipped:
+    def skip(self, timestamp: Nanos, rollup: bytes) -> Skipped:
         """Give a message that no consumer wants its sequence; the stream that it was to replace goes (STR-ROL-005)."""
-        seq = self.store.skip(stamp)
+        seq = self.store.skip(timestamp)
         for message in list(self.store.messages()) if rollup == b"all" else ():
             self._remove(message)
         return Skipped(seq, empties=rollup == b"all")
 
     def _keep(self, entry: Publish, conditions: Conditions | None) -> Stored:
         """Store a message that nothing speaks against, and remove what it takes the place of."""
-        message = self.store.append(entry.subject, entry.header_size, entry.body, entry.stamp, entry.place)
+        message = self.store.append(entry.subject, entry.header_size, entry.body, entry.timestamp, entry.location)
         previous = message.older_seq
-        self._remember(conditions, message.seq, entry.stamp)
+        self._remember(conditions, message.seq, entry.timestamp)
         rollup = b"" if conditions is None else conditions.rollup
-        self.settle(message, rollup)
+        self.enforce_limits(message, rollup)
         if conditions is not None and conditions.scheduled and self.config.allow_msg_schedules:
             self._end_schedule(schedules.ended_by(message.headers()))
         return Stored(message, rollup, previous)
 
-    def settle(self, message: StoredMessage, rollup: bytes) -> None:
+    def enforce_limits(self, message: StoredMessage, rollup: bytes) -> None:
         """Let go what a message that was just stored pushes out, as ``publish`` does."""
         if message.header_size:
             self.expiry.add(message)
@@ -285,17 +285,17 @@ class Stream:
 
     def fire(self, entry: Fire, *, wanted: bool) -> PublishOutcome | Removed:
         """Store what the schedule at ``entry.seq`` says, unless it is gone; ``wanted`` as for ``publish``."""
-        self.stamp = max(self.stamp, entry.stamp)
+        self.timestamp = max(self.timestamp, entry.timestamp)
         schedule = self.store.get(entry.seq) if entry.seq in self.schedules.fired else None
         if schedule is None:
             return Removed(0)
-        self.schedules.fired[entry.seq] = entry.stamp
+        self.schedules.fired[entry.seq] = entry.timestamp
         if wanted and schedules.find_loss(self.store, schedule) is None:
             made = schedules.fired(self.store, schedule, entry)
             return self._keep(made, _conditions_of(made))
         if entry.following == schedules.ONCE:
             self._remove(schedule)
-        return Skipped(self.store.skip(entry.stamp))
+        return Skipped(self.store.skip(entry.timestamp))
 
     def _as_stored(self, entry: Publish, conditions: Conditions) -> Publish | Refused:
         """Return ``entry`` as it is stored: with a counter's sum for payload, with a TTL as long as a marker's."""
@@ -316,10 +316,10 @@ class Stream:
         block = carry_over(last, entry.body[: entry.header_size])
         return made_from(entry, len(block), block + payload)
 
-    def _remember(self, conditions: Conditions | None, seq: Seq, stamp: Nanos) -> None:
+    def _remember(self, conditions: Conditions | None, seq: Seq, timestamp: Nanos) -> None:
         self.last_msg_id = b"" if conditions is None else conditions.msg_id
         if self.last_msg_id:
-            self.window.remember(self.last_msg_id, seq, stamp)
+            self.window.remember(self.last_msg_id, seq, timestamp)
 
     def _roll_up(self, message: StoredMessage, scope: bytes) -> None:
         """Remove what ``message`` takes the place of; where its subject has wildcards, that is what this matches."""
@@ -357,26 +357,26 @@ class Stream:
             assert first is not None
             self._remove(first)
 
-    def _expire(self, stamp: Nanos) -> Outcome:
-        self.stamp = max(self.stamp, stamp)
-        self.window.forget(stamp)
-        count, message = 0, self.expiry.next_too_old(stamp, self.config.max_age)
+    def _expire(self, timestamp: Nanos) -> Outcome:
+        self.timestamp = max(self.timestamp, timestamp)
+        self.window.forget(timestamp)
+        count, message = 0, self.expiry.next_too_old(timestamp, self.config.max_age)
         markers: list[Stored] = []
         while message is not None:
             self._remove(message)
             count += 1
             if self.config.subject_delete_marker_ttl:
-                self._mark(message, stamp, markers)
-            message = self.expiry.next_too_old(stamp, self.config.max_age)
+                self._mark(message, timestamp, markers)
+            message = self.expiry.next_too_old(timestamp, self.config.max_age)
         return Removed(count, markers)
 
-    def _mark(self, gone: StoredMessage, stamp: Nanos, markers: list[Stored]) -> None:
+    def _mark(self, gone: StoredMessage, timestamp: Nanos, markers: list[Stored]) -> None:
         """Leave a marker in the place of the last message of a subject that grew too old (STR-SDM-001)."""
         if gone.subject in self.store.subjects or gone.find_loss() is not None or _ends_a_subject(gone.headers()):
             return
         ttl = format_duration(self.config.subject_delete_marker_ttl).encode()
         block = build(b"", [(b"Nats-Marker-Reason", b"MaxAge"), (b"Nats-TTL", ttl), (b"Nats-Rollup", b"sub")])
-        marker = self.store.append(gone.subject, len(block), block, stamp)
+        marker = self.store.append(gone.subject, len(block), block, timestamp)
         self.expiry.add(marker)
         self._enforce_stream_limits()
         markers.append(Stored(marker, previous=gone.seq))
@@ -389,7 +389,7 @@ class Stream:
         return None
 
     def _purge(self, entry: Purge) -> Outcome:
-        self.stamp = max(self.stamp, entry.stamp)
+        self.timestamp = max(self.timestamp, entry.timestamp)
         seq, refused = entry.seq, self._check_purge()
         if refused is not None:
             return refused
@@ -400,24 +400,24 @@ class Stream:
             return Removed(self.store.clear(seq))
         if entry.subject in _EVERY_SUBJECT and seq and not entry.keep:
             return self._remove_all(self._between(0, seq, entry.subject))
-        doomed = self._matching(entry.subject, seq)
-        return self._remove_all(doomed[: max(len(doomed) - entry.keep, 0)])
+        to_remove = self._matching(entry.subject, seq)
+        return self._remove_all(to_remove[: max(len(to_remove) - entry.keep, 0)])
 
     def _purge_range(self, entry: PurgeRange) -> Outcome:
-        self.stamp = max(self.stamp, entry.stamp)
+        self.timestamp = max(self.timestamp, entry.timestamp)
         return self._check_purge() or self._remove_all(self._between(entry.start, entry.end, entry.subject))
 
     def _remove_lost(self, entry: MessageLost) -> Removed:
-        self.stamp = max(self.stamp, entry.stamp)
+        self.timestamp = max(self.timestamp, entry.timestamp)
         self.remove(entry.seq)
         return Removed(1)
 
     def _trim_range(self, entry: TrimRange) -> Removed:
-        self.stamp = max(self.stamp, entry.stamp)
+        self.timestamp = max(self.timestamp, entry.timestamp)
         return self._remove_all(self._between(entry.start, entry.end, b""))
 
     def _trim_per_subject(self, entry: TrimPerSubject) -> Removed:
-        self.stamp = max(self.stamp, entry.stamp)
+        self.timestamp = max(self.timestamp, entry.timestamp)
         count = 0
         for chain in self.store.chains_of(entry.start, entry.end):
             if chain.count > entry.limit:
@@ -462,7 +462,7 @@ class Stream:
         return sorted(found, key=_by_seq)
 
     def _delete(self, entry: DeleteMessage) -> Outcome:
-        self.stamp = max(self.stamp, entry.stamp)
+        self.timestamp = max(self.timestamp, entry.timestamp)
         seq = entry.seq
         if self.config.sealed:
             return Refused(table.STREAM_SEALED)
@@ -485,7 +485,7 @@ class Stream:
     def _configure(self, entry: Configure) -> Outcome:
         """Put a new configuration in force, and remove the messages that exceed its limits (STR-UPD-007)."""
         before, old = len(self.store), self.config
-        self.window.forget(entry.stamp)
+        self.window.forget(entry.timestamp)
         self.config = decode_stream_config(entry.config)
         self.takes_any = _takes_any(self.config)
         self.window.window = self.config.duplicate_window
@@ -493,17 +493,17 @@ class Stream:
             self.expiry.allow()
         for limit in ENFORCEMENT_ORDER:
             if is_enforced(limit, old, self.config):
-                self._enforce(limit, entry.stamp)
+                self._enforce(limit, entry.timestamp)
         return Removed(before - len(self.store))
 
-    def _enforce(self, limit: Limit, stamp: Nanos) -> None:
+    def _enforce(self, limit: Limit, timestamp: Nanos) -> None:
         match limit:
             case Limit.SIZE:
                 self._enforce_stream_limits()
             case Limit.PER_SUBJECT:
                 self._enforce_subject_limits()
             case Limit.AGE:
-                self._expire(stamp)
+                self._expire(timestamp)
             case _:
                 assert_never(limit)
 
@@ -530,11 +530,11 @@ class Stream:
         """Go on behind ``last_seq``: what was stored up to there is lost, and its sequences are not given again."""
         if self.store.last_seq < last_seq:
             self.store.pass_over(last_seq)
-            self.store.skip(self.stamp)
+            self.store.skip(self.timestamp)
 
-    def let_go(self) -> None:
+    def free_memory(self) -> None:
         """Keep no message in memory, nor what is known of any: nothing is asked any more."""
-        self.store.let_go()
+        self.store.free_memory()
         self.window = DuplicateWindow(self.window.window)
 
     def take_removed(self) -> list[StoredMessage]:
@@ -603,7 +603,7 @@ def _by_seq(message: StoredMessage) -> Seq:
     return message.seq
 
 
-def find_no_room(
+def find_limit_error(
     config: StreamConfig, store: MessageStore, entry: Publish, *, rolls_up: bool, in_batch: bool
 ) -> Refused | None:
     """Tell why ``entry`` does not fit in, or None; at a subject's own limit its oldest yields.

@@ -72,7 +72,7 @@ OUT_OF_RANGE: Final = Fault("wildcard index out of range")
 
 
 @final
-class Places:
+class WildcardPositions:
     """Where the wildcards of a source stand: token positions by wildcard index, of which the first is 1."""
 
     __slots__ = ("_of_index", "_wild")
@@ -95,34 +95,34 @@ class Places:
         return self._of_index[index - 1] if index > 0 else 0
 
 
-Reader: TypeAlias = Callable[[list[bytes], Places], "Part | Fault"]
+Reader: TypeAlias = Callable[[list[bytes], WildcardPositions], "Part | Fault"]
 """Makes a function's arguments its part, or tells what is wrong with them."""
 
 
-def _read_wildcard(arguments: list[bytes], places: Places) -> Part | Fault:
+def _read_wildcard(arguments: list[bytes], positions: WildcardPositions) -> Part | Fault:
     if len(arguments) > 1:
         return TOO_MANY
     if arguments == [b""]:
         return TOO_FEW
-    place = _place(arguments[0], places)
-    return place if isinstance(place, Fault) else Wildcard(place)
+    position = _position(arguments[0], positions)
+    return position if isinstance(position, Fault) else Wildcard(position)
 
 
-def _read_partition(arguments: list[bytes], places: Places) -> Part | Fault:
+def _read_partition(arguments: list[bytes], positions: WildcardPositions) -> Part | Fault:
     numbers = [parse_integer(argument.strip(b" ")) for argument in arguments]
     known = [number for number in numbers if number is not None]
     if len(known) < len(numbers) or known[0] > _INT32_MAX:
         return BAD_ARGUMENT
     found: list[int] = []
-    for index in known[1:] if places.wild else []:
-        place = places.find(index)
-        if isinstance(place, Fault):
-            return place
-        found.append(place)
+    for index in known[1:] if positions.wild else []:
+        position = positions.find(index)
+        if isinstance(position, Fault):
+            return position
+        found.append(position)
     return Partition(known[0], found)
 
 
-def _read_random(arguments: list[bytes], _places: Places) -> Part | Fault:
+def _read_random(arguments: list[bytes], _positions: WildcardPositions) -> Part | Fault:
     if len(arguments) > 1:
         return TOO_FEW  # sic: there are too many [observed 2.15.1]
     bound = parse_integer(arguments[0].strip(b" "))
@@ -132,13 +132,13 @@ def _read_random(arguments: list[bytes], _places: Places) -> Part | Fault:
     return Random(low if low <= _INT32_MAX else _UINT32 + 1 - low)
 
 
-def _read_split(arguments: list[bytes], places: Places) -> Part | Fault:
+def _read_split(arguments: list[bytes], positions: WildcardPositions) -> Part | Fault:
     if len(arguments) != _INDEX_AND_HOW:
         return TOO_FEW if len(arguments) < _INDEX_AND_HOW else TOO_MANY
-    place = _place(arguments[0], places)
-    if place is BAD_ARGUMENT or b" " in arguments[1]:
+    position = _position(arguments[0], positions)
+    if position is BAD_ARGUMENT or b" " in arguments[1]:
         return BAD_ARGUMENT
-    return place if isinstance(place, Fault) else Split(place, arguments[1])
+    return position if isinstance(position, Fault) else Split(position, arguments[1])
 
 
 @final
@@ -148,19 +148,19 @@ class _CutReader:
     def __init__(self, cutter: Cutter) -> None:
         self._cutter = cutter
 
-    def read(self, arguments: list[bytes], places: Places) -> Part | Fault:
+    def read(self, arguments: list[bytes], positions: WildcardPositions) -> Part | Fault:
         if len(arguments) != _INDEX_AND_HOW:
             return TOO_FEW if len(arguments) < _INDEX_AND_HOW else TOO_MANY
-        place = _place(arguments[0], places)
+        position = _position(arguments[0], positions)
         size = parse_integer(arguments[1].strip(b" "))
-        if place is BAD_ARGUMENT or size is None or not _INT32_MIN <= size <= _INT32_MAX:
+        if position is BAD_ARGUMENT or size is None or not _INT32_MIN <= size <= _INT32_MAX:
             return BAD_ARGUMENT
-        return place if isinstance(place, Fault) else Cut(self._cutter, place, size)
+        return position if isinstance(position, Fault) else Cut(self._cutter, position, size)
 
 
-def _place(argument: bytes, places: Places) -> int | Fault:
+def _position(argument: bytes, positions: WildcardPositions) -> int | Fault:
     index = parse_integer(argument.strip(b" "))
-    return BAD_ARGUMENT if index is None else places.find(index)
+    return BAD_ARGUMENT if index is None else positions.find(index)
 
 
 @final
@@ -197,9 +197,9 @@ class Call:
         self._function = function
         self._arguments = arguments
 
-    def resolve(self, places: Places) -> Part | Fault:
+    def resolve(self, positions: WildcardPositions) -> Part | Fault:
         """Return the part that computes the call for a source, or what is wrong with its arguments."""
-        return self._function.reader(self._arguments, places)
+        return self._function.reader(self._arguments, positions)
 
 
 def is_call(token: bytes) -> bool:

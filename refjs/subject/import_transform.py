@@ -116,14 +116,14 @@ def interest_there(subject: Subject, to: Subject, wanted: Subject) -> Subject:
     ``wanted`` and ``to`` have a subject in common; the answer is in the exporter's words.
     """
     met = _meet(as_pattern(to).split(b"."), wanted.split(b"."))
-    places = to.split(b".")
+    positions = to.split(b".")
     named: dict[int, bytes] = {}
     index = 0
-    for place, token in enumerate(places):
+    for position, token in enumerate(positions):
         if token == ANY_TOKEN or _reference(token):
             index += 1
-            named.setdefault(_reference(token) or index, met[place])
-    rest = met[len(places) - 1 :] if places[-1] == ANY_REST else []
+            named.setdefault(_reference(token) or index, met[position])
+    rest = met[len(positions) - 1 :] if positions[-1] == ANY_REST else []
     count = 0
     tokens: list[bytes] = []
     for token in subject.split(b"."):
@@ -138,10 +138,10 @@ def interest_there(subject: Subject, to: Subject, wanted: Subject) -> Subject:
 def _meet(one: list[bytes], other: list[bytes]) -> list[bytes]:
     """Return the pattern of what two patterns, which do meet, have in common."""
     tokens: list[bytes] = []
-    for place, token in enumerate(one):
+    for position, token in enumerate(one):
         if token == ANY_REST:
-            return tokens + other[place:]
-        if other[place] == ANY_REST:
-            return tokens + one[place:]
-        tokens.append(other[place] if token == ANY_TOKEN else token)
+            return tokens + other[position:]
+        if other[position] == ANY_REST:
+            return tokens + one[position:]
+        tokens.append(other[position] if token == ANY_TOKEN else token)
     return tokens

@@ -51,13 +51,13 @@ class Literal(Part):
 class Wildcard(Part):
     """``{{wildcard(i)}}`` and ``$i``: the token that the i-th wildcard of the source stands for."""
 
-    __slots__ = ("place",)
+    __slots__ = ("position",)
 
-    def __init__(self, place: int) -> None:
-        self.place = place
+    def __init__(self, position: int) -> None:
+        self.position = position
 
     def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
-        return tokens[self.place]
+        return tokens[self.position]
 
 
 @final
@@ -77,16 +77,16 @@ class Rest(Part):
 class Partition(Part):
     """``{{partition(n, i, ...)}}``: in which of n partitions the chosen tokens fall; without any, the whole subject."""
 
-    __slots__ = ("count", "places")
+    __slots__ = ("count", "positions")
 
-    def __init__(self, count: int, places: Sequence[int]) -> None:
+    def __init__(self, count: int, positions: Sequence[int]) -> None:
         self.count = count & _UINT32
-        self.places = list(places)
+        self.positions = list(positions)
 
     def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
         if self.count == 0:
             return b"0"
-        key = b"".join([tokens[place] for place in self.places]) if self.places else b".".join(tokens)
+        key = b"".join([tokens[position] for position in self.positions]) if self.positions else b".".join(tokens)
         return b"%d" % (fnv1a(key) % self.count)
 
 
@@ -107,14 +107,14 @@ class Random(Part):
 class Split(Part):
     """``{{split(i, d)}}``: the pieces of a token between delimiters, each a token; none is empty (STR-TRF-006)."""
 
-    __slots__ = ("delimiter", "place")
+    __slots__ = ("delimiter", "position")
 
-    def __init__(self, place: int, delimiter: bytes) -> None:
-        self.place = place
+    def __init__(self, position: int, delimiter: bytes) -> None:
+        self.position = position
         self.delimiter = delimiter
 
     def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
-        token = tokens[self.place]
+        token = tokens[self.position]
         pieces = token.split(self.delimiter) if self.delimiter else _characters(token)
         return b".".join([piece for piece in pieces if piece])
 
@@ -127,15 +127,15 @@ Cutter: TypeAlias = Callable[[bytes, int], bytes]
 class Cut(Part):
     """The functions with an index and a size in bytes: a size not inside the token leaves it as it is (STR-TRF-003)."""
 
-    __slots__ = ("cutter", "place", "size")
+    __slots__ = ("cutter", "position", "size")
 
-    def __init__(self, cutter: Cutter, place: int, size: int) -> None:
+    def __init__(self, cutter: Cutter, position: int, size: int) -> None:
         self.cutter = cutter
-        self.place = place
+        self.position = position
         self.size = size
 
     def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
-        token = tokens[self.place]
+        token = tokens[self.position]
         return self.cutter(token, self.size) if 0 < self.size < len(token) else token
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, final
 
-from refjs.subject.functions import Fault, Places, find_call, is_call, parse_integer
+from refjs.subject.functions import Fault, WildcardPositions, find_call, is_call, parse_integer
 from refjs.subject.grammar import ANY_REST, ANY_TOKEN, is_valid_pattern, matches
 from refjs.subject.parts import Literal, Part, Rest, Wildcard
 from refjs.types.rng import Rng
@@ -58,10 +58,10 @@ def parse_transform(source: Subject, destination: Subject) -> Transform | str:
     tokens = source.split(b".")
     if (tokens[-1] == ANY_REST) != (parts[-1] == ANY_REST):
         return INVALID_SUBJECT
-    places = Places(tokens)
+    positions = WildcardPositions(tokens)
     resolved: list[Part] = []
     for token in parts:
-        part = Rest(len(tokens) - 1) if token == ANY_REST else _resolve(token, places)
+        part = Rest(len(tokens) - 1) if token == ANY_REST else _resolve(token, positions)
         if isinstance(part, Fault):
             return INVALID_DESTINATION + part.text(token)
         resolved.append(part)
@@ -83,13 +83,13 @@ def _wrong_form(parts: list[bytes]) -> str:
     return ""
 
 
-def _resolve(token: bytes, places: Places) -> Part | Fault:
+def _resolve(token: bytes, positions: WildcardPositions) -> Part | Fault:
     if is_call(token):
         call = find_call(token)
         assert call is not None, "a form that is right names a function"
-        return call.resolve(places)
+        return call.resolve(positions)
     index = parse_integer(token[1:]) if token.startswith(b"$") else None
     if index is None:
         return Literal(token)
-    place = places.find(index)
-    return place if isinstance(place, Fault) else Wildcard(place)
+    position = positions.find(index)
+    return position if isinstance(position, Fault) else Wildcard(position)

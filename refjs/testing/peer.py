@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final, Self, final
 
 import refjs
-from refjs.server.commands.stand_in import is_stand_in
+from refjs.server.commands.stand_in import is_drop_in
 from refjs.testing.durations import Duration, nanoseconds
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
@@ -57,13 +57,13 @@ def find_nats_server() -> Path | None:
     if on_path is not None:
         candidates.append(Path(on_path))
     found = (path for path in candidates if os.access(path, os.X_OK) and path.is_file())
-    return next((path for path in found if not is_stand_in(path)), None)
+    return next((path for path in found if not is_drop_in(path)), None)
 
 
 def distributed_nats_server() -> Path | None:
     """Return the nats-server that pip installed beside this Python, or else any released nats-server."""
     beside_python = Path(sys.executable).parent / "nats-server"
-    is_real = beside_python.exists() and not is_stand_in(beside_python)
+    is_real = beside_python.exists() and not is_drop_in(beside_python)
     return beside_python if is_real else find_nats_server()
 
 

@@ -127,7 +127,7 @@ class _Reader:
                 node = self._close(around, starts)
             while around:
                 around[-1].items.append(node)
-                if self._goes_on(around[-1]):
+                if self._has_more(around[-1]):
                     self._key(around[-1])
                     break
                 node = self._close(around, starts)
@@ -166,7 +166,7 @@ class _Reader:
         self.position += 1
         return True
 
-    def _goes_on(self, container: Json) -> bool:
+    def _has_more(self, container: Json) -> bool:
         """Take a comma (True) or the bracket that closes the container (False)."""
         is_object = container.kind == "object"
         where = "after object key:value pair" if is_object else "after array element"

@@ -86,14 +86,14 @@ class StoredMessage:
     The messages of one subject form a chain, so that the oldest and the newest of a subject are found, and any of them
     unlinked, at a cost that does not depend on how many are stored.  The links are sequences: a message whose place is
     on disk is made anew whenever it is asked for (docs/decisions/0020).
-    ``size`` is that of the body, which may have to be read from disk for anything else.  ``place`` is where the body is
-    on disk, 0 where it is in memory alone, and below 0 where it was made from what is at that place.
+    ``size`` is that of the body, which may have to be read from disk for anything else.  ``location`` is where the body
+    is on disk, 0 where it is in memory alone, and below 0 where it was made from what is at that place.
 
     A message that is made anew has its ``Home`` instead of a body until that is asked for.  One that a store keeps in
     memory does not refer back to the store: no garbage is looked for among messages (``benchmarks/reuse.py``).
     """
 
-    __slots__ = ("_body", "header_size", "newer_seq", "older_seq", "place", "seq", "size", "subject", "ts")
+    __slots__ = ("_body", "header_size", "location", "newer_seq", "older_seq", "seq", "size", "subject", "ts")
 
     def __init__(self, seq: Seq, ts: Nanos, subject: Subject, header_size: int, body: bytes | Home) -> None:
         self.seq = seq
@@ -102,7 +102,7 @@ class StoredMessage:
         self.header_size = header_size
         self._body: bytes | Home = body
         self.size = len(body) if isinstance(body, bytes) else 0
-        self.place = 0
+        self.location = 0
         self.older_seq: Seq = 0
         self.newer_seq: Seq = 0
 

@@ -69,9 +69,9 @@ class Profile:
     """``max_consumers`` can be updated (STR-UPD-003)."""
     window_of_sources: bool
     """A stream with sources gets a duplicate window even if it does not configure one (STR-DUP-005)."""
-    source_tells_subject: bool
+    source_reports_subject: bool
     """``Nats-Stream-Source`` includes the message's subject in the origin stream (STR-SRC-003)."""
-    sources_tell_origin: bool
+    sources_report_origin: bool
     """``Nats-Stream-Source`` ends with the origin's identity, and stream info reports its sequence (STR-SRC-003)."""
     promotes_mirrors: bool
     """An update can turn a mirror into an ordinary stream (STR-UPD-005)."""
@@ -162,8 +162,8 @@ def profile(release: str) -> Profile:
         versioned_assets=version >= (2, 11, 0),
         updates_max_consumers=version >= (2, 12, 5),
         window_of_sources=version < (2, 14, 0),
-        source_tells_subject=version >= (2, 12, 0),
-        sources_tell_origin=version >= (2, 15, 0),
+        source_reports_subject=version >= (2, 12, 0),
+        sources_report_origin=version >= (2, 15, 0),
         promotes_mirrors=version >= (2, 12, 0),
         refuses_stream_source=version >= (2, 15, 0),
         backs_up_memory=version >= (2, 15, 0),

@@ -29,8 +29,8 @@ def encoding_of(data: bytes) -> str:
         if data.startswith(mark):
             return name
     zeros = tuple([byte == 0 for byte in data[:4]])
-    for places, name in _ZEROS:
-        if zeros == places:
+    for digits, name in _ZEROS:
+        if zeros == digits:
             return name
     try:
         data.decode()

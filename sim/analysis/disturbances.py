@@ -20,7 +20,7 @@ _ENDS: Final = {
     Mark.CLEARED: (Mark.WEATHER,),
 }
 """Which mark ends which."""
-_LASTING: Final = {begin for begins in _ENDS.values() for begin in begins}
+_HAS_DURATION: Final = {begin for begins in _ENDS.values() for begin in begins}
 _NO_FAULTS: Final = {Mark.LED, Mark.DEPOSED, Mark.TERM, Mark.LEFT, Mark.MENDED}
 
 
@@ -30,7 +30,7 @@ _ONE: Final = re.compile(r"\b1 (\w{3,})s\b")
 
 @final
 @dataclass(slots=True)
-class Trouble:
+class FaultInterval:
     """One fault that befell ``server``, or with none named the network."""
 
     begin: Nanos
@@ -57,57 +57,59 @@ class Trouble:
         return f"{self.server} {self.what}".strip()
 
 
-def troubles(evidence: Evidence) -> list[Trouble]:
+def fault_intervals(evidence: Evidence) -> list[FaultInterval]:
     """Return every fault, in the order in which they began; what was never mended lasts until the end."""
-    found: list[Trouble] = []
-    running: dict[tuple[Mark, str], list[Trouble]] = {}
-    struck: list[Trouble] = []
+    found: list[FaultInterval] = []
+    running: dict[tuple[Mark, str], list[FaultInterval]] = {}
+    struck: list[FaultInterval] = []
     for mark in evidence.marks:
         if mark.mark is Mark.GONE:  # it is not down any more, but no server of the cluster
             _end(Marked(mark.at, Mark.STARTED, mark.server), running)
         if mark.mark in _ENDS:
             _end(mark, running)
         elif mark.mark is Mark.MENDED:
-            _mend(mark, struck)
+            _end_fault(mark, struck)
         elif mark.mark not in _NO_FAULTS:
-            lasts = mark.mark in _LASTING
-            trouble = Trouble(mark.at, evidence.ended_at if lasts else mark.at, mark.mark, mark.server, mark.detail)
-            found.append(trouble)
+            lasts = mark.mark in _HAS_DURATION
+            interval = FaultInterval(
+                mark.at, evidence.ended_at if lasts else mark.at, mark.mark, mark.server, mark.detail
+            )
+            found.append(interval)
             if lasts:
-                running.setdefault((mark.mark, mark.server), []).append(trouble)
+                running.setdefault((mark.mark, mark.server), []).append(interval)
             elif mark.mark is Mark.STRUCK:
-                struck.append(trouble)
+                struck.append(interval)
     return found
 
 
-def _end(mark: Marked, running: dict[tuple[Mark, str], list[Trouble]]) -> None:
+def _end(mark: Marked, running: dict[tuple[Mark, str], list[FaultInterval]]) -> None:
     """End the oldest fault that ``mark`` can end; a start ends all that kept the server down, and may follow none."""
     begun = [running[kind, mark.server] for kind in _ENDS[mark.mark] if running.get((kind, mark.server))]
     if mark.mark is Mark.STARTED:
-        for trouble in (each for faults in begun for each in faults):
-            trouble.end = mark.at
+        for interval in (each for faults in begun for each in faults):
+            interval.end = mark.at
         for faults in begun:
             faults.clear()
     elif begun:
         begun[0].pop(0).end = mark.at
 
 
-def _mend(mark: Marked, struck: list[Trouble]) -> None:
+def _end_fault(mark: Marked, struck: list[FaultInterval]) -> None:
     """End what ``mark`` names, as a whole or by its first word ("clock set by 3 ms" ends with "clock")."""
-    same = [trouble for trouble in struck if trouble.server == mark.server]
+    same = [interval for interval in struck if interval.server == mark.server]
     kind = mark.detail.partition(" ")[0]
-    exact = [trouble for trouble in same if trouble.detail == mark.detail]
-    for trouble in (exact or [trouble for trouble in same if trouble.detail.partition(" ")[0] == kind])[:1]:
-        trouble.end = mark.at
-        struck.remove(trouble)
+    exact = [interval for interval in same if interval.detail == mark.detail]
+    for interval in (exact or [interval for interval in same if interval.detail.partition(" ")[0] == kind])[:1]:
+        interval.end = mark.at
+        struck.remove(interval)
 
 
-def stretches(found: list[Trouble]) -> list[tuple[Nanos, Nanos]]:
+def stretches(found: list[FaultInterval]) -> list[tuple[Nanos, Nanos]]:
     """Return when at least one of the troubles lasted, without overlaps."""
     joined: list[tuple[Nanos, Nanos]] = []
-    for trouble in found:
-        if joined and trouble.begin <= joined[-1][1]:
-            joined[-1] = joined[-1][0], max(joined[-1][1], trouble.end)
+    for interval in found:
+        if joined and interval.begin <= joined[-1][1]:
+            joined[-1] = joined[-1][0], max(joined[-1][1], interval.end)
         else:
-            joined.append((trouble.begin, trouble.end))
+            joined.append((interval.begin, interval.end))
     return joined

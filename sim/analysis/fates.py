@@ -17,7 +17,7 @@ from sim.histories.records import Listed, Observed, Outcome
 
 @final
 @unique
-class Became(StrEnum):
+class PublishOutcome(StrEnum):
     """What became of a publish, in the order of legends."""
 
     ACKNOWLEDGED = "acknowledged"
@@ -36,30 +36,30 @@ def is_content_known(evidence: Evidence) -> bool:
     return bool(evidence.observed) or bool(evidence.of(Listed))
 
 
-def fates(evidence: Evidence, stream: str) -> list[Became]:
+def publish_outcomes(evidence: Evidence, stream: str) -> list[PublishOutcome]:
     """Return the fate of each publish to ``stream``, in their order."""
     nodes = evidence.observed.get(stream, [])
     publishes, removals = evidence.publishes.get(stream, []), Removals(evidence, stream)
     lost, twice = _lost(publishes, nodes) if is_content_known(evidence) else set(), _twice(nodes)
     held = {value for node in nodes for _, value in node.messages}
-    found = [_fate(publish, lost, twice, held) for publish in publishes]
+    found = [_outcome_of(publish, lost, twice, held) for publish in publishes]
     if removals.any or removals.terms.retention != "limits" or evidence.may_be_gone(stream):
-        return [Became.REMOVED if fate is Became.LOST else fate for fate in found]
+        return [PublishOutcome.REMOVED if outcome is PublishOutcome.LOST else outcome for outcome in found]
     return found
 
 
-def _fate(publish: Publish, lost: set[str], twice: set[str], held: set[str]) -> Became:
+def _outcome_of(publish: Publish, lost: set[str], twice: set[str], held: set[str]) -> PublishOutcome:
     if publish.outcome is Outcome.FAIL:
-        return Became.REFUSED
+        return PublishOutcome.REFUSED
     if publish.outcome is Outcome.UNKNOWN:
-        return Became.RECOVERED if publish.value in held else Became.UNKNOWN
+        return PublishOutcome.RECOVERED if publish.value in held else PublishOutcome.UNKNOWN
     if publish.value in lost:
-        return Became.LOST
+        return PublishOutcome.LOST
     if publish.value in twice:
-        return Became.TWICE
+        return PublishOutcome.TWICE
     if publish.duplicate and publish.attempts == 1:
-        return Became.DUPLICATE
-    return Became.RETRIED if publish.attempts > 1 else Became.ACKNOWLEDGED
+        return PublishOutcome.DUPLICATE
+    return PublishOutcome.RETRIED if publish.attempts > 1 else PublishOutcome.ACKNOWLEDGED
 
 
 def _lost(publishes: list[Publish], nodes: list[Observed]) -> set[str]:
@@ -79,3 +79,8 @@ def _twice(nodes: list[Observed]) -> set[str]:
     return {
         value for node in nodes for value, times in Counter(value for _, value in node.messages).items() if times > 1
     }
+
+
+# The names up to version 0.2.0.
+Became = PublishOutcome
+fates = publish_outcomes

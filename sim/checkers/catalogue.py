@@ -14,19 +14,19 @@ from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.leadership import answered_after_heal, elections_end, leader_in_time, one_leader_a_term
 from sim.checkers.lost_messages import (
     caught_up,
-    consumers_behind_streams,
+    consumers_within_streams,
     converged,
     copied,
     no_phantoms,
     nothing_lost,
     recovered,
 )
-from sim.checkers.metadata import deletions_stand, nothing_vanishes, one_creation_wins, placed_as_asked
+from sim.checkers.metadata import deletions_persist, nothing_vanishes, one_creation_wins, placed_as_asked
 from sim.checkers.publish_acks import deduplicated, linearizable, sequences
 from sim.checkers.publish_order import batches_whole, conditions_met, ordered_by_connection
 from sim.checkers.raft_logs import (
     commits_agree,
-    commits_stand,
+    commits_persist,
     leader_appends,
     leaders_complete,
     logs_match,
@@ -38,10 +38,10 @@ from sim.checkers.raft_logs import (
 )
 from sim.checkers.retention import interest_keeps, no_ghosts, queue_keeps
 from sim.checkers.stale_reads import reads_recent
-from sim.checkers.stream_limits import counts_add_up, limits_hold, removals_stand, space_given_back
+from sim.checkers.stream_limits import counts_add_up, limits_hold, removals_persist, space_given_back
 from sim.checkers.told_counts import consumer_counts_true, stream_counts_true, times_rise
-from sim.checkers.told_terms import come_in_time, left_alone, terms_stand
-from sim.checkers.verdict import Judgement, Verdict
+from sim.checkers.told_terms import ack_wait_respected, configs_converge, delivered_in_time
+from sim.checkers.verdict import CheckResult, Verdict
 from sim.histories.history import History
 
 Checker: TypeAlias = Callable[[Evidence], Verdict]
@@ -57,7 +57,7 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "P8": limits_hold,
     "P9": counts_add_up,
     "P10": batches_whole,
-    "P11": removals_stand,
+    "P11": removals_persist,
     "P12": copied,
     "P13": times_rise,
     "P14": stream_counts_true,
@@ -73,9 +73,9 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "C8": start_as_asked,
     "C9": silent_while_paused,
     "C10": consumer_counts_true,
-    "C11": left_alone,
+    "C11": ack_wait_respected,
     "C12": deliveries_accounted_for,
-    "C13": come_in_time,
+    "C13": delivered_in_time,
     "W1": queue_keeps,
     "W2": interest_keeps,
     "W3": no_ghosts,
@@ -85,19 +85,19 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "R4": leaders_complete,
     "R5": commits_agree,
     "R6": votes_once,
-    "R7": commits_stand,
+    "R7": commits_persist,
     "R8": stored_by_majority,
     "R9": majorities_meet,
     "R10": snapshots_equal_logs,
     "R11": converged,
-    "R12": consumers_behind_streams,
+    "R12": consumers_within_streams,
     "R13": promises_kept,
     "M1": nothing_vanishes,
     "M2": one_creation_wins,
     "M3": placed_as_asked,
-    "M4": terms_stand,
+    "M4": configs_converge,
     "M5": answered_as_written,
-    "M6": deletions_stand,
+    "M6": deletions_persist,
     "M7": answered_once,
     "L1": leader_in_time,
     "L2": caught_up,
@@ -108,7 +108,13 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
 """Every property that a history is judged by, in the order of reports."""
 
 
-def judge(history: History, *, properties: Iterable[str] = PROPERTY_IDS, bounds: Bounds | None = None) -> Judgement:
+def check_history(
+    history: History, *, properties: Iterable[str] = PROPERTY_IDS, bounds: Bounds | None = None
+) -> CheckResult:
     """Judge a history by the named properties, in one pass each."""
     evidence = collect(history, bounds, without_deleted=True)
-    return Judgement(tuple(PROPERTY_IDS[name](evidence) for name in properties))
+    return CheckResult(tuple(PROPERTY_IDS[name](evidence) for name in properties))
+
+
+judge: Final = check_history
+"""The name of ``check_history`` up to version 0.2.0."""

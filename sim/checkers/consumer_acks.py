@@ -34,7 +34,7 @@ class _Given(NamedTuple):
 def floors_monotone(evidence: Evidence) -> Verdict:
     """C3: as each server reports it, a consumer's ack floor only grows, and never past an unsettled message."""
     findings: list[str] = []
-    delivered, settled = _first_deliveries(evidence), _done_with(evidence)
+    delivered, acked = _first_deliveries(evidence), _done_with(evidence)
     stored = {consumer: _due(evidence, consumer) for consumer in {floor.consumer: None for floor in evidence.floors}}
     seen: dict[tuple[str, str], Seq] = {}
     for floor in evidence.floors:
@@ -45,7 +45,7 @@ def floors_monotone(evidence: Evidence) -> Verdict:
             findings.append(f"{reported}, after {before}")
         covered = stored[floor.consumer]
         news = covered[bisect_right(covered, before) : bisect_right(covered, floor.floor)]
-        for state, times in (("delivered", delivered), ("acknowledged", settled)):
+        for state, times in (("delivered", delivered), ("acknowledged", acked)):
             known = times.get(floor.consumer, {}) if state == "delivered" or floor.consumer in times else None
             claimed = [] if known is None else [seq for seq in news if known.get(seq, NEVER) > floor.at]
             if claimed and not _may_be_given_up(evidence, floor.consumer, claimed):
@@ -65,8 +65,8 @@ def at_least_once(evidence: Evidence) -> Verdict:
         received, interest = first.get(consumer, {}), Interest(evidence, consumer)
         due = _owed(evidence, interest)
         examined += len(due)
-        behind = _at_work_behind(evidence, interest)
-        missing = [publish for publish in due if publish.seq not in received and publish.seq <= behind]
+        after = _expected_progress(evidence, interest)
+        missing = [publish for publish in due if publish.seq not in received and publish.seq <= after]
         if missing and not _may_be_given_up(evidence, consumer, [publish.seq for publish in missing]):
             findings += [f"{publish} never reached {consumer}" for publish in missing]
         findings += _abandoned(evidence, interest, due)
@@ -76,10 +76,12 @@ def at_least_once(evidence: Evidence) -> Verdict:
 def double_acks_final(evidence: Evidence) -> Verdict:
     """C6: after the server confirmed an acknowledgement, the message does not come again on that consumer."""
     findings: list[str] = []
-    settled = {(record.consumer, record.seq): record for record in reversed(evidence.settled)}  # the first one counts
-    sent = sent_after(evidence) if settled else {}
+    acked = {
+        (record.consumer, record.seq): record for record in reversed(evidence.confirmed_acks)
+    }  # the first one counts
+    sent = sent_after(evidence) if acked else {}
     for delivered in evidence.delivered:
-        record = settled.get((delivered.consumer, delivered.seq))
+        record = acked.get((delivered.consumer, delivered.seq))
         if record is not None and sent.get((delivered.consumer, delivered.consumer_seq), delivered.at) > record.at:
             findings.append(
                 f"sequence {delivered.seq} was confirmed acknowledged on {delivered.consumer} at {seconds(record.at)} "
@@ -91,7 +93,7 @@ def double_acks_final(evidence: Evidence) -> Verdict:
         for each in evidence.of(Unlogged)
         if not evidence.may_be_gone(each.consumer)  # nothing is kept of one that is being deleted
     ]
-    return conclude("C6", C6, findings, examined=len(settled))
+    return conclude("C6", C6, findings, examined=len(acked))
 
 
 def first_answers(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
@@ -192,7 +194,7 @@ def given_up(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered])
     seen = {each.consumer_seq for each in evidence.delivered if each.consumer == interest.name}
     unseen = [number for number in range(1, max(seen, default=0)) if number not in seen]
     over: set[Seq] = set()
-    for delivered in sorted(last.values(), key=_place, reverse=True):
+    for delivered in sorted(last.values(), key=_position, reverse=True):
         left = max(0, most - delivered.delivery)
         if len(unseen) - bisect_right(unseen, delivered.consumer_seq) >= left:
             del unseen[len(unseen) - left :]
@@ -225,7 +227,7 @@ def _is_asked(evidence: Evidence, consumer: str) -> bool:
     return all(waiting) or (any(waiting) and (terms is None or terms.priority_policy != "overflow"))
 
 
-def _at_work_behind(evidence: Evidence, interest: Interest) -> Seq:
+def _expected_progress(evidence: Evidence, interest: Interest) -> Seq:
     """Return up to where a consumer must have come: of one that is slow and still at work, that is where it is."""
     given = [delivered for delivered in evidence.delivered if delivered.consumer == interest.name]
     since = evidence.ended_at - interest.terms.longest_wait() - STILL_AT_WORK_NS
@@ -277,5 +279,5 @@ def _first_deliveries(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
     return first
 
 
-def _place(delivered: Delivered) -> Seq:
+def _position(delivered: Delivered) -> Seq:
     return delivered.consumer_seq

@@ -39,7 +39,7 @@ def bounds_kept(evidence: Evidence) -> Verdict:
         if limits.ack_policy == "explicit" and limits.max_ack_pending > 0:
             findings += _too_many_pending(evidence, consumer, limits)
     findings += [
-        f"{each.consumer} delivered {_told(each)} for the {each.delivery}th time, and may do so {most} times"
+        f"{each.consumer} delivered {_label(each)} for the {each.delivery}th time, and may do so {most} times"
         for each in evidence.delivered
         if 0 < (most := terms.get(each.consumer, ConsumerTerms()).max_deliver) < each.delivery
     ]
@@ -118,12 +118,12 @@ def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
         counts[key] = counts.get(key, 0) + 1
         if counts[key] == pull.batch + 1:
             findings.append(
-                f"pull {key[1]} of {key[0]} asked for {counted(pull.batch, 'message')} and got {_told(delivered)} too"
+                f"pull {key[1]} of {key[0]} asked for {counted(pull.batch, 'message')} and got {_label(delivered)} too"
             )
         end = ends.get(key)
         if end is not None and delivered.at > end.at and not _speaks_for_itself(evidence, pull, end):
             over = f"was over at {seconds(end.at)} ({end.reason})"
-            findings.append(f"pull {key[1]} of {key[0]} {over} and got {_told(delivered)}")
+            findings.append(f"pull {key[1]} of {key[0]} {over} and got {_label(delivered)}")
     return findings
 
 
@@ -132,7 +132,7 @@ def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
 
     One counts that had waited for a while, and waited on for as long: neither it nor its end was on its way.
     """
-    slack, settled = evidence.bounds.clock_ns // 2, leader_due(evidence)
+    slack, acked = evidence.bounds.clock_ns // 2, leader_due(evidence)
     over: dict[tuple[str, int], Nanos] = {(end.client, end.pull): end.at for end in evidence.of(PullEnded)}
     for delivered in evidence.delivered:
         key = delivered.client, delivered.pull
@@ -140,7 +140,7 @@ def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
     waits: dict[str, list[tuple[Nanos, Nanos]]] = {}
     for pull in pulls:
         end = over.get((pull.client, pull.pull))
-        if pull.at >= settled and end is not None:
+        if pull.at >= acked and end is not None:
             waits.setdefault(pull.consumer, []).append((pull.at + slack, end - slack))
     findings: list[str] = []
     for floor in evidence.floors if waits else []:
@@ -181,5 +181,5 @@ def pauses_of(evidence: Evidence) -> dict[str, list[tuple[Nanos, Nanos]]]:
     return {consumer: windows for consumer, windows in pauses.items() if windows}
 
 
-def _told(delivered: Delivered) -> str:
+def _label(delivered: Delivered) -> str:
     return f"{delivered.value} at {seconds(delivered.at)}"

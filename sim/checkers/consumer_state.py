@@ -15,7 +15,7 @@ from sim.checkers.evidence import Evidence
 from sim.checkers.expectations import Removals
 from sim.checkers.leadership import led_by_two
 from sim.checkers.verdict import Verdict, conclude, seconds
-from sim.histories.records import Acked, Action, ConsumerTerms, ConsumerTold, Delivered
+from sim.histories.records import Acked, Action, ConsumerInfoSeen, ConsumerTerms, Delivered
 from sim.world.world import NEVER
 
 C12: Final = "what servers tell of a consumer's deliveries and acknowledgements is what clients know of them"
@@ -28,11 +28,11 @@ def deliveries_accounted_for(evidence: Evidence) -> Verdict:
     """C12: a consumer waits for as many acknowledgements as are due; its floor and last delivery are where they are."""
     findings: list[str] = []
     examined = 0
-    told: dict[str, list[ConsumerTold]] = {}
-    for each in evidence.of(ConsumerTold):
-        told.setdefault(each.consumer, []).append(each)
-    terms, deliveries = evidence.consumer_terms(), by_consumer(evidence) if told else {}
-    for consumer, answers in told.items():
+    info: dict[str, list[ConsumerInfoSeen]] = {}
+    for each in evidence.of(ConsumerInfoSeen):
+        info.setdefault(each.consumer, []).append(each)
+    terms, deliveries = evidence.consumer_terms(), by_consumer(evidence) if info else {}
+    for consumer, answers in info.items():
         since = _created(evidence, consumer)
         counted = [each for each in answers if each.since > since and each.server]
         if consumer not in terms or terms[consumer].ack_policy != "explicit" or not counted:
@@ -70,56 +70,56 @@ class _Known:
         self._limit = terms.max_deliver
         self._deliveries = [each for each in deliveries if each.consumer_seq]
         self._removals = Removals(evidence, self.stream)
-        self._settled: dict[Seq, Nanos] = {}
-        for record in evidence.settled:
+        self._acked: dict[Seq, Nanos] = {}
+        for record in evidence.confirmed_acks:
             if record.consumer == name:
-                self._settled.setdefault(record.seq, record.at)
+                self._acked.setdefault(record.seq, record.at)
         self._answered: dict[Seq, Nanos] = {}
         for acked in evidence.of(Acked):
             if acked.consumer == name and acked.kind in {"ack", "term"}:
                 self._answered.setdefault(acked.seq, acked.at)
         given_up = _may_be_given_up(evidence, name, terms, self._deliveries) if terms.max_deliver > 0 else {}
-        self._in_time = {seq: at for seq, at in self._settled.items() if at < given_up.get(seq, NEVER)}
+        self._in_time = {seq: at for seq, at in self._acked.items() if at < given_up.get(seq, NEVER)}
         """When each message was settled of which a consumer still waited for the answer: only these move its floor."""
 
-    def problems(self, told: ConsumerTold) -> list[str]:
+    def problems(self, info: ConsumerInfoSeen) -> list[str]:
         """Return what is not as clients know it."""
-        seen = [each for each in self._deliveries if each.consumer_seq <= told.consumer_seq]
-        lost = told.consumer_seq - len(seen)
-        waiting = self._waiting(seen, lost, told)
+        seen = [each for each in self._deliveries if each.consumer_seq <= info.consumer_seq]
+        lost = info.consumer_seq - len(seen)
+        waiting = self._waiting(seen, lost, info)
         findings: list[str] = []
-        if not waiting.least <= told.unanswered <= waiting.most:
+        if not waiting.least <= info.unanswered <= waiting.most:
             least = "" if waiting.least == waiting.most else f"{waiting.least} to "
-            findings.append(f"{told.unanswered} deliveries without an acknowledgement, of {least}{waiting.most}")
-        if told.redelivered > waiting.again + lost:
-            findings.append(f"{told.redelivered} messages that came again, of {waiting.again + lost}")
+            findings.append(f"{info.unanswered} deliveries without an acknowledgement, of {least}{waiting.most}")
+        if info.redelivered > waiting.again + lost:
+            findings.append(f"{info.redelivered} messages that came again, of {waiting.again + lost}")
         if lost or not seen:
             return findings
         last = max(each.seq for each in seen)
-        if told.delivered != last and not self._removals.any:
-            findings.append(f"the last delivery {told.delivered}, which was {last}")
-        open_from = min((each.seq for each in seen if self._in_time.get(each.seq, NEVER) >= told.since), default=NEVER)
+        if info.delivered != last and not self._removals.any:
+            findings.append(f"the last delivery {info.delivered}, which was {last}")
+        open_from = min((each.seq for each in seen if self._in_time.get(each.seq, NEVER) >= info.since), default=NEVER)
         lowest = max((each.seq for each in seen if each.seq < open_from), default=0)  # what it skips moves no floor
-        if told.floor < lowest:
-            findings.append(f"the ack floor {told.floor}, though everything up to {lowest} was confirmed acknowledged")
+        if info.floor < lowest:
+            findings.append(f"the ack floor {info.floor}, though everything up to {lowest} was confirmed acknowledged")
         return findings
 
-    def _waiting(self, seen: list[Delivered], lost: int, told: ConsumerTold) -> _Waiting:
+    def _waiting(self, seen: list[Delivered], lost: int, info: ConsumerInfoSeen) -> _Waiting:
         counts: dict[Seq, int] = {}
         due: set[Seq] = set()
         for each in seen:
             counts[each.seq] = max(each.delivery, counts.get(each.seq, 0))
-            if each.at < told.since:
+            if each.at < info.since:
                 due.add(each.seq)
-        settled = {seq for seq, at in self._settled.items() if at < told.since}
+        acked = {seq for seq, at in self._acked.items() if at < info.since}
         least = sum(
-            self._answered.get(seq, NEVER) > told.at
+            self._answered.get(seq, NEVER) > info.at
             and self._removals.stayed(seq)
             and not 0 < self._limit <= counts[seq] + lost
             for seq in due
         )
-        most = len(counts.keys() - settled) + lost
-        return _Waiting(least, most, sum(count > 1 for seq, count in counts.items() if seq not in settled))
+        most = len(counts.keys() - acked) + lost
+        return _Waiting(least, most, sum(count > 1 for seq, count in counts.items() if seq not in acked))
 
 
 def _may_be_given_up(

@@ -7,7 +7,7 @@ from typing import Final
 from sim.checkers.evidence import Evidence
 from sim.checkers.leadership import leader_due
 from sim.checkers.verdict import Verdict, conclude, seconds
-from sim.histories.records import Conversed, Reanswered
+from sim.histories.records import Reanswered, VectorPlayed
 
 M5: Final = "each conversation of the conformance corpus, and each script, goes as it should"
 M7: Final = "each request has one answer"
@@ -22,9 +22,9 @@ def answered_as_written(evidence: Evidence) -> Verdict:
         return conclude("M5", M5, [], examined=0)
     findings: list[str] = []
     examined = 0
-    settled = leader_due(evidence)
-    for talk in evidence.of(Conversed):
-        if talk.since < settled:
+    stable_at = leader_due(evidence)
+    for talk in evidence.of(VectorPlayed):
+        if talk.since < stable_at:
             continue
         examined += 1
         if talk.place:

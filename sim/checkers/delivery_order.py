@@ -38,11 +38,13 @@ def in_stream_order(evidence: Evidence) -> Verdict:
             if delivered.delivery == 1:
                 examined += 1
                 if highest is not None and delivered.seq < highest.seq:
-                    findings.append(f"{consumer} delivered {_told(delivered)} after {_told(highest)}")
+                    findings.append(f"{consumer} delivered {_describe(delivered)} after {_describe(highest)}")
                     continue
                 if highest is not None and 0 < highest.consumer_seq == delivered.consumer_seq - 1:
                     skipped = _between(there, highest, delivered)
-                    findings += [f"{consumer} delivered {_told(delivered)} and skipped {seq}" for seq in skipped[:1]]
+                    findings += [
+                        f"{consumer} delivered {_describe(delivered)} and skipped {seq}" for seq in skipped[:1]
+                    ]
                 highest = delivered
     return conclude("C1", C1, findings, examined=examined)
 
@@ -64,14 +66,14 @@ def counted_exactly(evidence: Evidence) -> Verdict:
             examined += 1
             unseen += max(0, delivered.consumer_seq - previous - 1)
             if delivered.consumer_seq == previous:
-                findings.append(f"{consumer} gave the consumer sequence {previous} again, to {_told(delivered)}")
+                findings.append(f"{consumer} gave the consumer sequence {previous} again, to {_describe(delivered)}")
             previous = delivered.consumer_seq
             earlier, missed = last.get(delivered.seq, (None, 0))
             last[delivered.seq] = delivered, unseen
             skipped = delivered.delivery - (earlier.delivery if earlier else 0) - 1
             if not 0 <= skipped <= unseen - missed:
-                before = f"after {_told(earlier)}" if earlier else "as the first"
-                findings.append(f"{consumer} counted {_told(delivered)} {before}")
+                before = f"after {_describe(earlier)}" if earlier else "as the first"
+                findings.append(f"{consumer} counted {_describe(delivered)} {before}")
     return conclude("C2", C2, findings, examined=examined)
 
 
@@ -88,12 +90,12 @@ def exact_order(evidence: Evidence) -> Verdict:
         for delivered in sorted(deliveries, key=_at):
             examined += 1
             if before is not None and delivered.seq <= before.seq:
-                findings.append(f"{consumer} received {_told(delivered)} after {_told(before)}")
+                findings.append(f"{consumer} received {_describe(delivered)} after {_describe(before)}")
                 continue
             if before is not None:
                 skipped = _between(there, before, delivered)
                 if skipped:
-                    findings.append(f"{consumer} received {_told(delivered)} and never sequence {skipped[0]}")
+                    findings.append(f"{consumer} received {_describe(delivered)} and never sequence {skipped[0]}")
             before = delivered
     return conclude("C7", C7, findings, examined=examined)
 
@@ -120,7 +122,7 @@ def start_as_asked(evidence: Evidence) -> Verdict:
         examined += 1
         if not lowest <= first.seq <= highest:
             policy = interest.terms.deliver_policy
-            findings.append(f"{consumer}, which delivers {policy}, began with {_told(first)}, not from {lowest} on")
+            findings.append(f"{consumer}, which delivers {policy}, began with {_describe(first)}, not from {lowest} on")
     return conclude("C8", C8, findings, examined=examined)
 
 
@@ -130,7 +132,7 @@ def by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:
     for delivered in evidence.delivered:
         found.setdefault(delivered.consumer, []).append(delivered)
     for deliveries in found.values():
-        deliveries.sort(key=_place)
+        deliveries.sort(key=_position)
     return found
 
 
@@ -193,11 +195,11 @@ def _range(
             return 0, min((p.seq for p in matching if p.seq in kept), default=NEVER)
 
 
-def _told(delivered: Delivered) -> str:
+def _describe(delivered: Delivered) -> str:
     return f"{delivered.value} (sequence {delivered.seq}, delivery {delivered.delivery}, at {seconds(delivered.at)})"
 
 
-def _place(delivered: Delivered) -> Seq:
+def _position(delivered: Delivered) -> Seq:
     return delivered.consumer_seq
 
 

@@ -15,12 +15,13 @@ from sim.checkers.uptimes import overtaken_and_back
 from sim.checkers.verdict import seconds
 from sim.histories.history import History
 from sim.histories.records import (
+    AckConfirmed,
     Acked,
     Action,
     Began,
     Completed,
+    ConsumerInfoSeen,
     ConsumerTerms,
-    ConsumerTold,
     Copies,
     Delivered,
     FloorSeen,
@@ -34,10 +35,9 @@ from sim.histories.records import (
     Reading,
     Record,
     Requested,
-    Settled,
     Sized,
+    StreamInfoSeen,
     StreamTerms,
-    StreamTold,
 )
 from sim.histories.records import Ended as EndedRecord
 from sim.histories.records import Quieted as QuietedRecord
@@ -100,8 +100,8 @@ class Publish:  # no dataclass: there are many, and what makes one is not compil
         return self.message_id or self.value
 
     def __str__(self) -> str:
-        told = f" as {self.seq}{', duplicate' if self.duplicate else ''}" if self.outcome is Outcome.OK else ""
-        return f"{self.value} of {self.client} ({self.outcome}{told}, {_span(self.invoked, self.completed)})"
+        reports = f" as {self.seq}{', duplicate' if self.duplicate else ''}" if self.outcome is Outcome.OK else ""
+        return f"{self.value} of {self.client} ({self.outcome}{reports}, {_span(self.invoked, self.completed)})"
 
 
 @final
@@ -142,9 +142,9 @@ class Request:
         return self.record.at
 
     def __str__(self) -> str:
-        told = f"{self.outcome}: {self.error}" if self.error else str(self.outcome)
+        reports = f"{self.outcome}: {self.error}" if self.error else str(self.outcome)
         asked = f"{self.record.action} {self.record.target} by {self.record.client}"
-        return f"{asked} ({told}, {_span(self.invoked, self.completed)})"
+        return f"{asked} ({reports}, {_span(self.invoked, self.completed)})"
 
 
 @final
@@ -173,7 +173,7 @@ class Evidence:
     publishes: dict[str, list[Publish]] = field(default_factory=dict)
     observed: dict[str, list[Observed]] = field(default_factory=dict)
     delivered: list[Delivered] = field(default_factory=list)
-    settled: list[Settled] = field(default_factory=list)
+    confirmed_acks: list[AckConfirmed] = field(default_factory=list)
     floors: list[FloorSeen] = field(default_factory=list)
     marks: list[Marked] = field(default_factory=list)
     copies: dict[str, Copies] = field(default_factory=dict)
@@ -320,15 +320,15 @@ def _forget(evidence: Evidence, request: Requested) -> None:
         if each.completed == NEVER or each.record.action in DELETIONS or not _is_of(each.record.target, gone)
     ]
     evidence.delivered = [each for each in evidence.delivered if not _is_of(each.consumer, gone)]
-    evidence.settled = [each for each in evidence.settled if not _is_of(each.consumer, gone)]
+    evidence.confirmed_acks = [each for each in evidence.confirmed_acks if not _is_of(each.consumer, gone)]
     evidence.floors = [each for each in evidence.floors if not _is_of(each.consumer, gone)]
     for name, records in evidence.others.items():
         evidence.others[name] = [
             each
             for each in records
             if not (isinstance(each, Acked | Pulled) and _is_of(each.consumer, gone))
-            and not (isinstance(each, Sized | StreamTold) and each.stream == gone)
-            and not (isinstance(each, ConsumerTold) and _is_of(each.consumer, gone))
+            and not (isinstance(each, Sized | StreamInfoSeen) and each.stream == gone)
+            and not (isinstance(each, ConsumerInfoSeen) and _is_of(each.consumer, gone))
         ]
 
 
@@ -364,8 +364,8 @@ def _note(evidence: Evidence, record: Record) -> None:
             evidence.delivered.append(record)
         case Observed():
             evidence.observed.setdefault(record.stream, []).append(record)
-        case Settled():
-            evidence.settled.append(record)
+        case AckConfirmed():
+            evidence.confirmed_acks.append(record)
         case FloorSeen():
             evidence.floors.append(record)
         case Marked():

@@ -147,13 +147,13 @@ class Removals:
 class Interest:
     """What one consumer must be given of its stream."""
 
-    __slots__ = ("_filter", "_from_seq", "_since", "_unsaid", "name", "terms")
+    __slots__ = ("_filter", "_from_seq", "_since", "_unspecified", "name", "terms")
 
     def __init__(self, evidence: Evidence, name: str) -> None:
         self.name: Final = name
         self.terms = evidence.consumer_terms().get(name) or ConsumerTerms()
         self._filter = self.terms.filter_subject.encode()
-        self._unsaid = f"{name.partition('/')[0].lower()}.unsaid".encode()
+        self._unspecified = f"{name.partition('/')[0].lower()}.unsaid".encode()
         """Where a message was published of which that is not recorded: a wildcard lets it through."""
         self._from_seq = self.terms.opt_start_seq
         self._since: Nanos = 0
@@ -167,7 +167,7 @@ class Interest:
 
     def matches(self, publish: Publish) -> bool:
         """Tell whether the consumer's filter lets the message through."""
-        return not self._filter or matches(self._filter, publish.subject.encode() or self._unsaid)
+        return not self._filter or matches(self._filter, publish.subject.encode() or self._unspecified)
 
 
 def _may_match(pattern: bytes, publish: Publish) -> bool:

@@ -92,14 +92,14 @@ def answered_after_heal(evidence: Evidence) -> Verdict:
     waiting = _still_waiting(evidence, asked, since) + _given_up(evidence, asked, since)
     findings += [f"{publish} was begun before, and never answered" for publish in waiting]
     pulls = [] if evidence.had_wrong_clocks() else [each for each in evidence.of(Pulled) if each.at >= since]
-    findings += _left_alone(evidence, pulls) + _silent(evidence, since)
+    findings += _unanswered_pulls(evidence, pulls) + _silent(evidence, since)
     return conclude("L3", L3, findings, examined=len(late) + len(waiting) + len(pulls), kind=Kind.LIVENESS)
 
 
-def _left_alone(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
+def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
     """Return the pulls that were neither filled nor ended, until their clients ceased to wait."""
-    patience = evidence.bounds.pull_ns
-    if not patience:
+    timeout = evidence.bounds.pull_ns
+    if not timeout:
         return []
     over = {(each.client, each.pull) for each in evidence.of(PullEnded)}
     got = Counter([(each.client, each.pull) for each in evidence.delivered])
@@ -113,7 +113,7 @@ def _left_alone(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
         for each in asked.values()
         for pull, following in pairwise(each)
         if (pull.client, pull.pull) not in over and got[pull.client, pull.pull] < pull.batch
-        if following.at - pull.at >= patience
+        if following.at - pull.at >= timeout
         if not any(pull.at - evidence.bounds.leader_ns <= end <= following.at for end in ends)
     ]
 
@@ -147,24 +147,24 @@ def _silent(evidence: Evidence, since: Nanos) -> list[str]:
     pause = evidence.bounds.floor_ns
     if not pause:
         return []
-    told: dict[str, list[Nanos]] = {}
+    reports: dict[str, list[Nanos]] = {}
     for request in evidence.asked(Action.CREATE_CONSUMER):
         if request.outcome is Outcome.OK and request.record.target in evidence.consumers:
-            told.setdefault(request.record.target, [request.completed])
+            reports.setdefault(request.record.target, [request.completed])
     for floor in evidence.floors:
-        if floor.consumer in told:
-            told[floor.consumer].append(floor.at)
+        if floor.consumer in reports:
+            reports[floor.consumer].append(floor.at)
     ends = _ends(evidence)
     disturbed = [mark.at for mark in evidence.marks if mark.mark is not Mark.LED or mark.term > 1]
     findings: list[str] = []
-    for consumer, times in told.items():
+    for consumer, times in reports.items():
         if evidence.may_be_gone(consumer):
             continue
         for last, following in pairwise([*times, evidence.ended_at]):
             soon = last + 2 * pause + evidence.bounds.clock_ns
-            is_calm = bisect_left(disturbed, last) == bisect_right(disturbed, soon)
+            is_fault_free = bisect_left(disturbed, last) == bisect_right(disturbed, soon)
             led = max([since, *(end + evidence.bounds.leader_ns for end in ends if end <= following)])
-            if following > (soon if is_calm else max(last, led) + 2 * pause + evidence.bounds.answer_ns):
+            if following > (soon if is_fault_free else max(last, led) + 2 * pause + evidence.bounds.answer_ns):
                 findings.append(f"nothing was told of {consumer} from {seconds(last)} to {seconds(following)}")
     return findings
 
@@ -222,7 +222,7 @@ def leader_due(evidence: Evidence, group: str = "") -> Nanos:
     return due if group == META or not led else max(due, led[-1] + evidence.bounds.leader_ns)
 
 
-def has_settled(evidence: Evidence) -> bool:
+def had_time_to_recover(evidence: Evidence) -> bool:
     """Tell whether there was time after the heal to take servers in, to remove others, and to move their streams.
 
     That begins anew with a rescue, for which the operator must wait until the old leader has given up.

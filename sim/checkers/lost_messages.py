@@ -13,10 +13,10 @@ from typing import Final
 from refjs.types.units import Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals, Test
-from sim.checkers.leadership import has_settled
+from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.uptimes import up_at_the_end
 from sim.checkers.verdict import Kind, Verdict, conclude, seconds
-from sim.histories.records import Action, Conversed, Listed, Mark, Marked, Observed, Outcome, Position
+from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
 from sim.wording import counted
 
 ELSEWHERE: Final = "it was published to"
@@ -69,10 +69,10 @@ def no_phantoms(evidence: Evidence) -> Verdict:
     findings: list[str] = []
     examined = 0
     recovered: set[str] = set()
-    told_of = evidence.publishes.keys() | {request.record.target for request in evidence.asked(Action.CREATE_STREAM)}
-    has_conversations = bool(evidence.of(Conversed))
+    reported = evidence.publishes.keys() | {request.record.target for request in evidence.asked(Action.CREATE_STREAM)}
+    has_conversations = bool(evidence.of(VectorPlayed))
     for stream, nodes in evidence.observed.items():
-        if stream in evidence.copies or (has_conversations and stream not in told_of):
+        if stream in evidence.copies or (has_conversations and stream not in reported):
             continue  # P12 holds copies to what they copy
         publishes = evidence.publishes.get(stream, [])
         attempted = {p.value for p in publishes if p.outcome is not Outcome.FAIL}
@@ -83,16 +83,16 @@ def no_phantoms(evidence: Evidence) -> Verdict:
             recovered |= held & unacked
             if not held <= attempted:
                 findings += [
-                    f"{node.server} holds {value!r} as sequence {seq} of {stream}: {_whence(evidence, stream, value)}"
+                    f"{node.server} holds {value!r} as sequence {seq} of {stream}: {_origin(evidence, stream, value)}"
                     for seq, value in node.messages
                     if value not in attempted
                 ]
             if len(held) < len(node.messages):
                 findings += _held_too_often(node, publishes, evidence.sent_one_way(stream))
-    return conclude("P4", P4, findings, examined=examined, note=_told_of(recovered))
+    return conclude("P4", P4, findings, examined=examined, note=_describe_unacked(recovered))
 
 
-def _whence(evidence: Evidence, stream: str, value: str) -> str:
+def _origin(evidence: Evidence, stream: str, value: str) -> str:
     """Return where a value belongs that a stream should not hold."""
     others = [name for name, all_of in evidence.publishes.items() if any(each.value == value for each in all_of)]
     return next((f"{ELSEWHERE} {name}" for name in others if name != stream), "nobody published it")
@@ -100,11 +100,11 @@ def _whence(evidence: Evidence, stream: str, value: str) -> str:
 
 def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[str]:
     """Return which values a server holds more often than they were sent, each of them ``one_way``."""
-    sent, told = _sent(publishes), _sent(one_way)
+    sent, reports = _sent(publishes), _sent(one_way)
     return [
         f"{node.server} holds {value} {times} times in {node.stream}, and it was sent {counted(sent[value], 'time')}"
         for value, times in Counter([value for _, value in node.messages]).items()
-        if 0 < sent[value] == told[value] < times
+        if 0 < sent[value] == reports[value] < times
     ]
 
 
@@ -161,7 +161,7 @@ def converged(evidence: Evidence) -> Verdict:
 
 def caught_up(evidence: Evidence) -> Verdict:
     """L2: at the end every server that is up, and keeps the stream, has it to the same last sequence."""
-    findings = [behind for _, behind in _behind(evidence)]
+    findings = [server_last_seq for _, server_last_seq in _lagging_servers(evidence)]
     up = len(up_at_the_end(evidence.servers, evidence.marks))
     examined = up * len(evidence.observed) if up > 1 else 0  # nothing is ahead of a server that is alone
     return conclude("L2", L2, findings, examined=examined, kind=Kind.LIVENESS)
@@ -174,8 +174,8 @@ def recovered(evidence: Evidence) -> Verdict:
     """
     wiped = {mark.server: mark for mark in evidence.marks if mark.mark is Mark.WIPED}
     findings = [
-        f"{behind}, after its disk was lost at {seconds(wiped[server].at)}"
-        for server, behind in _behind(evidence)
+        f"{server_last_seq}, after its disk was lost at {seconds(wiped[server].at)}"
+        for server, server_last_seq in _lagging_servers(evidence)
         if server in wiped
     ]
     gone = {mark.server for mark in evidence.marks if mark.mark is Mark.GONE}
@@ -183,7 +183,9 @@ def recovered(evidence: Evidence) -> Verdict:
     findings += [
         f"{server} lost its disk at {seconds(wiped[server].at)} and never came back" for server in sorted(down)
     ]
-    changes = [mark for mark in evidence.marks if mark.mark in (Mark.JOINED, Mark.GONE) and has_settled(evidence)]
+    changes = [
+        mark for mark in evidence.marks if mark.mark in (Mark.JOINED, Mark.GONE) and had_time_to_recover(evidence)
+    ]
     for mark in changes:
         findings += _not_replaced(evidence, mark) if mark.mark is Mark.GONE else _not_filled(evidence, mark)
     return conclude("L5", L5, findings, examined=len(wiped) + len(changes), kind=Kind.LIVENESS)
@@ -192,7 +194,11 @@ def recovered(evidence: Evidence) -> Verdict:
 def _not_filled(evidence: Evidence, joined: Marked) -> list[str]:
     """Return in which of its streams a new server lags."""
     since = f"after it joined at {seconds(joined.at)}"
-    return [f"{behind}, {since}" for server, behind in _behind(evidence) if server == joined.server]
+    return [
+        f"{server_last_seq}, {since}"
+        for server, server_last_seq in _lagging_servers(evidence)
+        if server == joined.server
+    ]
 
 
 def _not_replaced(evidence: Evidence, gone: Marked) -> list[str]:
@@ -208,7 +214,7 @@ def _not_replaced(evidence: Evidence, gone: Marked) -> list[str]:
     ]
 
 
-def consumers_behind_streams(evidence: Evidence) -> Verdict:
+def consumers_within_streams(evidence: Evidence) -> Verdict:
     """R12: at the end no server's consumer has delivered, or counts as acknowledged, what its stream never had.
 
     A consumer that is to begin behind its stream's last message stands before its start from the first.
@@ -223,7 +229,7 @@ def consumers_behind_streams(evidence: Evidence) -> Verdict:
     return conclude("R12", R12, findings, examined=len(positions))
 
 
-def _behind(evidence: Evidence) -> list[tuple[str, str]]:
+def _lagging_servers(evidence: Evidence) -> list[tuple[str, str]]:
     """Return which servers that are up lag in which stream, each with the finding."""
     up = up_at_the_end(evidence.servers, evidence.marks)
     found: list[tuple[str, str]] = []
@@ -263,28 +269,30 @@ def _losses(acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_s
     for publish in acked if everywhere else []:
         by_client.setdefault(publish.client, []).append(publish)
     for client, publishes in by_client.items():
-        findings += _placed(client, publishes, everywhere)
+        findings += _losses_by_position(client, publishes, everywhere)
     for server, lost in lost_on.items():
-        behind = last_seq[server]
-        alone = [publish for value, publish in lost.items() if value not in everywhere and publish.seq <= behind]
+        server_last_seq = last_seq[server]
+        alone = [
+            publish for value, publish in lost.items() if value not in everywhere and publish.seq <= server_last_seq
+        ]
         if alone:
             findings.append(f"{server} alone lacks {_counted(alone)}{_first(alone)}")
     return findings
 
 
-def _placed(client: str, publishes: list[Publish], lost: dict[str, Publish]) -> list[str]:
+def _losses_by_position(client: str, publishes: list[Publish], lost: dict[str, Publish]) -> list[str]:
     """Return one client's losses as prefix, middle and postfix of what it published."""
     found = [index for index, publish in enumerate(publishes) if publish.value not in lost]
     first, last = (found[0], found[-1]) if found else (len(publishes), len(publishes))
-    places: dict[str, list[Publish]] = {}
+    positions: dict[str, list[Publish]] = {}
     for index, publish in enumerate(publishes):
         if publish.value in lost:
-            place = "prefix" if index < first else "postfix" if index > last else "middle"
-            places.setdefault(place, []).append(publish)
+            position = "prefix" if index < first else "postfix" if index > last else "middle"
+            positions.setdefault(position, []).append(publish)
     return [
-        f"{_counted(group)} of {client} {'is' if len(group) == 1 else 'are'} lost on every server ({place})"
+        f"{_counted(group)} of {client} {'is' if len(group) == 1 else 'are'} lost on every server ({position})"
         f"{_first(group)}"
-        for place, group in places.items()
+        for position, group in positions.items()
     ]
 
 
@@ -301,7 +309,7 @@ def _were(acked: list[Publish]) -> str:
     return f"{counted(len(acked), 'publish')} {'was' if len(acked) == 1 else 'were'}"
 
 
-def _told_of(recovered: set[str]) -> str:
+def _describe_unacked(recovered: set[str]) -> str:
     """Say how many messages are stored of which their clients know nothing."""
     return f"{counted(len(recovered), 'unanswered publish')} stored" if recovered else ""
 

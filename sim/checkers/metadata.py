@@ -7,7 +7,7 @@ from typing import Final
 
 from refjs.types.units import Nanos
 from sim.checkers.evidence import CREATIONS, DELETIONS, Evidence, Request
-from sim.checkers.leadership import has_settled
+from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.verdict import Verdict, conclude
 from sim.histories.records import Action, Listed, Mark, Outcome, StreamTerms
 
@@ -40,7 +40,7 @@ def nothing_vanishes(evidence: Evidence) -> Verdict:
     return conclude("M1", M1, findings, examined=len(expected) * len(lists))
 
 
-def deletions_stand(evidence: Evidence) -> Verdict:
+def deletions_persist(evidence: Evidence) -> Verdict:
     """M6: at the end no live server knows a stream or consumer whose deletion was confirmed, and that is not new."""
     findings: list[str] = []
     deleted = {r.record.target: r for r in evidence.asked(*DELETIONS) if r.outcome is Outcome.OK}
@@ -115,8 +115,8 @@ def _may_lack_replicas(evidence: Evidence, stream: str) -> bool:
 
     It does not go back to a server that it was moved from.
     """
-    was_told = any(each.record.target == stream for each in evidence.asked(Action.MOVE, Action.CANCEL_MOVE))
-    return _was_rebuilt(evidence) and (was_told or not has_settled(evidence))
+    was_notified = any(each.record.target == stream for each in evidence.asked(Action.MOVE, Action.CANCEL_MOVE))
+    return _was_rebuilt(evidence) and (was_notified or not had_time_to_recover(evidence))
 
 
 def _completed(request: Request) -> Nanos:

@@ -73,9 +73,9 @@ def batches_whole(evidence: Evidence) -> Verdict:
         examined += len(batches)
         removals = Removals(evidence, stream)
         for node in evidence.observed.get(stream, []) if batches else []:
-            places = {value: seq for seq, value in node.messages}
+            positions = {value: seq for seq, value in node.messages}
             for name, members in batches.items():
-                findings += _torn(name, members, places, node, removals)
+                findings += _torn(name, members, positions, node, removals)
     return conclude("P10", P10, findings, examined=examined)
 
 
@@ -92,10 +92,12 @@ def stored(publishes: list[Publish], observed: list[Observed]) -> list[Publish]:
     return [known[seq] for seq in sorted(known)]
 
 
-def _torn(name: str, members: list[Publish], places: dict[str, Seq], node: Observed, removals: Removals) -> list[str]:
+def _torn(
+    name: str, members: list[Publish], positions: dict[str, Seq], node: Observed, removals: Removals
+) -> list[str]:
     """Say where a server holds only a part of a batch, or holds it with something in between."""
-    held = [places[member.value] for member in members if member.value in places]
-    absent = [member for member in members if member.value not in places and not removals.any_or_used]
+    held = [positions[member.value] for member in members if member.value in positions]
+    absent = [member for member in members if member.value not in positions and not removals.any_or_used]
     if not held:
         return []
     if absent:

@@ -9,7 +9,7 @@ from typing import Final
 
 from refjs.types.units import SECOND, Nanos
 from sim.checkers.evidence import Evidence
-from sim.checkers.uptimes import Lives
+from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Verdict, conclude, seconds
 from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
 
@@ -55,7 +55,9 @@ def logs_match(evidence: Evidence) -> Verdict:
     for log in logs:
         other = first.setdefault((log.group, log.index, log.term), log)
         if other.digest != log.digest:
-            findings.append(f"{_told(log)} and {_told(other)} agree on entry {log.index}, and not on those before it")
+            findings.append(
+                f"{_describe(log)} and {_describe(other)} agree on entry {log.index}, and not on those before it"
+            )
     return conclude("R3", R3, findings, examined=len(logs))
 
 
@@ -83,7 +85,7 @@ def commits_agree(evidence: Evidence) -> Verdict:
     for log in commits:
         other = first.setdefault((log.group, log.index), log)
         if other.digest != log.digest:
-            findings.append(f"{_told(other)} and {_told(log)} committed different entries")
+            findings.append(f"{_describe(other)} and {_describe(log)} committed different entries")
     return conclude("R5", R5, findings, examined=len(commits))
 
 
@@ -114,7 +116,7 @@ def votes_once(evidence: Evidence) -> Verdict:
     return conclude("R6", R6, findings, examined=len(votes))
 
 
-def commits_stand(evidence: Evidence) -> Verdict:
+def commits_persist(evidence: Evidence) -> Verdict:
     """R7: a running server's commit index only grows, and no server ever cuts off what it knew to be committed."""
     findings = [
         f"{cut.server} cut {cut.group} back to {cut.index} at {seconds(cut.at)}, of which {cut.committed} was committed"
@@ -122,13 +124,13 @@ def commits_stand(evidence: Evidence) -> Verdict:
         if cut.index < cut.committed
     ]
     commits = [log for log in evidence.of(Logged) if log.committed]
-    lives = Lives(evidence.marks)
+    lives = Uptimes(evidence.marks)
     latest: dict[tuple[str, str], Logged] = {}
     for log in commits:
         before = latest.get((log.server, log.group), log)
         latest[log.server, log.group] = log
         if log.index < before.index and lives.began(log.server, log.at) <= before.at:
-            findings.append(f"{_told(log)} went back, after {_told(before)}")
+            findings.append(f"{_describe(log)} went back, after {_describe(before)}")
     return conclude("R7", R7, findings, examined=len(commits))
 
 
@@ -159,7 +161,7 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
         copies = {*log.durable, *lost}
         if 2 * len(copies & voters) <= len(voters) and 2 * len(copies & set(log.voters)) <= len(log.voters):
             disks = ", ".join(log.durable) or "nobody"
-            findings.append(f"{_told(log)} committed it with the disks of {disks} alone, of {len(log.voters)}")
+            findings.append(f"{_describe(log)} committed it with the disks of {disks} alone, of {len(log.voters)}")
     return conclude("R8", R8, findings, examined=examined)
 
 
@@ -172,8 +174,8 @@ def majorities_meet(evidence: Evidence) -> Verdict:
     gone = {mark.server: mark.at for mark in evidence.marks if mark.mark is Mark.GONE}
     findings: list[str] = []
     before: dict[str, Logged] = {}
-    told = [log for log in evidence.of(Logged) if log.voters]
-    for log in sorted(told, key=lambda log: (log.term, log.index)):
+    reports = [log for log in evidence.of(Logged) if log.voters]
+    for log in sorted(reports, key=lambda log: (log.term, log.index)):
         known = before.get(log.group, log)
         before[log.group] = log
         if log.voters != known.voters:
@@ -184,7 +186,7 @@ def majorities_meet(evidence: Evidence) -> Verdict:
                     f"{log.group} counted {', '.join(log.voters)} at {seconds(log.at)}, "
                     f"after {', '.join(known.voters)}: both may decide alone"
                 )
-    return conclude("R9", R9, findings, examined=len(told))
+    return conclude("R9", R9, findings, examined=len(reports))
 
 
 def snapshots_equal_logs(evidence: Evidence) -> Verdict:
@@ -221,5 +223,5 @@ def _parted(found: Unequal) -> str:
     return f"{found.server} has {found.here} as {field}, and {other} {found.there}"
 
 
-def _told(log: Logged) -> str:
+def _describe(log: Logged) -> str:
     return f"{log.server} ({log.group} up to {log.index}, term {log.term}, at {seconds(log.at)})"

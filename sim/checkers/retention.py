@@ -79,12 +79,12 @@ def no_ghosts(evidence: Evidence) -> Verdict:
     """
     findings: list[str] = []
     examined = 0
-    settled: dict[str, dict[Seq, Nanos]] = {}
+    acked: dict[str, dict[Seq, Nanos]] = {}
     known_by = evidence.ended_at - 2 * evidence.bounds.clock_ns if evidence.ended_at else NEVER
-    for record in evidence.settled:
+    for record in evidence.confirmed_acks:
         if record.at > known_by:
             continue
-        settled.setdefault(record.consumer, {})[record.seq] = record.at
+        acked.setdefault(record.consumer, {})[record.seq] = record.at
     given: dict[tuple[str, Seq], set[str]] = {}
     for delivered in evidence.delivered:
         given.setdefault((delivered.consumer.partition("/")[0], delivered.seq), set()).add(delivered.consumer)
@@ -100,7 +100,7 @@ def no_ghosts(evidence: Evidence) -> Verdict:
             for seq, value in node.messages:
                 publish = known.get(seq)
                 wanted = {each.name for each, _ in interests if publish is not None and each.covers(publish)}
-                if wanted and all(seq in settled.get(name, {}) for name in wanted | given.get((stream, seq), set())):
+                if wanted and all(seq in acked.get(name, {}) for name in wanted | given.get((stream, seq), set())):
                     findings.append(
                         f"{node.server} still holds {value} ({seq} of {stream}), which everybody acknowledged"
                     )

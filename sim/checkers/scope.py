@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from sim.checkers.catalogue import PROPERTY_IDS
-from sim.checkers.verdict import Judgement, Verdict
+from sim.checkers.verdict import CheckResult, Verdict
 from sim.wording import counted
 
 _NO_PUBLISH: Final = "no publish was acknowledged"
@@ -80,36 +80,38 @@ _BROKE_OFF: Final = "the run broke off"
 _LEFT_OUT: Final = "not promised in this run"
 
 
-def is_judged(verdict: Verdict) -> bool:
+def is_checked(verdict: Verdict) -> bool:
     """Tell whether there was anything to judge; a property that does not hold was judged, whatever was counted."""
     return verdict.examined > 0 or not verdict.ok
 
 
 def why_not(verdict: Verdict) -> str:
     """Return why a property was not judged, empty where it was."""
-    if is_judged(verdict):
+    if is_checked(verdict):
         return ""
     return verdict.note or WITHOUT_EVIDENCE.get(verdict.property_id, "there was nothing to examine")
 
 
-def not_judged(judgement: Judgement) -> dict[str, str]:
+def not_checked(result: CheckResult) -> dict[str, str]:
     """Return the properties of the catalogue that a judgement says nothing about, each with the reason."""
-    verdicts = {verdict.property_id: verdict for verdict in judgement.verdicts}
+    verdicts = {verdict.property_id: verdict for verdict in result.verdicts}
     absent = _LEFT_OUT if verdicts.keys() & PROPERTY_IDS.keys() else _BROKE_OFF
     reasons = {name: why_not(verdicts[name]) if name in verdicts else absent for name in PROPERTY_IDS}
     return {name: reason for name, reason in reasons.items() if reason}
 
 
-def summary(judgement: Judgement) -> str:
+def summary(result: CheckResult) -> str:
     """Return in a clause how many properties hold of those that were judged, and how many were not judged."""
-    judged = [verdict for verdict in judgement.verdicts if is_judged(verdict)]
-    broken = sum(not verdict.ok for verdict in judged)
-    without = len(not_judged(judgement))
+    checked = [verdict for verdict in result.verdicts if is_checked(verdict)]
+    broken = sum(not verdict.ok for verdict in checked)
+    without = len(not_checked(result))
     rest = f"; {without} {'was' if without == 1 else 'were'} not judged" if without else ""
-    if not judged:
+    if not checked:
         return "no property was judged"
     if broken:
-        return f"{broken} of {counted(len(judged), 'judged property')} {'does' if broken == 1 else 'do'} not hold{rest}"
-    if len(judged) == 1:
+        return (
+            f"{broken} of {counted(len(checked), 'judged property')} {'does' if broken == 1 else 'do'} not hold{rest}"
+        )
+    if len(checked) == 1:
         return f"the one property that was judged holds{rest}"
-    return f"all {len(judged)} properties that were judged hold{rest}"
+    return f"all {len(checked)} properties that were judged hold{rest}"

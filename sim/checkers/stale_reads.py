@@ -21,7 +21,7 @@ P15: Final = "a read finds what was last, or what was last before its server was
 
 
 @final
-class _Place(NamedTuple):
+class _RegisterOperation(NamedTuple):
     """An operation on a register: at each version the write stands first, then the reads that found it."""
 
     seq: Seq
@@ -50,15 +50,15 @@ def disorder_of_key(writes: list[Publish], reads: list[Read]) -> int:
     Whatever explains the answers has the versions in turn, so an operation that began after one at a higher version had
     ended is out of order, and so is a write that began after a client had read it.
     """
-    places = [_Place(publish.seq, False, publish.invoked, publish.completed) for publish in writes]  # noqa: FBT003
-    places += [_Place(each.seq, True, each.invoked, each.completed) for each in reads]  # noqa: FBT003
+    positions = [_RegisterOperation(publish.seq, False, publish.invoked, publish.completed) for publish in writes]  # noqa: FBT003
+    positions += [_RegisterOperation(each.seq, True, each.invoked, each.completed) for each in reads]  # noqa: FBT003
     late = 0
     above, here, version = NEVER, NEVER, -1  # the earliest end at higher versions, and at this one
-    for place in sorted(places, reverse=True):
-        if place.seq != version:
-            above, here, version = min(above, here), NEVER, place.seq
-        late += place.invoked > (above if place.is_read else min(above, here))
-        here = min(here, place.completed)
+    for position in sorted(positions, reverse=True):
+        if position.seq != version:
+            above, here, version = min(above, here), NEVER, position.seq
+        late += position.invoked > (above if position.is_read else min(above, here))
+        here = min(here, position.completed)
     return late
 
 

@@ -9,9 +9,9 @@ from refjs.subject.grammar import matches
 from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Request
 from sim.checkers.leadership import leader_due
-from sim.checkers.uptimes import Lives
+from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Kind, Verdict, conclude, seconds
-from sim.histories.records import Action, Observed, Outcome, Sized, Stocked, StreamTerms, StreamTold
+from sim.histories.records import Action, LeaksChecked, Observed, Outcome, Sized, StreamInfoSeen, StreamTerms
 from sim.wording import counted
 from sim.world.world import NEVER
 
@@ -47,23 +47,23 @@ def limits_hold(evidence: Evidence) -> Verdict:
                 for subject, count in counts.items()
                 if count > most
             ]
-    told = evidence.of(StreamTold)
-    findings += [excess for each in told if each.terms is not None for excess in _admitted(each, each.terms)]
-    findings += _too_old(evidence) + _told_too_old(evidence)
-    return conclude("P8", P8, findings, examined=examined + len(told))
+    info = evidence.of(StreamInfoSeen)
+    findings += [excess for each in info if each.terms is not None for excess in _admitted(each, each.terms)]
+    findings += _too_old(evidence) + _reported_too_old(evidence)
+    return conclude("P8", P8, findings, examined=examined + len(info))
 
 
-def _admitted(told: StreamTold, terms: StreamTerms) -> list[str]:
+def _admitted(info: StreamInfoSeen, terms: StreamTerms) -> list[str]:
     """Return what a server told of a stream at once that does not go together: its counts, and its limits."""
     findings: list[str] = []
-    who = f"{told.server or 'a server'} told {told.client} at {seconds(told.at)} of {counted(told.messages, 'message')}"
-    if 0 < terms.max_msgs_per_subject * told.subjects < told.messages:
-        subjects = counted(told.subjects, "subject")
-        findings.append(f"{who} on {subjects} of {told.stream}, which allows {terms.max_msgs_per_subject} on each")
-    if terms.discard == "old" and 0 < terms.max_msgs < told.messages:
-        findings.append(f"{who} in {told.stream}, which allows {terms.max_msgs}")
-    if terms.discard == "old" and 0 < terms.max_bytes < told.size:
-        findings.append(f"{who} with {told.size} bytes in {told.stream}, which allows {terms.max_bytes}")
+    who = f"{info.server or 'a server'} told {info.client} at {seconds(info.at)} of {counted(info.messages, 'message')}"
+    if 0 < terms.max_msgs_per_subject * info.subjects < info.messages:
+        subjects = counted(info.subjects, "subject")
+        findings.append(f"{who} on {subjects} of {info.stream}, which allows {terms.max_msgs_per_subject} on each")
+    if terms.discard == "old" and 0 < terms.max_msgs < info.messages:
+        findings.append(f"{who} in {info.stream}, which allows {terms.max_msgs}")
+    if terms.discard == "old" and 0 < terms.max_bytes < info.size:
+        findings.append(f"{who} with {info.size} bytes in {info.stream}, which allows {terms.max_bytes}")
     return findings
 
 
@@ -87,21 +87,21 @@ def _too_old(evidence: Evidence) -> list[str]:
     return findings
 
 
-def _told_too_old(evidence: Evidence) -> list[str]:
+def _reported_too_old(evidence: Evidence) -> list[str]:
     """Return where a server told of a first message that was to have gone for its age, with leaders there again."""
-    settled, late = leader_due(evidence), 2 * evidence.bounds.clock_ns
+    acked, late = leader_due(evidence), 2 * evidence.bounds.clock_ns
     ages: dict[str, Nanos] = {}
     findings: list[str] = []
-    for told in [] if evidence.had_wrong_clocks() else evidence.of(StreamTold):
-        if told.stream not in ages:
-            asked = [terms.max_age for terms in evidence.all_terms(told.stream)]
-            ages[told.stream] = max(asked) if asked and min(asked) > 0 else NEVER
-        age = told.since - told.first_stored
-        if told.messages and told.since >= settled + late and age > ages[told.stream] + late:
-            who = f"{told.server or 'a server'} told {told.client} at {seconds(told.at)}"
+    for info in [] if evidence.had_wrong_clocks() else evidence.of(StreamInfoSeen):
+        if info.stream not in ages:
+            asked = [terms.max_age for terms in evidence.all_terms(info.stream)]
+            ages[info.stream] = max(asked) if asked and min(asked) > 0 else NEVER
+        age = info.since - info.first_stored
+        if info.messages and info.since >= acked + late and age > ages[info.stream] + late:
+            who = f"{info.server or 'a server'} told {info.client} at {seconds(info.at)}"
             findings.append(
-                f"{who} of a first message in {told.stream} from {seconds(told.first_stored)}, which keeps it "
-                f"{seconds(ages[told.stream])}"
+                f"{who} of a first message in {info.stream} from {seconds(info.first_stored)}, which keeps it "
+                f"{seconds(ages[info.stream])}"
             )
     return findings
 
@@ -111,7 +111,7 @@ def counts_add_up(evidence: Evidence) -> Verdict:
     findings: list[str] = []
     before: dict[tuple[str, str], Sized] = {}
     counts = evidence.of(Sized)
-    lives = Lives(evidence.marks)
+    lives = Uptimes(evidence.marks)
     for sized in counts:
         earlier = before.get((sized.server, sized.stream), sized)
         before[sized.server, sized.stream] = sized
@@ -149,7 +149,7 @@ def _who(sized: Sized) -> str:
     return f"{sized.server} counted {sized.stream} at {seconds(sized.at)}"
 
 
-def removals_stand(evidence: Evidence) -> Verdict:
+def removals_persist(evidence: Evidence) -> Verdict:
     """P11: at the end no server holds a message that was acknowledged before its confirmed removal began."""
     findings: list[str] = []
     confirmed: dict[str, Confirmed] = {}
@@ -255,6 +255,6 @@ def _subjects(evidence: Evidence) -> dict[str, str]:
 
 def space_given_back(evidence: Evidence) -> Verdict:
     """P16: at the end no server has much more than its streams need, and nothing of those that are gone."""
-    stocks = list(evidence.of(Stocked))
+    stocks = list(evidence.of(LeaksChecked))
     findings = [f"{stock.server} keeps {what}" for stock in stocks for what in stock.needless]
     return conclude("P16", P16, findings, examined=len(stocks), kind=Kind.LIVENESS)

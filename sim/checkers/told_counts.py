@@ -17,7 +17,7 @@ from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import led_by_two
 from sim.checkers.stream_limits import Confirmed
 from sim.checkers.verdict import Verdict, conclude, seconds
-from sim.histories.records import Acked, ConsumerTerms, ConsumerTold, Delivered, Outcome, Pulled, StreamTold
+from sim.histories.records import Acked, ConsumerInfoSeen, ConsumerTerms, Delivered, Outcome, Pulled, StreamInfoSeen
 from sim.world.world import NEVER
 
 P13: Final = "the times at which messages were stored never fall, and each message has one"
@@ -58,20 +58,25 @@ def times_rise(evidence: Evidence) -> Verdict:
 def stream_counts_true(evidence: Evidence) -> Verdict:
     """P14: a stream's counts add up, and there are as many messages as there can be at that time."""
     findings: list[str] = []
-    all_told = evidence.of(StreamTold)
+    all_reports = evidence.of(StreamInfoSeen)
     contents: dict[str, _Content] = {}
-    for told in all_told:
-        span = told.last_seq - told.first_seq + 1
-        if told.messages + told.deleted != span and told.last_seq:
-            findings.append(f"{_who(told)} {told.messages} messages and {told.deleted} gaps, which are not {span}")
-        if told.messages and told.first_stored > told.last_stored:
-            findings.append(f"{_who(told)} a first message that is younger than the last")
-        if told.stream not in contents:
-            contents[told.stream] = _Content(evidence, told.stream)
-        content, since = contents[told.stream], _since(evidence, told.stream, told.server, told.since, told.at)
-        least, most = content.count(0, 0, since, told.at)
-        if not least <= told.messages <= most:
-            findings.append(f"{_who(told)} {told.messages} messages, of {_between(least, most)}")
+    for reports in all_reports:
+        span = reports.last_seq - reports.first_seq + 1
+        if reports.messages + reports.deleted != span and reports.last_seq:
+            findings.append(
+                f"{_who(reports)} {reports.messages} messages and {reports.deleted} gaps, which are not {span}"
+            )
+        if reports.messages and reports.first_stored > reports.last_stored:
+            findings.append(f"{_who(reports)} a first message that is younger than the last")
+        if reports.stream not in contents:
+            contents[reports.stream] = _Content(evidence, reports.stream)
+        content, since = (
+            contents[reports.stream],
+            _since(evidence, reports.stream, reports.server, reports.since, reports.at),
+        )
+        least, most = content.count(0, 0, since, reports.at)
+        if not least <= reports.messages <= most:
+            findings.append(f"{_who(reports)} {reports.messages} messages, of {_between(least, most)}")
     refused = [
         (stream, publish)
         for stream, publishes in evidence.publishes.items()
@@ -85,7 +90,7 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
         most = contents[stream].count(0, 0, publish.invoked, publish.ended)[1]
         if most < fewest:
             findings.append(f"{publish} was refused for {fewest} messages in {stream}, which had {most}")
-    return conclude("P14", P14, findings, examined=len(all_told) + len(refused))
+    return conclude("P14", P14, findings, examined=len(all_reports) + len(refused))
 
 
 def consumer_counts_true(evidence: Evidence) -> Verdict:
@@ -94,9 +99,9 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
     examined = 0
     terms = evidence.consumer_terms()
     pulled = {(pull.client, pull.pull): pull.at for pull in evidence.of(Pulled)}
-    asked: dict[str, list[ConsumerTold]] = {}
-    for told in evidence.of(ConsumerTold):
-        asked.setdefault(told.consumer, []).append(told)
+    asked: dict[str, list[ConsumerInfoSeen]] = {}
+    for reports in evidence.of(ConsumerInfoSeen):
+        asked.setdefault(reports.consumer, []).append(reports)
     deliveries = by_consumer(evidence)
     for consumer in dict.fromkeys([*deliveries, *asked]):
         counted = [each for each in deliveries.get(consumer, []) if each.pending is not None]
@@ -106,29 +111,29 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
         if not counted and consumer not in asked:
             continue
         content = _Content(evidence, consumer.partition("/")[0], Interest(evidence, consumer))
-        for delivered, low, high in _places(counted):
+        for delivered, low, high in _positions(counted):
             least, most = content.count(low, high, pulled.get((delivered.client, delivered.pull), 0), delivered.at)
             if delivered.pending is not None and not least <= delivered.pending <= most:
                 findings.append(
                     f"{consumer} delivered {delivered.value} ({delivered.seq}) at {seconds(delivered.at)} with "
                     f"{delivered.pending} more to come, of {_between(least, most)}"
                 )
-        for told in asked.get(consumer, []):
-            findings += _wrong(evidence, content, told)
+        for reports in asked.get(consumer, []):
+            findings += _wrong(evidence, content, reports)
     return conclude("C10", C10, findings, examined=examined)
 
 
-def _wrong(evidence: Evidence, content: _Content, told: ConsumerTold) -> list[str]:
+def _wrong(evidence: Evidence, content: _Content, reports: ConsumerInfoSeen) -> list[str]:
     """Return what is not true of what a client was told of a consumer."""
-    stream = told.consumer.partition("/")[0]
-    since = _since(evidence, stream, told.server, told.since, told.at)
-    least, most = content.count(told.delivered, told.delivered, since, told.at)
-    who = f"{told.server or 'a server'} told {told.client} at {seconds(told.at)} of {told.consumer}"
+    stream = reports.consumer.partition("/")[0]
+    since = _since(evidence, stream, reports.server, reports.since, reports.at)
+    least, most = content.count(reports.delivered, reports.delivered, since, reports.at)
+    who = f"{reports.server or 'a server'} told {reports.client} at {seconds(reports.at)} of {reports.consumer}"
     findings: list[str] = []
-    if not least <= told.pending <= most:
-        findings.append(f"{who} {told.pending} messages to come, of {_between(least, most)}")
-    if told.floor > told.delivered:
-        findings.append(f"{who} the ack floor {told.floor}, behind its last delivery {told.delivered}")
+    if not least <= reports.pending <= most:
+        findings.append(f"{who} {reports.pending} messages to come, of {_between(least, most)}")
+    if reports.floor > reports.delivered:
+        findings.append(f"{who} the ack floor {reports.floor}, behind its last delivery {reports.delivered}")
     return findings
 
 
@@ -162,7 +167,11 @@ class _Content:
         )
         done: dict[Seq, Nanos] = {}
         if terms is not None and terms.retention == "workqueue":
-            done = {each.seq: each.at for each in reversed(evidence.settled) if each.consumer.startswith(f"{stream}/")}
+            done = {
+                each.seq: each.at
+                for each in reversed(evidence.confirmed_acks)
+                if each.consumer.startswith(f"{stream}/")
+            }
         found: dict[Seq, _Stored] = {}
         known: set[str] = set()
         sent = Counter([publish.value for publish in evidence.publishes.get(stream, [])])
@@ -209,21 +218,21 @@ class _Content:
         return least, most + sum(invoked <= until for invoked in self._unknown)
 
 
-def _places(deliveries: list[Delivered]) -> list[tuple[Delivered, Seq, Seq]]:
+def _positions(deliveries: list[Delivered]) -> list[tuple[Delivered, Seq, Seq]]:
     """Return each delivery with between which sequences its consumer had come to when it was made."""
     following: list[Seq] = []
     first = NEVER
     for delivered in reversed(deliveries):
         following.append(first)
         first = min(first, delivered.seq) if delivered.delivery == 1 else first
-    places: list[tuple[Delivered, Seq, Seq]] = []
+    positions: list[tuple[Delivered, Seq, Seq]] = []
     highest = 0
     for delivered, after in zip(deliveries, reversed(following), strict=True):
         if delivered.delivery == 1:
             highest = delivered.seq
         ends = highest, highest if delivered.delivery == 1 else after - 1  # whether it may go back is for C1 to say
-        places.append((delivered, min(ends), max(ends)))
-    return places
+        positions.append((delivered, min(ends), max(ends)))
+    return positions
 
 
 def _since(evidence: Evidence, stream: str, server: str, since: Nanos, until: Nanos) -> Nanos:
@@ -231,8 +240,8 @@ def _since(evidence: Evidence, stream: str, server: str, since: Nanos, until: Na
     return since if server and not led_by_two(evidence, stream, since, until) else 0
 
 
-def _who(told: StreamTold) -> str:
-    return f"{told.server or 'a server'} told {told.client} at {seconds(told.at)} of {told.stream}"
+def _who(reports: StreamInfoSeen) -> str:
+    return f"{reports.server or 'a server'} told {reports.client} at {seconds(reports.at)} of {reports.stream}"
 
 
 def _between(least: int, most: int) -> str:

@@ -19,16 +19,16 @@ from sim.checkers.verdict import Verdict, conclude, seconds
 from sim.histories.records import (
     Acked,
     Action,
+    ConsumerInfoSeen,
     ConsumerTerms,
-    ConsumerTold,
     Delivered,
     Heard,
     Mark,
     Outcome,
     Pulled,
     PullEnded,
+    StreamInfoSeen,
     StreamTerms,
-    StreamTold,
 )
 from sim.world.world import NEVER
 
@@ -41,7 +41,7 @@ _RAN_OUT: Final = "408"
 """With this a server ends a pull whose time is over."""
 
 
-def left_alone(evidence: Evidence) -> Verdict:
+def ack_wait_respected(evidence: Evidence) -> Verdict:
     """C11: between two deliveries lies the ack wait, begun anew by each sign of work, or the delay that was asked for.
 
     By clocks that are set or run wrong, nothing can be said.
@@ -75,7 +75,7 @@ def left_alone(evidence: Evidence) -> Verdict:
     return conclude("C11", C11, findings, examined=examined)
 
 
-def come_in_time(evidence: Evidence) -> Verdict:
+def delivered_in_time(evidence: Evidence) -> Verdict:
     """C13: a pull that ends for want of messages was waiting for none that was there, or due again, for long.
 
     That holds where nothing befell the servers yet, and when all leaders are there again.
@@ -109,7 +109,7 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
     stream = consumer.partition("/")[0]
     interest, removals = Interest(evidence, consumer), Removals(evidence, stream)
     terms, answered = interest.terms, first_answers(evidence).get(consumer, {})
-    settled, slack = leader_due(evidence), evidence.bounds.clock_ns
+    stable_at, slack = leader_due(evidence), evidence.bounds.clock_ns
     troubled = min([mark.at for mark in evidence.marks if mark.mark is not Mark.LED or mark.term > 1], default=NEVER)
     said = {each.seq for each in evidence.of(Acked) if each.consumer == consumer and each.kind in {"nak", "progress"}}
     given: dict[Seq, list[Delivered]] = {}
@@ -117,18 +117,18 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
         given.setdefault(delivered.seq, []).append(delivered)
     is_full = 0 < terms.max_ack_pending <= _most_unanswered(given, answered)  # then new messages may have to wait
     for publish in [] if is_full else evidence.publishes.get(stream, []):
-        came = given[publish.seq][0].at if publish.seq in given else NEVER
+        actual = given[publish.seq][0].at if publish.seq in given else NEVER
         if (
             publish.outcome is Outcome.OK
-            and came - publish.completed > slack
+            and actual - publish.completed > slack
             and not publish.duplicate
             and interest.covers(publish)
             and removals.stayed(publish.seq)
         ):
-            if publish.completed >= settled:
-                yield f"{publish} was there", publish.completed, came
+            if publish.completed >= stable_at:
+                yield f"{publish} was there", publish.completed, actual
             elif publish.completed < troubled:
-                yield f"{publish} was there", publish.completed, min(came, troubled)
+                yield f"{publish} was there", publish.completed, min(actual, troubled)
     if terms.ack_policy != "explicit":
         return
     for seq, deliveries in given.items():
@@ -138,7 +138,7 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
             assert one is not None
             due = one.at + terms.longest_wait()
             until = min(NEVER if following is None else following.at, answered.get(seq, NEVER))
-            if until - due > slack and one.at >= settled and not 0 < terms.max_deliver <= one.delivery:
+            if until - due > slack and one.at >= stable_at and not 0 < terms.max_deliver <= one.delivery:
                 yield f"{one.value} ({seq}) was due again since {seconds(due)}", due, until
 
 
@@ -181,39 +181,41 @@ def _since(answer: Heard | Acked) -> Nanos:
     return answer.since if isinstance(answer, Heard) else answer.at
 
 
-def terms_stand(evidence: Evidence) -> Verdict:
+def configs_converge(evidence: Evidence) -> Verdict:
     """M4: once all changes are known everywhere, servers tell clients the configuration that was asked for last."""
     findings: list[str] = []
     examined = 0
     changes = (Action.CREATE_STREAM, Action.UPDATE_STREAM, Action.CREATE_CONSUMER, Action.PAUSE, Action.RESUME)
     changed = max((request.invoked for request in evidence.asked(*changes)), default=0)
-    settled = max(leader_due(evidence), changed + evidence.bounds.answer_ns)
+    stable_at = max(leader_due(evidence), changed + evidence.bounds.answer_ns)
     streams: dict[str, list[StreamTerms]] = {}
-    for told in evidence.of(StreamTold):
-        if told.since < settled or told.terms is None:
+    for reports in evidence.of(StreamInfoSeen):
+        if reports.since < stable_at or reports.terms is None:
             continue
         examined += 1
-        if told.stream not in streams:
-            streams[told.stream] = [_compared(terms) for terms in evidence.possible_terms(told.stream)]
-        if streams[told.stream] and _compared(told.terms) not in streams[told.stream]:
-            who = f"{told.server or 'a server'} told {told.client} at {seconds(told.at)}"
-            findings.append(f"{who} that {told.stream} has {told.terms}, of which was asked {streams[told.stream][-1]}")
+        if reports.stream not in streams:
+            streams[reports.stream] = [_compared(terms) for terms in evidence.possible_terms(reports.stream)]
+        if streams[reports.stream] and _compared(reports.terms) not in streams[reports.stream]:
+            who = f"{reports.server or 'a server'} told {reports.client} at {seconds(reports.at)}"
+            findings.append(
+                f"{who} that {reports.stream} has {reports.terms}, of which was asked {streams[reports.stream][-1]}"
+            )
     consumers, paused = evidence.consumer_terms(), pauses_of(evidence)
-    for of_consumer in evidence.of(ConsumerTold):
-        if of_consumer.since >= settled and of_consumer.consumer in consumers:
+    for of_consumer in evidence.of(ConsumerInfoSeen):
+        if of_consumer.since >= stable_at and of_consumer.consumer in consumers:
             examined += 1
             findings += _unlike(of_consumer, consumers[of_consumer.consumer], paused.get(of_consumer.consumer, []))
     return conclude("M4", M4, findings, examined=examined)
 
 
-def _unlike(told: ConsumerTold, terms: ConsumerTerms, paused: list[tuple[Nanos, Nanos]]) -> list[str]:
+def _unlike(reports: ConsumerInfoSeen, terms: ConsumerTerms, paused: list[tuple[Nanos, Nanos]]) -> list[str]:
     """Return what is not as it was asked for."""
-    who = f"{told.server or 'a server'} told {told.client} at {seconds(told.at)}"
+    who = f"{reports.server or 'a server'} told {reports.client} at {seconds(reports.at)}"
     findings: list[str] = []
-    if told.terms is not None and told.terms != terms:
-        findings.append(f"{who} that {told.consumer} has {told.terms}, of which was asked {terms}")
-    if not told.paused and any(begin < told.since and told.at < end for begin, end in paused):
-        findings.append(f"{who} that {told.consumer} is not paused")
+    if reports.terms is not None and reports.terms != terms:
+        findings.append(f"{who} that {reports.consumer} has {reports.terms}, of which was asked {terms}")
+    if not reports.paused and any(begin < reports.since and reports.at < end for begin, end in paused):
+        findings.append(f"{who} that {reports.consumer} is not paused")
     return findings
 
 

@@ -16,7 +16,7 @@ _RESENT_NS: Final[Nanos] = 250 * MILLISECOND
 
 
 @final
-class Lives:
+class Uptimes:
     """The beginnings and ends of the servers' processes; asked in the order of time, it costs next to nothing."""
 
     __slots__ = ("_at", "_began", "_marks")

@@ -35,7 +35,7 @@ class Exit(IntEnum):
     ALLOWED_LOSS = 6
 
 
-GRAVITY: Final = (Kind.SAFETY, Kind.STUCK, Kind.LIVENESS, Kind.ALLOWED_LOSS, Kind.OK)
+SEVERITY: Final = (Kind.SAFETY, Kind.STUCK, Kind.LIVENESS, Kind.ALLOWED_LOSS, Kind.OK)
 """The kinds of verdict, the worst first."""
 
 
@@ -64,7 +64,7 @@ class Verdict:
 
 @final
 @dataclass(frozen=True, slots=True)
-class Judgement:
+class CheckResult:
     """The verdicts on one history, which together are as bad as the worst of them."""
 
     verdicts: tuple[Verdict, ...]
@@ -73,7 +73,7 @@ class Judgement:
     def kind(self) -> Kind:
         """The worst of the verdicts."""
         kinds = {verdict.kind for verdict in self.verdicts}
-        return next((kind for kind in GRAVITY if kind in kinds), Kind.OK)
+        return next((kind for kind in SEVERITY if kind in kinds), Kind.OK)
 
     @property
     def exit_code(self) -> Exit:

@@ -20,7 +20,7 @@ from sim.histories.requests import record_of
 from sim.histories.response import read_response
 
 FLOOR_EVERY_NS: Final[Nanos] = 2 * SECOND
-_PATIENCE_NS: Final[Nanos] = 30 * SECOND
+_TIMEOUT_NS: Final[Nanos] = 30 * SECOND
 """How long an administrator tries what is to be done once."""
 _UNAVAILABLE: Final = 503
 _TAKEN: Final = "stream name already in use"
@@ -69,7 +69,7 @@ class Administrator:
         self._operation = 0  # the request under way, as histories number it
         self._in_doubt = False  # whether an attempt at it was never answered
         self._last_error = "no answer"
-        self._wish = 0
+        self._desired = 0
 
     def start(self) -> None:
         """Connect and begin."""
@@ -84,18 +84,18 @@ class Administrator:
         """Request something once, whatever the answer."""
         self._session.request(subject.encode(), b"", _ignore, timeout_ns=API_TIMEOUT_NS)
 
-    def insist(self, subject: str, body: bytes) -> None:
+    def retry_until_done(self, subject: str, body: bytes) -> None:
         """Request something again and again until the servers agree, or until something else is insisted on."""
-        self._wish += 1
-        self._request_wish(self._wish, self._begin(subject, body), subject, body, 1)
+        self._desired += 1
+        self._request_desired(self._desired, self._begin(subject, body), subject, body, 1)
 
-    def _request_wish(self, number: int, operation: int, subject: str, body: bytes, attempts: int) -> None:
+    def _request_desired(self, number: int, operation: int, subject: str, body: bytes, attempts: int) -> None:
         def heard(answer: Answer) -> None:
             agreed = isinstance(answer, MsgReceived) and not no_responders(answer) and b'"error"' not in answer.payload
             if agreed:
                 self._app.history.complete(self._session.name, operation, Outcome.OK, attempts=attempts)
-            elif number == self._wish:
-                again = partial(self._request_wish, number, operation, subject, body, attempts + 1)
+            elif number == self._desired:
+                again = partial(self._request_desired, number, operation, subject, body, attempts + 1)
                 self._app.world.after(SECOND, again)
 
         self._session.request(subject.encode(), body, heard, timeout_ns=API_TIMEOUT_NS)
@@ -194,7 +194,7 @@ class _Order:
             if response.error.code != _UNAVAILABLE:
                 self._end(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)
                 return
-        if self._app.world.now - self._began < _PATIENCE_NS:
+        if self._app.world.now - self._began < _TIMEOUT_NS:
             self._app.world.after(SECOND, self.send)
         else:
             self._end(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)

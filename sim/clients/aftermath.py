@@ -13,8 +13,8 @@ import msgspec
 from refjs.errors import table
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire.client import MsgReceived
-from sim.clients.asking import Asker, DisappointedError, Object, read
-from sim.world.agenda import Agenda
+from sim.clients.asking import Object, Requester, UnexpectedResponseError, read
+from sim.world.agenda import Scheduler
 
 ADVISORIES: Final = "$JS.EVENT.ADVISORY."
 _LOOK_NS: Final[Nanos] = 100 * MILLISECOND
@@ -121,13 +121,13 @@ class _Advisory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 @final
-class Aftermath:
-    """Tries the streams; each method but ``hear`` raises ``DisappointedError`` where something does not work."""
+class StreamProbe:
+    """Tries the streams; each method but ``hear`` raises ``UnexpectedResponseError`` where something does not work."""
 
-    def __init__(self, world: Agenda, asker: Asker, servers: Sequence[str], own: Sequence[str]) -> None:
+    def __init__(self, world: Scheduler, requester: Requester, servers: Sequence[str], own: Sequence[str]) -> None:
         """Know the ``servers``, and the streams that are our ``own`` to publish to and to change."""
         self._world = world
-        self._asker = asker
+        self._requester = requester
         self._servers = servers
         self._own = own
         self._advised: dict[str, _Advisory] = {}
@@ -148,22 +148,22 @@ class Aftermath:
     def use(self) -> None:
         """Ask each stream for its replicas and its consumers, publish to each of its subjects, and add it all up."""
         _expect("advisories that say what they are about", self._malformed, "")
-        names = self._asker.granted("STREAM.NAMES", _Names).streams or ()
+        names = self._requester.granted("STREAM.NAMES", _Names).streams or ()
         for name in names:
-            told = self._info(name)
-            _expect(f"that all replicas of {name} are current", told.cluster.is_current, wanted=True)
-            for pattern in told.config.subjects if name in self._own else ():
+            reported = self._info(name)
+            _expect(f"that all replicas of {name} are current", reported.cluster.is_current, wanted=True)
+            for pattern in reported.config.subjects if name in self._own else ():
                 subject = pattern.replace("*", "last")
-                stored = read(self._asker.request(subject, b'{"last":true}'), _Stored, subject).stream
+                stored = read(self._requester.request(subject, b'{"last":true}'), _Stored, subject).stream
                 if stored != name:
-                    raise DisappointedError(f"that {name} has {pattern} alone", f"an acknowledgement of {stored}")
-            for consumer in self._asker.granted(f"CONSUMER.NAMES.{name}", _Names).consumers or ():
-                self._asker.granted(f"CONSUMER.INFO.{name}.{consumer}", _Stored)
+                    raise UnexpectedResponseError(f"that {name} has {pattern} alone", f"an acknowledgement of {stored}")
+            for consumer in self._requester.granted(f"CONSUMER.NAMES.{name}", _Names).consumers or ():
+                self._requester.granted(f"CONSUMER.INFO.{name}.{consumer}", _Stored)
         self._add_up([self._info(name) for name in names])
 
     def _add_up(self, streams: list[_Stream]) -> None:
         """Hold what the account is told of itself to what it is told of its streams."""
-        account = self._asker.granted("INFO", _Account)
+        account = self._requester.granted("INFO", _Account)
         _expect("streams of the account", account.streams, len(streams))
         _expect("consumers of the account", account.consumers, sum(each.state.consumer_count for each in streams))
         for kind, used, reserved in (
@@ -173,14 +173,14 @@ class Aftermath:
             such = [each for each in streams if each.config.storage == kind]
             _expect(f"bytes in {kind}", used, sum(each.state.bytes * len(each.cluster.servers) for each in such))
             _expect(f"bytes reserved in {kind}", reserved, sum(max(each.config.max_bytes, 0) for each in such))
-        self._asker.refused("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
-        later = self._asker.granted("INFO", _Account).api
+        self._requester.refused("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
+        later = self._requester.granted("INFO", _Account).api
         counted = later.total - account.api.total, later.errors - account.api.errors
         _expect("more requests and errors of the account", counted, (2, 1))
 
     def change(self) -> None:
         """Give our first stream another leader, take it from a server, and delete it."""
-        names = [name for name in self._asker.granted("STREAM.NAMES", _Names).streams or () if name in self._own]
+        names = [name for name in self._requester.granted("STREAM.NAMES", _Names).streams or () if name in self._own]
         if not names:
             return
         name = names[0]
@@ -188,28 +188,28 @@ class Aftermath:
             self._step_down(name)
             self._remove_peer(name)
         self._advised.clear()
-        self._asker.granted(f"STREAM.DELETE.{name}", _Stored)
-        self._asker.refused(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
-        self._await(f"an advisory that {name} is deleted", lambda: self._told("DELETED", name).action)
+        self._requester.granted(f"STREAM.DELETE.{name}", _Stored)
+        self._requester.refused(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
+        self._await(f"an advisory that {name} is deleted", lambda: self._advisory_of("DELETED", name).action)
 
     def _step_down(self, name: str) -> None:
         former = self._info(name).cluster.leader
         self._advised.clear()
-        self._asker.granted(f"STREAM.LEADER.STEPDOWN.{name}", _Stored)
-        self._await(f"an advisory of a new leader of {name}", lambda: self._told("LEADER_ELECTED", name).leader)
+        self._requester.granted(f"STREAM.LEADER.STEPDOWN.{name}", _Stored)
+        self._await(f"an advisory of a new leader of {name}", lambda: self._advisory_of("LEADER_ELECTED", name).leader)
         leader = self._info(name).cluster.leader
-        _expect(f"the leader of {name} that was advised", leader, self._told("LEADER_ELECTED", name).leader)
+        _expect(f"the leader of {name} that was advised", leader, self._advisory_of("LEADER_ELECTED", name).leader)
         _expect(f"that {former} leads {name} no more", leader != former, wanted=True)
 
     def _remove_peer(self, name: str) -> None:
         before, endpoint = self._info(name), f"STREAM.PEER.REMOVE.{name}"
         others = [server for server in self._servers if server not in before.cluster.servers]
         for server in ("nobody", *others[:1]):
-            self._asker.refused(endpoint, table.CLUSTER_PEER_NOT_MEMBER.code, {"peer": server})
+            self._requester.refused(endpoint, table.CLUSTER_PEER_NOT_MEMBER.code, {"peer": server})
         if not others or before.config.placement:
             return
         leaving = min(before.cluster.servers - {before.cluster.leader})
-        self._asker.granted(endpoint, _Stored, {"peer": leaving})
+        self._requester.granted(endpoint, _Stored, {"peer": leaving})
 
         def is_replaced() -> bool:
             group = self._info(name).cluster
@@ -221,19 +221,19 @@ class Aftermath:
         _expect(f"what {name} held", self._info(name).state, before.state)
 
     def _info(self, name: str) -> _Stream:
-        return self._asker.granted(f"STREAM.INFO.{name}", _Stream)
+        return self._requester.granted(f"STREAM.INFO.{name}", _Stream)
 
-    def _told(self, event: str, name: str) -> _Advisory:
+    def _advisory_of(self, event: str, name: str) -> _Advisory:
         return self._advised.get(f"STREAM.{event}.{name}", _Advisory("", "", ""))
 
     def _await(self, what: str, has_come: Callable[[], object]) -> None:
         until = self._world.now + _SOON_NS
         while not has_come():
             if self._world.now > until:
-                raise DisappointedError(what, "none")
-            self._asker.pause(_LOOK_NS)
+                raise UnexpectedResponseError(what, "none")
+            self._requester.pause(_LOOK_NS)
 
 
-def _expect(what: str, came: object, wanted: object) -> None:
-    if came != wanted:
-        raise DisappointedError(f"{what}: {wanted}" if wanted not in ("", True) else what, str(came))
+def _expect(what: str, actual: object, wanted: object) -> None:
+    if actual != wanted:
+        raise UnexpectedResponseError(f"{what}: {wanted}" if wanted not in ("", True) else what, str(actual))

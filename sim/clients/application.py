@@ -12,7 +12,7 @@ from refjs.wire.client import MsgReceived
 from sim.clients.session import Dialer, Session
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked, Reanswered
-from sim.world.agenda import Agenda
+from sim.world.agenda import Scheduler
 
 API_TIMEOUT_NS: Final[Nanos] = 5 * SECOND
 RETRY_NS: Final[Nanos] = 250 * MILLISECOND
@@ -23,11 +23,11 @@ class Operator(Protocol):
     """Ends and starts servers where a client asks for it, as one does that looks into what a restart changes."""
 
     @property
-    def stands_alone(self) -> bool:
+    def is_standalone(self) -> bool:
         """Whether there is one server, which belongs to no cluster."""
 
     @property
-    def is_as_founded(self) -> bool:
+    def has_initial_members(self) -> bool:
         """Whether the servers are those of the beginning."""
 
     def operate(self, server: str, *, up: bool) -> None:
@@ -42,7 +42,7 @@ class Operator(Protocol):
 class Application:
     """What all clients of a run share."""
 
-    world: Agenda
+    world: Scheduler
     dialer: Dialer
     history: History
     servers: tuple[str, ...]

@@ -15,7 +15,7 @@ from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.puller import ALONE, Puller, Turn
 from sim.clients.session import Answer, NoAnswer, no_responders
-from sim.histories.records import Acked, Completed, Delivered, Outcome, Settled
+from sim.histories.records import AckConfirmed, Acked, Completed, Delivered, Outcome
 from sim.histories.response import Response, read_response
 from sim.plans.actions import Ids, Publish, Pull
 from sim.world.world import EPOCH_NS
@@ -80,8 +80,8 @@ class Publisher:
             self._count += 1
             self._value = f"{self._named}-{self._count}"
         message_id = self._value if self._has_ids else ""
-        told = self._client, self._stream, self._value, message_id, self._action.subject
-        self._operation = self._app.history.invoke(*told)
+        reported = self._client, self._stream, self._value, message_id, self._action.subject
+        self._operation = self._app.history.invoke(*reported)
         self._invoked = self._app.world.now
         self._attempts = 0
         self._in_doubt = False
@@ -106,9 +106,9 @@ class Publisher:
         elif no_responders(answer):
             self._try_again("no responders")
         else:
-            self._told(read_response(answer.payload))
+            self._on_response(read_response(answer.payload))
 
-    def _told(self, response: Response) -> None:
+    def _on_response(self, response: Response) -> None:
         error = response.error
         if error is None:
             self._complete(Outcome.OK, seq=response.seq, duplicate=response.duplicate)
@@ -174,8 +174,8 @@ class Worker:
             return
         delivery, seq, consumer_seq = read_ack_subject(message.reply)
         value = message.payload.decode()
-        place = delivery, value, consumer_seq, self._puller.asked
-        self._app.history.add(Delivered(now, client, self._consumer, seq, *place))
+        position = delivery, value, consumer_seq, self._puller.asked
+        self._app.history.add(Delivered(now, client, self._consumer, seq, *position))
         full = self._puller.fills()
         if self._action.work_ms:
             self._work(message.reply, seq, full=full)
@@ -199,11 +199,11 @@ class Worker:
 
     def _acked(self, seq: Seq, answer: Answer) -> None:
         if isinstance(answer, MsgReceived) and not no_responders(answer):
-            self._app.history.add(Settled(self._app.world.now, self._action.client, self._consumer, seq))
+            self._app.history.add(AckConfirmed(self._app.world.now, self._action.client, self._consumer, seq))
 
 
 @final
-class Place(NamedTuple):
+class AckMetadata(NamedTuple):
     """What an ack subject says of its message: which delivery it is, and how many more messages wait behind it."""
 
     delivery: int
@@ -214,12 +214,12 @@ class Place(NamedTuple):
     """When the message was stored, in ns since the run began."""
 
 
-def read_place(subject: Subject) -> Place:
+def read_ack_metadata(subject: Subject) -> AckMetadata:
     """Return what an ack subject carries (CON-ACK-001)."""
     tokens = subject.split(b".")
     first = 4 if len(tokens) == _ACK_TOKENS_OLD else 6
     delivery, seq, consumer_seq, stored, pending = map(int, tokens[first : first + 5])
-    return Place(delivery, seq, consumer_seq, pending, stored - EPOCH_NS)
+    return AckMetadata(delivery, seq, consumer_seq, pending, stored - EPOCH_NS)
 
 
 def read_ack_subject(subject: Subject) -> tuple[int, Seq, Seq]:

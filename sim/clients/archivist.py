@@ -13,12 +13,12 @@ from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
 from refjs.wire.client import MsgReceived
 from sim.clients.application import Application
-from sim.clients.asking import Asker, DisappointedError, Object, RunOverError, error_code, read
-from sim.histories.records import Conversed
+from sim.clients.asking import Object, Requester, RunOverError, UnexpectedResponseError, error_code, read
+from sim.histories.records import VectorPlayed
 from sim.plans.actions import Backup
 from sim.world.s2_blocks import compressed
 
-_PATIENCE_NS: Final[Nanos] = 10 * SECOND
+_TIMEOUT_NS: Final[Nanos] = 10 * SECOND
 _CHUNK: Final = 1_024
 """The smallest that servers send, so that there are several."""
 _FIRST_BLOCK: Final = 10
@@ -39,7 +39,7 @@ class _State(msgspec.Struct, frozen=True):
 
 
 @final
-class _Told(msgspec.Struct, frozen=True):
+class _Response(msgspec.Struct, frozen=True):
     """What is read of answers."""
 
     config: dict[str, object] = {}
@@ -48,45 +48,45 @@ class _Told(msgspec.Struct, frozen=True):
 
 
 @final
-class Archivist:
+class BackupClient:
     """Takes and restores one backup; time passes within ``start``."""
 
     def __init__(self, app: Application, action: Backup, number: int) -> None:
         self._app = app
         self._action = action
         self._session = app.session(action.client, lambda: None, number)
-        self._asker = Asker(app.world, self._session)
+        self._requester = Requester(app.world, self._session)
         self._rng = Rng(app.world.now)
         self._chunks: list[bytes] = []
         self._ended = False
 
     def start(self) -> None:
         """Take a backup, restore it, and note whether the second stream is what the first was."""
-        since, expected, came = self._app.world.now, "", ""
+        since, expected, actual = self._app.world.now, "", ""
         self._session.open()
-        self._app.world.wait(since + _PATIENCE_NS, lambda: self._session.usable)
+        self._app.world.wait(since + _TIMEOUT_NS, lambda: self._session.usable)
         try:
             self._restore(self._take())
-        except DisappointedError as error:
-            expected, came = error.args
+        except UnexpectedResponseError as error:
+            expected, actual = error.args
         except RunOverError:
-            expected, came = "a backup and its restore", "the end of the run"
+            expected, actual = "a backup and its restore", "the end of the run"
         self._session.crash()
-        name, place = f"backup of {self._action.stream}", "restore" if expected else ""
+        name, position = f"backup of {self._action.stream}", "restore" if expected else ""
         said = sha256(b"".join(self._chunks)).hexdigest()[:16]
         self._app.history.add(
-            Conversed(self._app.world.now, self._action.client, name, since, said, place, expected, came)
+            VectorPlayed(self._app.world.now, self._action.client, name, since, said, position, expected, actual)
         )
 
-    def _take(self) -> _Told:
+    def _take(self) -> _Response:
         inbox = self._session.listen(self._keep).decode()
         size = {"chunk_size": _CHUNK, "window_size": 2 * _CHUNK}  # so that nothing comes without acknowledgements
         asked: Object = {"deliver_subject": inbox, "no_consumers": not self._action.consumers, **size}
-        told = self._asker.granted(f"STREAM.SNAPSHOT.{self._action.stream}", _Told, asked)
-        self._app.world.wait(self._app.world.now + _PATIENCE_NS, lambda: self._ended)
+        reported = self._requester.granted(f"STREAM.SNAPSHOT.{self._action.stream}", _Response, asked)
+        self._app.world.wait(self._app.world.now + _TIMEOUT_NS, lambda: self._ended)
         if not self._ended:
-            raise DisappointedError("the end of a backup", f"{len(self._chunks)} parts of it")
-        return told
+            raise UnexpectedResponseError("the end of a backup", f"{len(self._chunks)} parts of it")
+        return reported
 
     def _keep(self, message: MsgReceived) -> None:
         """Keep a part, and ask for the next by acknowledging it."""
@@ -97,45 +97,45 @@ class Archivist:
         if message.reply:
             self._session.publish(message.reply, b"")
 
-    def _restore(self, taken: _Told) -> None:
+    def _restore(self, taken: _Response) -> None:
         name, backup = self._action.copy, b"".join(self._chunks)
         if self._action.compressed:
             backup = self._compressed(backup)
         for _ in range(self._action.damaged):
             self._restore_damaged(taken, backup)
-        restored = read(self._upload(taken, backup), _Told, "the end of a restore")
+        restored = read(self._upload(taken, backup), _Response, "the end of a restore")
         lasts = not taken.config.get("max_age") and taken.config.get("retention") == "limits"  # else some may be gone
         wanted = taken.state if self._action.consumers else replace(taken.state, consumer_count=0)
         try:
             if lasts and restored.state != wanted:
-                raise DisappointedError(str(wanted), str(restored.state))
+                raise UnexpectedResponseError(str(wanted), str(restored.state))
         finally:
-            self._asker.granted(f"STREAM.DELETE.{name}", _Told)
+            self._requester.granted(f"STREAM.DELETE.{name}", _Response)
 
     def _compressed(self, backup: bytes) -> bytes:
         try:
             return compressed(backup, self._rng)
         except ValueError as error:
-            raise DisappointedError("a backup that others can read", str(error)) from error
+            raise UnexpectedResponseError("a backup that others can read", str(error)) from error
 
-    def _restore_damaged(self, taken: _Told, backup: bytes) -> None:
+    def _restore_damaged(self, taken: _Response, backup: bytes) -> None:
         """Demand that nothing comes of a backup whose end is missing, or in which a bit of a block has flipped."""
         at = self._rng.between(_FIRST_BLOCK, len(backup) - 1)
         flipped = bytes([backup[at] ^ 1 << self._rng.below(8)]) + backup[at + 1 :]
         is_cut = self._action.compressed or self._rng.below(2) == 0  # compressed, other bits may say the same
         answer = self._upload(taken, backup[:at] + (b"" if is_cut else flipped))
         if error_code(answer) != table.STREAM_RESTORE.code:
-            raise DisappointedError(f"no stream of a backup that is damaged at byte {at}", answer.decode())
-        self._asker.pause(_CLEARED_NS)
-        self._asker.refused(f"STREAM.INFO.{self._action.copy}", table.STREAM_NOT_FOUND.code)
+            raise UnexpectedResponseError(f"no stream of a backup that is damaged at byte {at}", answer.decode())
+        self._requester.pause(_CLEARED_NS)
+        self._requester.refused(f"STREAM.INFO.{self._action.copy}", table.STREAM_NOT_FOUND.code)
 
-    def _upload(self, taken: _Told, backup: bytes) -> bytes:
+    def _upload(self, taken: _Response, backup: bytes) -> bytes:
         """Send a backup, and return the answer that ends the restore."""
         name = self._action.copy
         config = taken.config | {"name": name, "subjects": [f"{name.lower()}.>"]}
         asked: Object = {"config": config, "state": msgspec.to_builtins(taken.state)}
-        target = self._asker.granted(f"STREAM.RESTORE.{name}", _Told, asked).deliver_subject
+        target = self._requester.granted(f"STREAM.RESTORE.{name}", _Response, asked).deliver_subject
         for at in range(0, len(backup), _CHUNK):
-            if answer := self._asker.request(target, backup[at : at + _CHUNK]):
+            if answer := self._requester.request(target, backup[at : at + _CHUNK]):
                 return answer
-        return self._asker.request(target, b"")
+        return self._requester.request(target, b"")

@@ -11,13 +11,13 @@ from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS
 from sim.clients.session import Answer, NoAnswer, Session, no_responders
 from sim.histories.response import read_response
-from sim.world.agenda import Agenda
+from sim.world.agenda import Scheduler
 
 T = TypeVar("T")
 Object: TypeAlias = dict[str, object]
 
 
-class DisappointedError(Exception):
+class UnexpectedResponseError(Exception):
     """Something else was answered than a working server would; the arguments are what was expected, and what came."""
 
 
@@ -26,13 +26,13 @@ class RunOverError(Exception):
 
 
 @final
-class Asker:
-    """Asks on one session; each method raises ``DisappointedError`` where no answer comes, or another one.
+class Requester:
+    """Asks on one session; each method raises ``UnexpectedResponseError`` where no answer comes, or another one.
 
     Where the run ends first it raises ``RunOverError``.
     """
 
-    def __init__(self, world: Agenda, session: Session) -> None:
+    def __init__(self, world: Scheduler, session: Session) -> None:
         self._world = world
         self._session = session
 
@@ -45,7 +45,7 @@ class Asker:
         answer = heard[0] if heard else NoAnswer.TIMED_OUT
         if not isinstance(answer, MsgReceived) or no_responders(answer):
             what = "no responders" if isinstance(answer, MsgReceived) else answer.value
-            raise DisappointedError(f"an answer to {subject}", what)
+            raise UnexpectedResponseError(f"an answer to {subject}", what)
         return answer.payload
 
     def pause(self, time: Nanos) -> None:
@@ -61,7 +61,7 @@ class Asker:
         """Demand that the API answers with the error ``code``."""
         answer = self._api(endpoint, body)
         if error_code(answer) != code:
-            raise DisappointedError(f"the error {code} for {endpoint}", answer.decode(errors="replace"))
+            raise UnexpectedResponseError(f"the error {code} for {endpoint}", answer.decode(errors="replace"))
 
     def _api(self, endpoint: str, body: Object | None) -> bytes:
         return self.request(f"$JS.API.{endpoint}", msgspec.json.encode(body) if body else b"")
@@ -74,8 +74,8 @@ def error_code(answer: bytes) -> int:
 
 
 def read(answer: bytes, kind: type[T], asked: str) -> T:
-    """Return an answer as a ``kind``; raise ``DisappointedError`` where it is an error."""
+    """Return an answer as a ``kind``; raise ``UnexpectedResponseError`` where it is an error."""
     error = read_response(answer).error
     if error is not None:
-        raise DisappointedError(f"no error for {asked}", f"{error.description} ({error.err_code})")
+        raise UnexpectedResponseError(f"no error for {asked}", f"{error.description} ({error.err_code})")
     return msgspec.json.decode(answer, type=kind)

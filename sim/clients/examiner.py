@@ -12,7 +12,7 @@ from hashlib import sha256
 from typing import Final, final
 
 from refjs.conform.corpus import Entry, choose, read
-from refjs.conform.interpreter import Conversation
+from refjs.conform.interpreter import VectorRun
 from refjs.conform.matching import PatternError
 from refjs.conform.run import token_of
 from refjs.conform.vector import Need, Repeat, Request, Step, Vector
@@ -20,12 +20,12 @@ from sim.clients.application import Application
 from sim.clients.asking import RunOverError
 from sim.clients.link import SimulatedLink
 from sim.clients.scripts import CONFIGURING
-from sim.histories.records import Conversed
+from sim.histories.records import VectorPlayed
 from sim.plans.actions import Converse
 
 _NOT_HERE: Final = frozenset({"PRO-INF-001/1", "CLU-INF-001/1"})
 """What expects other names and IDs of servers than simulated ones have."""
-_ALONE: Final = frozenset({"STR-CRT-007/1", "STR-CFG-016/1", "STR-API-016/1"})
+_STANDALONE: Final = frozenset({"STR-CRT-007/1", "STR-CFG-016/1", "STR-API-016/1"})
 """What only a server says that belongs to no cluster: that it cannot replicate, and how much it was asked in all."""
 
 
@@ -57,7 +57,7 @@ def _step_with(step: Step, config: dict[str, object]) -> Step:
 
 
 @final
-class Examiner:
+class VectorClient:
     """Holds one conversation after the other."""
 
     def __init__(self, app: Application, action: Converse, number: int) -> None:
@@ -75,9 +75,9 @@ class Examiner:
         """Tell whether the vector is about as many servers as there are."""
         operator, servers = self._app.operator, self._app.servers
         if vector.need is Need.CLUSTER:
-            return operator is not None and operator.is_as_founded and len(vector.servers) == len(servers)
-        stands_alone = operator is not None and operator.stands_alone
-        return stands_alone or (vector.need is None and vector.id not in _ALONE)
+            return operator is not None and operator.has_initial_members and len(vector.servers) == len(servers)
+        is_standalone = operator is not None and operator.is_standalone
+        return is_standalone or (vector.need is None and vector.id not in _STANDALONE)
 
     def _hold(self, entry: Entry) -> bool:
         """Hold a conversation; return whether there was time for it."""
@@ -85,19 +85,19 @@ class Examiner:
         since = world.now
         servers = self._app.servers
         link = SimulatedLink(self._app, client, dict(zip(vector.servers, servers, strict=False)), self._number)
-        talk = Conversation(link, {"u": token_of(f"{client} {since} {vector.id}")})
-        place = expected = came = ""
+        talk = VectorRun(link, {"u": token_of(f"{client} {since} {vector.id}")})
+        position = expected = actual = ""
         try:
             failure = talk.run(_with(vector, self._action.config))
         except RunOverError:
             return False
         except PatternError as error:
-            place, expected, came = "steps", "a value with a name", str(error)
+            position, expected, actual = "steps", "a value with a name", str(error)
         else:
             if failure is not None:
-                place, expected, came = failure.place, failure.expected, failure.actual
+                position, expected, actual = failure.location, failure.expected, failure.actual
         finally:
             link.close_all()
         said = sha256("\n".join(talk.transcript).encode()).hexdigest()[:16]
-        self._app.history.add(Conversed(world.now, client, vector.id, since, said, place, expected, came))
+        self._app.history.add(VectorPlayed(world.now, client, vector.id, since, said, position, expected, actual))
         return True

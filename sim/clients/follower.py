@@ -27,7 +27,7 @@ _CONFIG: Final = (
 
 
 @final
-class Follower:
+class OrderedConsumer:
     """Sees a stream from its first message on, in order."""
 
     def __init__(self, app: Application, action: Follow, number: int) -> None:

@@ -12,10 +12,10 @@ from typing import Final, Literal, NamedTuple, TypeAlias, final
 from refjs.types.units import MILLISECOND, Nanos, Seq, Subject
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
-from sim.clients.applications import ACK_PREFIX, read_place
+from sim.clients.applications import ACK_PREFIX, read_ack_metadata
 from sim.clients.puller import ALONE, PULL_EXPIRES_NS, Puller, Turn
 from sim.clients.session import Answer, NoAnswer, no_responders
-from sim.histories.records import Acked, Delivered, Heard, Settled
+from sim.histories.records import AckConfirmed, Acked, Delivered, Heard
 from sim.plans.actions import Work
 
 Reply: TypeAlias = Literal["ack", "nak", "term", "progress"]
@@ -82,19 +82,19 @@ class Handler:
     def _take(self, message: MsgReceived) -> None:
         now, client = self._app.world.now, self._action.client
         if not message.reply.startswith(ACK_PREFIX):
-            self._told(message)
+            self._on_status(message)
             return
-        place = read_place(message.reply)
-        told = message.payload.decode(), place.consumer_seq, self._puller.asked, place.pending, place.stored
-        self._app.history.add(Delivered(now, client, self._consumer, place.seq, place.delivery, *told))
+        metadata = read_ack_metadata(message.reply)
+        details = message.payload.decode(), metadata.consumer_seq, self._puller.asked, metadata.pending, metadata.stored
+        self._app.history.add(Delivered(now, client, self._consumer, metadata.seq, metadata.delivery, *details))
         self._free_at = max(now, self._free_at) + self._action.work_ms * MILLISECOND
-        self._in_hand[message.reply] = place.seq
-        self._session.later(self._free_at - now, partial(self._answer, message.reply, place.delivery))
+        self._in_hand[message.reply] = metadata.seq
+        self._session.later(self._free_at - now, partial(self._answer, message.reply, metadata.delivery))
         self._go_on(message.reply)
         if self._puller.fills() and not self._pushed.subject:
             self._puller.pull_after(self._free_at - now)
 
-    def _told(self, message: MsgReceived) -> None:
+    def _on_status(self, message: MsgReceived) -> None:
         """Take what is no message: the end of a pull, or a sign of life, which is answered where it asks for that."""
         if self._pushed.subject:
             if message.reply:
@@ -144,7 +144,7 @@ class Handler:
         if kind == "nak" or kind == "progress":  # noqa: PLR1714 - which mypy would not understand
             self._app.history.add(Heard(now, client, self._consumer, seq, kind, since, delay))
         else:
-            self._app.history.add(Settled(now, client, self._consumer, seq))
+            self._app.history.add(AckConfirmed(now, client, self._consumer, seq))
 
 
 def _is_one_in(often: int, seq: Seq) -> bool:

@@ -13,7 +13,7 @@ from refjs.types.units import MILLISECOND, Nanos, Seq
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, Application
 from sim.clients.session import Answer, NoAnswer, no_responders
-from sim.histories.records import ConsumerTerms, ConsumerTold, StreamTerms, StreamTold
+from sim.histories.records import ConsumerInfoSeen, ConsumerTerms, StreamInfoSeen, StreamTerms
 from sim.plans.actions import Inspect
 from sim.world.world import EPOCH_NS
 
@@ -98,20 +98,20 @@ class Inspector:
 
     def _ask(self) -> None:
         now, stream = self._app.world.now, self._action.stream
-        self._request(f"STREAM.INFO.{stream}", partial(self._told_of_stream, now))
+        self._request(f"STREAM.INFO.{stream}", partial(self._record_stream_info, now))
         for consumer in self._consumers:
-            self._request(f"CONSUMER.INFO.{stream}.{consumer}", partial(self._told_of_consumer, now, consumer))
+            self._request(f"CONSUMER.INFO.{stream}.{consumer}", partial(self._record_consumer_info, now, consumer))
         self._session.later(self._action.every_ms * MILLISECOND, self._ask)
 
     def _request(self, subject: str, done: Callable[[Answer], None]) -> None:
         self._session.request(f"$JS.API.{subject}".encode(), b"", done, timeout_ns=API_TIMEOUT_NS)
 
-    def _told_of_stream(self, since: Nanos, answer: Answer) -> None:
+    def _record_stream_info(self, since: Nanos, answer: Answer) -> None:
         info = _STREAM.decode(self._payload(answer))
         if info.config is None:
             return
         state, client = info.state, self._action.client
-        told = StreamTold(
+        reported = StreamInfoSeen(
             self._app.world.now,
             client,
             self._action.stream,
@@ -128,13 +128,13 @@ class Inspector:
             _when(state.last_ts),
             info.config,
         )
-        self._app.history.add(told)
+        self._app.history.add(reported)
 
-    def _told_of_consumer(self, since: Nanos, consumer: str, answer: Answer) -> None:
+    def _record_consumer_info(self, since: Nanos, consumer: str, answer: Answer) -> None:
         info = _CONSUMER.decode(self._payload(answer))
         if info.config is None:
             return
-        told = ConsumerTold(
+        reported = ConsumerInfoSeen(
             self._app.world.now,
             self._action.client,
             f"{self._action.stream}/{consumer}",
@@ -149,7 +149,7 @@ class Inspector:
             info.paused,
             info.config,
         )
-        self._app.history.add(told)
+        self._app.history.add(reported)
 
     def _payload(self, answer: Answer) -> bytes:
         """Return what was answered, or an empty object; a server that kept silent is left."""

@@ -17,11 +17,11 @@ from refjs.types.rng import Rng
 from refjs.types.time_text import format_time
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire.client import MsgReceived
-from sim.clients.aftermath import ADVISORIES, Aftermath
+from sim.clients.aftermath import ADVISORIES, StreamProbe
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
-from sim.clients.asking import Asker, DisappointedError, Object, RunOverError
+from sim.clients.asking import Object, Requester, RunOverError, UnexpectedResponseError
 from sim.clients.session import Answer, Session
-from sim.histories.records import Conversed
+from sim.histories.records import VectorPlayed
 from sim.plans.actions import Meddle
 from sim.world.world import EPOCH_NS
 
@@ -31,7 +31,7 @@ Request: TypeAlias = tuple[str, Object]
 
 TAGS: Final = ("east", "west")
 """What streams ask for in their placement now and then."""
-PATIENCE_NS: Final[Nanos] = 10 * SECOND
+TIMEOUT_NS: Final[Nanos] = 10 * SECOND
 """How long all streams together may take to work, when they should."""
 _CONNECTIONS: Final = 3
 _STREAMS: Final = ("M1", "M2")
@@ -40,7 +40,7 @@ _API: Final = "$JS.API."
 
 
 @final
-class _Wishes:
+class _RequestGenerator:
     """Draws requests."""
 
     def __init__(self, rng: Rng, servers: Sequence[str], now: Callable[[], Nanos]) -> None:
@@ -52,8 +52,8 @@ class _Wishes:
     def one(self, choices: Sequence[T]) -> T:
         return choices[self._rng.below(len(choices))]
 
-    def draw(self, stream: str) -> Request:
-        kinds = self._of_the_stream, self._of_the_stream, self._of_its_places, self._of_a_consumer, self._publish
+    def generate(self, stream: str) -> Request:
+        kinds = self._of_the_stream, self._of_the_stream, self._placement_request, self._of_a_consumer, self._publish
         return self.one(kinds)(stream)
 
     def create(self, stream: str) -> Request:
@@ -94,7 +94,7 @@ class _Wishes:
         subject, body = self.one(requests)
         return _API + subject, body
 
-    def _of_its_places(self, stream: str) -> Request:
+    def _placement_request(self, stream: str) -> Request:
         server = self.one((*self._servers, "nobody"))
         requests: Sequence[Request] = (
             (f"STREAM.LEADER.STEPDOWN.{stream}", self.one(({}, {"placement": {"preferred": server}}))),
@@ -125,7 +125,7 @@ class _Wishes:
 
 
 @final
-class Meddler:
+class ConcurrentAdmin:
     """Asks round after round, and then tries what is left; time passes within ``start``."""
 
     def __init__(self, app: Application, action: Meddle, number: int) -> None:
@@ -133,9 +133,9 @@ class Meddler:
         self._action = action
         self._sessions = [app.session(action.client, self._listen, number)]
         self._sessions += [app.session(action.client, lambda: None, number + more) for more in range(1, _CONNECTIONS)]
-        self._asker = Asker(app.world, self._sessions[0])
-        self._aftermath = Aftermath(app.world, self._asker, app.servers, _STREAMS)
-        self._wishes = _Wishes(Rng(action.wishes), app.servers, lambda: app.world.now)
+        self._requester = Requester(app.world, self._sessions[0])
+        self._probe = StreamProbe(app.world, self._requester, app.servers, _STREAMS)
+        self._requests = _RequestGenerator(Rng(action.wishes), app.servers, lambda: app.world.now)
         self._said = sha256()
 
     def start(self) -> None:
@@ -150,7 +150,7 @@ class Meddler:
             self._round()
         world.wait(action.try_ms * MILLISECOND, lambda: False)
         self._note("meddling", since)
-        self._note("what meddling has left", world.now, *self._disappointment())
+        self._note("what meddling has left", world.now, *self._find_failure())
         for session in self._sessions:
             session.crash()
 
@@ -159,21 +159,21 @@ class Meddler:
 
     def _advised(self, advisory: MsgReceived) -> None:
         self._hear(advisory)
-        self._aftermath.hear(advisory)
+        self._probe.hear(advisory)
 
     def _note(self, what: str, since: Nanos, *wrong: str) -> None:
         said = self._said.hexdigest()[:16]
-        self._app.history.add(Conversed(self._app.world.now, self._action.client, what, since, said, *wrong))
+        self._app.history.add(VectorPlayed(self._app.world.now, self._action.client, what, since, said, *wrong))
 
     def _round(self) -> None:
         """Ask for a few things about one stream at once, on one connection or on several."""
-        wishes = self._wishes
-        stream, session = wishes.one(_STREAMS), wishes.one(self._sessions)
-        creating = wishes.one(([], [], [wishes.create(stream)]))
-        if wishes.one((True, False)):
+        requests = self._requests
+        stream, session = requests.one(_STREAMS), requests.one(self._sessions)
+        creating = requests.one(([], [], [requests.create(stream)]))
+        if requests.one((True, False)):
             session.hold()
-        for request in (*creating, *(wishes.draw(stream) for _ in range(wishes.one((1, 2, 4))))):
-            self._send(wishes.one((session, wishes.one(self._sessions))), request, self._hear)
+        for request in (*creating, *(requests.generate(stream) for _ in range(requests.one((1, 2, 4))))):
+            self._send(requests.one((session, requests.one(self._sessions))), request, self._hear)
         session.flush()
 
     def _send(self, session: Session, request: Request, done: Callable[[Answer], None]) -> None:
@@ -183,19 +183,19 @@ class Meddler:
     def _hear(self, answer: Answer) -> None:
         self._said.update(answer.headers + answer.payload if isinstance(answer, MsgReceived) else answer.value.encode())
 
-    def _disappointment(self) -> tuple[str, ...]:
+    def _find_failure(self) -> tuple[str, ...]:
         """Return what does not work, however long one waits: where, what was expected, and what came."""
         world, session = self._app.world, self._sessions[0]
-        until, wrong = world.now + PATIENCE_NS, ("the end", "an answer", "none")
+        until, wrong = world.now + TIMEOUT_NS, ("the end", "an answer", "none")
         with suppress(RunOverError):
             while world.now <= until:
                 try:
-                    self._aftermath.use()
-                except DisappointedError as error:
+                    self._probe.use()
+                except UnexpectedResponseError as error:
                     wrong = ("the end", *error.args)
                 else:
                     return self._last_change()
-                self._asker.pause(RETRY_NS)
+                self._requester.pause(RETRY_NS)
                 session.move_on()
                 world.wait(world.now + SECOND, lambda: session.usable)
         return wrong
@@ -204,7 +204,7 @@ class Meddler:
         """Return what goes wrong with changes that nothing gets in the way of, as far as there is time for them."""
         try:
             with suppress(RunOverError):
-                self._aftermath.change()
-        except DisappointedError as error:
+                self._probe.change()
+        except UnexpectedResponseError as error:
             return ("a last change", *error.args)
         return ()

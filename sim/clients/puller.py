@@ -28,15 +28,15 @@ class Turn(NamedTuple):
 
     policy: str = ""
     group: str = ""
-    place: int = 0
+    position: int = 0
 
     def asked(self, pin: str) -> str:
         """Return what a pull says of it, in JSON behind other fields."""
         match self.policy:
-            case "overflow" if self.place:
-                more = f',"min_pending":{self.place * _MORE_PENDING}'
+            case "overflow" if self.position:
+                more = f',"min_pending":{self.position * _MORE_PENDING}'
             case "prioritized":
-                more = f',"priority":{self.place}'
+                more = f',"priority":{self.position}'
             case "pinned_client" if pin:
                 more = f',"id":"{pin}"'
             case _:

@@ -16,7 +16,7 @@ from sim.clients.session import Caller
 Address: TypeAlias = tuple[str, int]
 
 _CHUNK: Final = 65_536
-_NAP_SECONDS: Final = 0.05
+_SLEEP_SECONDS: Final = 0.05
 
 
 @final
@@ -101,7 +101,7 @@ class Live:
         self.selector = selectors.DefaultSelector()
         self._addresses = addresses
         self._began = monotonic_ns()
-        self._agenda: list[tuple[Nanos, int, Callable[[], None]]] = []
+        self._queue: list[tuple[Nanos, int, Callable[[], None]]] = []
         self._numbers = count()
 
     @property
@@ -115,7 +115,7 @@ class Live:
 
     def at(self, when: Nanos, action: Callable[[], None]) -> None:
         """Run ``action`` at ``when``, or at once where ``when`` is past."""
-        heappush(self._agenda, (when, next(self._numbers), action))
+        heappush(self._queue, (when, next(self._numbers), action))
 
     def wait(self, until: Nanos, unless: Callable[[], bool]) -> bool:
         """Let things happen within an action, until then or until ``unless()`` holds."""
@@ -129,10 +129,10 @@ class Live:
     def run_until(self, when: Nanos, *, unless: Callable[[], bool] = lambda: False) -> None:
         """Let things happen until ``when``, or until ``unless`` is true."""
         while self.now < when and not unless():
-            while self._agenda and self._agenda[0][0] <= self.now:
-                heappop(self._agenda)[2]()
-            due = self._agenda[0][0] if self._agenda else when
-            seconds = min(max(0, min(due, when) - self.now) / SECOND, _NAP_SECONDS)
+            while self._queue and self._queue[0][0] <= self.now:
+                heappop(self._queue)[2]()
+            due = self._queue[0][0] if self._queue else when
+            seconds = min(max(0, min(due, when) - self.now) / SECOND, _SLEEP_SECONDS)
             for key, events in self.selector.select(seconds):
                 line: LiveLine = key.data
                 line.ready(events)

@@ -20,7 +20,7 @@ from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.real_time import Address, Live
 from sim.clients.session import Answer, no_responders
-from sim.clients.workforce import Workforce
+from sim.clients.workforce import Workload
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Mark, Observed, Placed, Quieted
 from sim.plans.actions import STREAM, AddStream, clients_of, usual
@@ -61,15 +61,15 @@ def record(servers: Servers, *, kills: int = 1) -> History:
     history = History(live)
     names = tuple(servers.addresses)
     actions = (AddStream(0, config={"allow_direct": True}), *usual(every_ms=40, workers=2)[1:])
-    force = Workforce(Application(live, live, history, names), actions)
+    force = Workload(Application(live, live, history, names), actions)
     history.add(Began("recorded", 0, names, clients_of(actions), force.consumers))
     try:
         force.start()
         nemesis = _Nemesis(servers, live, history)
         for number in range(kills):
-            nemesis.strike_at(KILL_AT_NS + number * (DOWN_NS + KILL_AT_NS))
+            nemesis.inject_at(KILL_AT_NS + number * (DOWN_NS + KILL_AT_NS))
         live.run_until(KILL_AT_NS + kills * (DOWN_NS + KILL_AT_NS))
-        nemesis.mend()
+        nemesis.heal()
         history.add(Quieted(live.now))
         live.run_until(live.now + QUIET_NS)
         force.finish()
@@ -97,11 +97,11 @@ class _Nemesis:
         self._session = app.session("nemesis", lambda: None)
         self._session.open()
 
-    def strike_at(self, when: Nanos) -> None:
+    def inject_at(self, when: Nanos) -> None:
         """Kill the leader of that time, and start it again afterwards."""
         self._live.at(when, self._ask)
 
-    def mend(self) -> None:
+    def heal(self) -> None:
         """Start the server that is down, where there is one."""
         if self._down:
             self._history.mark(Mark.STARTED, self._down)
@@ -120,7 +120,7 @@ class _Nemesis:
         self._down = info.cluster.leader
         self._history.mark(Mark.KILLED, self._down)
         self._servers.kill(self._down)
-        self._live.after(DOWN_NS, self.mend)
+        self._live.after(DOWN_NS, self.heal)
 
 
 @final

@@ -33,13 +33,13 @@ from sim.clients.scripts import (
     has_consumers,
     has_short_waits,
     named,
-    quiet_places,
     rests,
+    safe_restart_points,
     suits_a_cluster,
     up_to,
     with_pauses,
 )
-from sim.histories.records import Conversed
+from sim.histories.records import VectorPlayed
 from sim.plans.actions import Ending, Play
 from sim.world.world import EPOCH_NS
 
@@ -51,14 +51,14 @@ _RECOVERY_MS: Final = 3_000
 _SURVIVING: Final = 3
 """So many replicas outlive the loss of one."""
 _PREFIXES: Final = 1_000_000
-_TOLD_MAX: Final = 400
+_REPORTED_MAX: Final = 400
 
 
 class _Pair(NamedTuple):
     """A script as the reference plays it, and as the simulated servers do."""
 
-    calm: Trace
-    troubled: Trace
+    baseline: Trace
+    faulted: Trace
 
 
 @final
@@ -69,70 +69,70 @@ class ScriptPlayer:
         self._app = app
         self._action = action
         self._number = number
-        self._is_alone = app.operator is not None and app.operator.stands_alone
+        self._is_standalone = app.operator is not None and app.operator.is_standalone
 
     def start(self) -> None:
         """Play all scripts that suit the servers, and note how each went."""
         for pattern in self._action.scripts:
             for script in named(pattern):
                 try:
-                    if self._is_alone or suits_a_cluster(script.trace):
+                    if self._is_standalone or suits_a_cluster(script.trace):
                         self._play(script)
                 except RunOverError:
                     return
 
     def _play(self, script: Script) -> None:
         world = self._app.world
-        since, (calm, troubled) = world.now, self._pair(script.trace)
-        restarts = has_restarts(troubled)
-        longer = replace(troubled, end=troubled.end + (0 if self._is_alone else _TOLERANCE_OF_CLUSTERS_MS))
-        came = anywhere(self._heard(longer), restarts=restarts)
-        known = recorded().get(key_of(calm)) if restarts == has_restarts(calm) else None
-        told: tuple[str, ...] = ()
-        if not self._is_alone or known != digest_of(came):  # else the reference has nothing to add
-            expected = anywhere(try_here(calm), restarts=restarts)
-            came = came if self._is_alone else up_to(troubled.end, came, expected)
-            told = self._difference(calm, expected, came, known)
-        said = sha256(json.dumps(came).encode()).hexdigest()[:16]
-        self._app.history.add(Conversed(world.now, self._action.client, script.name, since, said, *told))
+        since, (baseline, faulted) = world.now, self._pair(script.trace)
+        restarts = has_restarts(faulted)
+        longer = replace(faulted, end=faulted.end + (0 if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS))
+        actual = anywhere(self._heard(longer), restarts=restarts)
+        known = recorded().get(key_of(baseline)) if restarts == has_restarts(baseline) else None
+        reported: tuple[str, ...] = ()
+        if not self._is_standalone or known != digest_of(actual):  # else the reference has nothing to add
+            expected = anywhere(try_here(baseline), restarts=restarts)
+            actual = actual if self._is_standalone else up_to(faulted.end, actual, expected)
+            reported = self._difference(baseline, expected, actual, known)
+        said = sha256(json.dumps(actual).encode()).hexdigest()[:16]
+        self._app.history.add(VectorPlayed(world.now, self._action.client, script.name, since, said, *reported))
 
     def _difference(
-        self, calm: Trace, expected: Observations, came: Observations, known: str | None
+        self, baseline: Trace, expected: Observations, actual: Observations, known: str | None
     ) -> tuple[str, ...]:
         """Return where something else came than the reference says, or than is ``known``; nothing where not."""
-        mismatch = compare(expected, came, _TOLERANCE_MS if self._is_alone else _TOLERANCE_OF_CLUSTERS_MS)
+        mismatch = compare(expected, actual, _TOLERANCE_MS if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS)
         if mismatch is None:
-            is_new = known is not None and known != digest_of(came)
+            is_new = known is not None and known != digest_of(actual)
             return ("some step", "what nats-server answers", "what the reference says now, which has changed") * is_new
-        if has_short_waits(calm) and not steady(calm):
+        if has_short_waits(baseline) and not steady(baseline):
             return ()  # each step waits for the network, a disk or a commit, and some time overtakes it
-        if known is None and mismatch.lane.startswith("direct") and has_a_mirror(calm):
+        if known is None and mismatch.lane.startswith("direct") and has_a_mirror(baseline):
             return ()
-        return mismatch.lane + mismatch.place, *(json.dumps(each)[:_TOLD_MAX] for each in mismatch[2:])
+        return mismatch.lane + mismatch.place, *(json.dumps(each)[:_REPORTED_MAX] for each in mismatch[2:])
 
     def _pair(self, trace: Trace) -> _Pair:
         """Return what is played of a script; only one that depends on no time can wait for a cluster."""
         action, need = self._action, Need.TIME if has_short_waits(trace) else need_of(trace)
-        if not self._is_alone and need is Need.NOTHING:
+        if not self._is_standalone and need is Need.NOTHING:
             trace = with_pauses(trace, rests(trace), _RECOVERY_MS, restarts=False)
         pair = _Pair(trace, trace)
-        if action.restarts and (need is Need.NOTHING or (need is Need.TIME and self._is_alone)):
+        if action.restarts and (need is Need.NOTHING or (need is Need.TIME and self._is_standalone)):
             pair = self._interrupted(configured(trace, {"storage": "file"}))
         if action.replicas == 1:
             return pair
-        return _Pair(pair.calm, configured(pair.troubled, {"num_replicas": action.replicas}))
+        return _Pair(pair.baseline, configured(pair.faulted, {"num_replicas": action.replicas}))
 
     def _interrupted(self, trace: Trace) -> _Pair:
-        quiet, rng = quiet_places(trace, try_here(trace)), Rng(self._app.world.now)
-        places = [quiet.pop(rng.below(len(quiet))) for _ in range(min(self._action.restarts, len(quiet)))]
-        takes = 0 if self._is_alone else _RECOVERY_MS
-        return _Pair(*(with_pauses(trace, places, takes, restarts=restarts) for restarts in (False, True)))
+        quiet, rng = safe_restart_points(trace, try_here(trace)), Rng(self._app.world.now)
+        positions = [quiet.pop(rng.below(len(quiet))) for _ in range(min(self._action.restarts, len(quiet)))]
+        takes = 0 if self._is_standalone else _RECOVERY_MS
+        return _Pair(*(with_pauses(trace, positions, takes, restarts=restarts) for restarts in (False, True)))
 
     def _unplugged(self, trace: Trace) -> Sequence[str]:
         """Return the servers that lose their power now; a lone one does not promise what it has delivered."""
         servers = self._app.servers
         if self._action.ending is Ending.POWER:
-            return () if self._is_alone and has_consumers(trace) else servers
+            return () if self._is_standalone and has_consumers(trace) else servers
         if self._action.ending is Ending.LOST_DISK and self._action.replicas >= _SURVIVING:
             return [servers[Rng(self._app.world.now).below(len(servers))]]
         return ()

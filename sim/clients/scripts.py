@@ -63,7 +63,7 @@ def kinds() -> Sequence[Sequence[str]]:
     return list(by_title.values())
 
 
-def akin(name: str) -> Sequence[str]:
+def similar_cases(name: str) -> Sequence[str]:
     """Return the names of the cases that have the title of the named one; of any other script, its own."""
     return next((names for names in kinds() if name in names), [name])
 
@@ -84,8 +84,8 @@ def named(pattern: str) -> list[Script]:
 
 def all_recorded() -> list[Script]:
     """Return the scripts whose answers are recorded: the generated cases, and the first random traces of each kind."""
-    drawn = [f"random/{kind}/{number}" for kind in ("streams", "consumers") for number in range(RECORDED_TRACES)]
-    return [script for pattern in ("*", *drawn) for script in named(pattern)]
+    generated = [f"random/{kind}/{number}" for kind in ("streams", "consumers") for number in range(RECORDED_TRACES)]
+    return [script for pattern in ("*", *generated) for script in named(pattern)]
 
 
 def suits_a_cluster(trace: Trace) -> bool:
@@ -121,23 +121,27 @@ def configured(trace: Trace, config: Mapping[str, Json]) -> Trace:
 
 def rests(trace: Trace) -> list[int]:
     """Return which steps are to find everything at rest."""
-    return [place for place, step in enumerate(trace.steps) if isinstance(step, Request) and step.lane.startswith(REST)]
+    return [
+        position
+        for position, step in enumerate(trace.steps)
+        if isinstance(step, Request) and step.lane.startswith(REST)
+    ]
 
 
-def quiet_places(trace: Trace, heard: Observations) -> list[int]:
+def safe_restart_points(trace: Trace, heard: Observations) -> list[int]:
     """Return before which steps a restart must change nothing of what is ``heard``.
 
     There no pull waits, no batch is open, and nothing has been asked for that lives in memory alone.
     """
     written = [msgspec.json.encode(step) for step in trace.steps]
-    batches = [place for place, step in enumerate(written) if _IN_BATCHES.search(step)]
-    last = next((place for place, step in enumerate(written) if _IN_MEMORY.search(step)), len(written) - 1)
+    batches = [position for position, step in enumerate(written) if _IN_BATCHES.search(step)]
+    last = next((position for position, step in enumerate(written) if _IN_MEMORY.search(step)), len(written) - 1)
     waits = list(_waits(trace, heard))
     return [
-        place
-        for place, step in enumerate(trace.steps[: last + 1])
-        if place
-        and not (batches and batches[0] < place <= batches[-1])
+        position
+        for position, step in enumerate(trace.steps[: last + 1])
+        if position
+        and not (batches and batches[0] < position <= batches[-1])
         and not any(since < step.at <= until for since, until in waits)
     ]
 
@@ -146,11 +150,11 @@ def _waits(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
     """Yield from when until when each pull waits, in ms."""
     for step in trace.steps:
         if isinstance(step, Request) and step.subject.startswith(_PULL):
-            came = [each for each in heard.get(step.lane, ()) if isinstance(each, dict)]
+            actual = [each for each in heard.get(step.lane, ()) if isinstance(each, dict)]
             batch = _BATCH.search(step.text if step.json is None else msgspec.json.encode(step.json).decode())
-            is_full = sum("reply" in each for each in came) >= max(int(batch[0]) if batch else 1, 1)
-            is_over = is_full or (bool(came) and _OVER.match(str(came[-1].get("headers"))) is not None)
-            yield step.at, int(str(came[-1]["at"])[1:]) if is_over else trace.end
+            is_full = sum("reply" in each for each in actual) >= max(int(batch[0]) if batch else 1, 1)
+            is_over = is_full or (bool(actual) and _OVER.match(str(actual[-1].get("headers"))) is not None)
+            yield step.at, int(str(actual[-1]["at"])[1:]) if is_over else trace.end
 
 
 def up_to(end: int, heard: Observations, expected: Observations) -> Observations:
@@ -177,14 +181,14 @@ def _is_after(end: int, event: Json) -> bool:
     return at.isdigit() and int(at) > end
 
 
-def with_pauses(trace: Trace, places: Sequence[int], takes: int, *, restarts: bool) -> Trace:
-    """Return a trace with so many ms more before the steps at ``places``; in them the servers may be restarted."""
+def with_pauses(trace: Trace, positions: Sequence[int], takes: int, *, restarts: bool) -> Trace:
+    """Return a trace with so many ms more before the steps at ``positions``; in them the servers may be restarted."""
     steps = list(trace.steps)
-    for place in sorted(places, reverse=True):
-        at = steps[place].at
+    for position in sorted(positions, reverse=True):
+        at = steps[position].at
         restart = [Restart(at=at, takes=takes, kill=True)] if restarts else []
-        steps[place:] = *restart, *(_later(step, at, takes) for step in steps[place:])
-    return Trace(steps=steps, end=trace.end + takes * len(places))
+        steps[position:] = *restart, *(_later(step, at, takes) for step in steps[position:])
+    return Trace(steps=steps, end=trace.end + takes * len(positions))
 
 
 def _later(step: Step, since: int, delay: int) -> Step:

@@ -18,7 +18,7 @@ from refjs.wire import headers
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.session import Answer, NoAnswer, no_responders
-from sim.histories.records import Conversed, Erased
+from sim.histories.records import Erased, VectorPlayed
 from sim.plans.actions import Send
 
 _BATCH: Final = 5
@@ -30,7 +30,7 @@ _SECRETS_KEPT: Final = 4
 
 
 @final
-class _Told(msgspec.Struct, frozen=True):
+class _Response(msgspec.Struct, frozen=True):
     """What is read of answers."""
 
     seq: Seq = 0
@@ -50,7 +50,7 @@ class Sender:
         self._since = 0
         self._count = 0
         self._batch = 0
-        self._place = 0  # of the last message in its fast batch
+        self._position = 0  # of the last message in its fast batch
         self._secrets: deque[tuple[Seq, str]] = deque()
         self._said = sha256()
         self._stopped = False
@@ -72,7 +72,7 @@ class Sender:
                 f"$JS.API.STREAM.PURGE.{stream}".encode(), filtered, _ignore, timeout_ns=API_TIMEOUT_NS
             )
         about, said = f"messages to {self._action.stream}", self._said.hexdigest()[:16]
-        self._app.history.add(Conversed(self._app.world.now, self._action.client, about, self._since, said))
+        self._app.history.add(VectorPlayed(self._app.world.now, self._action.client, about, self._since, said))
 
     def crash(self) -> None:
         """End without a word."""
@@ -81,7 +81,7 @@ class Sender:
 
     def _connected(self) -> None:
         """Listen to what is told of fast batches, or published once more; a new connection begins a new batch."""
-        self._place = 0
+        self._position = 0
         heard = (
             f"_INBOX.{self._action.client}.fast.>" if self._action.fast else f"{self._action.stream.lower()}-again.>"
         )
@@ -139,12 +139,12 @@ class Sender:
 
     def _reply(self) -> bytes:
         """Return the subject that places a message in a fast batch."""
-        self._batch += self._place == 0
-        self._place += 1
-        kind = _FIRST if self._place == 1 else _LAST if self._place == _BATCH else _NEXT
-        place = f"b{self._batch}.{_FLOW}.ok.{self._place}.{kind}"
-        self._place %= _BATCH
-        return f"_INBOX.{self._action.client}.fast.{place}.$FI".encode()
+        self._batch += self._position == 0
+        self._position += 1
+        kind = _FIRST if self._position == 1 else _LAST if self._position == _BATCH else _NEXT
+        position = f"b{self._batch}.{_FLOW}.ok.{self._position}.{kind}"
+        self._position %= _BATCH
+        return f"_INBOX.{self._action.client}.fast.{position}.$FI".encode()
 
     def _answered(self, answer: Answer) -> None:
         if isinstance(answer, MsgReceived):
@@ -160,9 +160,9 @@ class Sender:
         self._session.later(self._action.every_ms * MILLISECOND, self._send)
 
 
-def _read(answer: Answer) -> _Told:
+def _read(answer: Answer) -> _Response:
     payload = answer.payload if isinstance(answer, MsgReceived) else b""
-    return msgspec.json.decode(payload or b"{}", type=_Told)
+    return msgspec.json.decode(payload or b"{}", type=_Response)
 
 
 def _ignore(answer: Answer) -> None:

@@ -23,7 +23,7 @@ from refjs.wire.client import (
     PongReceived,
 )
 from sim.histories.records import CONNECTION_BROKE
-from sim.world.agenda import Agenda, Line
+from sim.world.agenda import Line, Scheduler
 
 CONNECT_TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 RECONNECT_NS: Final[Nanos] = 250 * MILLISECOND
@@ -94,7 +94,7 @@ class Session:
 
     def __init__(
         self,
-        world: Agenda,
+        world: Scheduler,
         dialer: Dialer,
         name: str,
         servers: tuple[str, ...],

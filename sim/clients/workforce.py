@@ -17,11 +17,11 @@ from refjs.types.units import MILLISECOND
 from sim.clients.administrator import Administrator
 from sim.clients.application import Application
 from sim.clients.applications import Publisher, Worker
-from sim.clients.archivist import Archivist
-from sim.clients.follower import Follower
+from sim.clients.archivist import BackupClient
+from sim.clients.follower import OrderedConsumer
 from sim.clients.handler import Handler, Pushed
 from sim.clients.inspector import Inspector
-from sim.clients.meddler import Meddler
+from sim.clients.meddler import ConcurrentAdmin
 from sim.clients.puller import Turn
 from sim.clients.sender import Sender
 from sim.clients.writers import Burster, KeyWriter
@@ -64,10 +64,10 @@ from sim.plans.plan import BadPlanError
 from sim.world.world import EPOCH_NS
 
 if TYPE_CHECKING:
-    from sim.clients.examiner import Examiner
+    from sim.clients.examiner import VectorClient
     from sim.clients.script_player import ScriptPlayer
 
-Client: TypeAlias = Publisher | KeyWriter | Burster | Sender | Worker | Handler | Follower | Inspector
+Client: TypeAlias = Publisher | KeyWriter | Burster | Sender | Worker | Handler | OrderedConsumer | Inspector
 
 
 def _nothing() -> None:
@@ -75,7 +75,7 @@ def _nothing() -> None:
 
 
 @final
-class Workforce:
+class Workload:
     """All clients of a run."""
 
     def __init__(self, app: Application, actions: tuple[Action, ...]) -> None:
@@ -94,7 +94,7 @@ class Workforce:
         self._awaited = {_added(action) for action in actions} - {""}
         self._waiting: dict[str, list[Callable[[], None]]] = {}
         self._configs: dict[str, dict[str, object]] = {}
-        self._examiners: deque[Examiner | ScriptPlayer | Archivist | Meddler] = deque()
+        self._vector_clients: deque[VectorClient | ScriptPlayer | BackupClient | ConcurrentAdmin] = deque()
 
     def start(self) -> None:
         """Let every action come at its time."""
@@ -121,7 +121,7 @@ class Workforce:
         """Ask for another number of replicas until the servers agree, or until another number is asked for."""
         config = self._configs.setdefault(stream, _stream_config(AddStream(0, stream)))
         config["num_replicas"] = replicas
-        self._administrator.insist(f"$JS.API.STREAM.UPDATE.{stream}", msgspec.json.encode(config))
+        self._administrator.retry_until_done(f"$JS.API.STREAM.UPDATE.{stream}", msgspec.json.encode(config))
 
     def _act(self, action: Action) -> None:
         match action:
@@ -155,21 +155,21 @@ class Workforce:
         """Let a client ask step by step when those before it are done: time passes within that."""
         number = len(self._clients)
         if isinstance(action, Backup):
-            self._examiners.append(Archivist(self._app, action, number))
+            self._vector_clients.append(BackupClient(self._app, action, number))
         elif isinstance(action, Meddle):
-            self._examiners.append(Meddler(self._app, action, number))
+            self._vector_clients.append(ConcurrentAdmin(self._app, action, number))
         elif isinstance(action, Play):
             from sim.clients.script_player import ScriptPlayer  # noqa: PLC0415 - few runs need the oracle
 
-            self._examiners.append(ScriptPlayer(self._app, action, number))
+            self._vector_clients.append(ScriptPlayer(self._app, action, number))
         else:
-            from sim.clients.examiner import Examiner  # noqa: PLC0415 - few runs need the corpus
+            from sim.clients.examiner import VectorClient  # noqa: PLC0415 - few runs need the corpus
 
-            self._examiners.append(Examiner(self._app, action, number))
-        if len(self._examiners) == 1:
-            while self._examiners:
-                self._examiners[0].start()
-                self._examiners.popleft()
+            self._vector_clients.append(VectorClient(self._app, action, number))
+        if len(self._vector_clients) == 1:
+            while self._vector_clients:
+                self._vector_clients[0].start()
+                self._vector_clients.popleft()
 
     def _begin(self, action: Serving) -> None:
         """Let a client begin when what it uses is there."""
@@ -193,7 +193,7 @@ class Workforce:
             case Work():
                 return Handler(self._app, action, number, self._pushed(action), self._turn(action))
             case Follow():
-                return Follower(self._app, action, number)
+                return OrderedConsumer(self._app, action, number)
             case Inspect():
                 added = [each for each in self._actions if isinstance(each, AddConsumer)]
                 names = dict.fromkeys(each.consumer for each in added if each.stream == action.stream)

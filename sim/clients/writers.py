@@ -118,11 +118,11 @@ class Burster(_Writer[Burst]):
 
     def __init__(self, app: Application, action: Burst, number: int) -> None:
         super().__init__(app, action, number)
-        self._under_way: set[int] = set()
+        self._in_flight: set[int] = set()
 
     def crash(self) -> None:
         super().crash()
-        for operation in sorted(self._under_way):
+        for operation in sorted(self._in_flight):
             self._ended(operation, NoAnswer.DISCONNECTED)
 
     def _round(self) -> None:
@@ -166,23 +166,23 @@ class Burster(_Writer[Burst]):
         self._app.history.add(
             Invoked(now, client, operation, self._action.stream, value, batch=batch, connection=connection)
         )
-        self._under_way.add(operation)
+        self._in_flight.add(operation)
         return value, operation
 
     def _subject(self) -> bytes:
         return f"{self._action.stream.lower()}.burst".encode()
 
     def _ended(self, operation: int, answer: Answer) -> None:
-        self._under_way.remove(operation)
+        self._in_flight.remove(operation)
         self._complete(operation, answer)
 
     def _committed(self, operations: list[int], answer: Answer) -> None:
         """Record what became of a batch; its acknowledgement names the sequence of its last message."""
         outcome, seq, error = outcome_of(answer)
-        self._under_way.difference_update(operations)
-        for behind, operation in enumerate(reversed(operations)):
-            place = seq - behind if seq else 0
-            self._app.history.complete(self._action.client, operation, outcome, seq=place, error=error)
+        self._in_flight.difference_update(operations)
+        for after, operation in enumerate(reversed(operations)):
+            position = seq - after if seq else 0
+            self._app.history.complete(self._action.client, operation, outcome, seq=position, error=error)
 
 
 def outcome_of(answer: Answer) -> tuple[Outcome, Seq, str]:

@@ -12,7 +12,7 @@ from refjs.types.units import SECOND, ConnId
 from refjs.wire.parser import Parser
 from sim.clients.application import Application
 from sim.clients.session import Caller
-from sim.clients.workforce import Workforce
+from sim.clients.workforce import Workload
 from sim.faults.targets import Host
 from sim.histories import survey
 from sim.histories.history import History
@@ -20,7 +20,7 @@ from sim.histories.records import Copies, Mark
 from sim.plans.actions import Action
 from sim.world.disk import Fate
 from sim.world.network import Network
-from sim.world.server import Life
+from sim.world.server import ProcessState
 from sim.world.setup import Setup
 from sim.world.tcp import TcpConnection
 from sim.world.world import World
@@ -33,7 +33,7 @@ class Process(Protocol):
     """The process behind a port."""
 
     @property
-    def life(self) -> Life:
+    def life(self) -> ProcessState:
         """What it is doing."""
 
     def receive(self, event: ConnectionOpened | Received | ConnectionClosed, /) -> None:
@@ -54,7 +54,7 @@ class Port:
 
     def accept(self, connection: TcpConnection) -> bool:
         """Take a connection where the process is there to take it; a paused one's system does."""
-        if self._server.life is Life.DOWN:
+        if self._server.life is ProcessState.DOWN:
             return False
         self._last += 1
         number = ConnId(self._last)
@@ -121,8 +121,8 @@ class Served(ABC):
         self._world = world
         self._network = network
         self._app = Application(world, self, history, setup.server_names, self)
-        self._workforce = Workforce(self._app, actions)
-        self._behind = {name: [name] for name in setup.server_names}
+        self._workload = Workload(self._app, actions)
+        self._backends = {name: [name] for name in setup.server_names}
         """The servers behind each address that clients know, which are reached in turn."""
 
     @property
@@ -133,27 +133,27 @@ class Served(ABC):
     @property
     def clients(self) -> Sequence[str]:
         """The endpoints of all clients."""
-        return self._workforce.endpoints
+        return self._workload.endpoints
 
     @property
     def consumers(self) -> tuple[str, ...]:
         """The consumers that have a worker."""
-        return self._workforce.consumers
+        return self._workload.consumers
 
     def start(self) -> None:
         """Start the servers, and the clients with their plan."""
         for host in self.hosts:
             host.start()
-        self._workforce.start()
+        self._workload.start()
         self._count()
 
     def finish(self) -> None:
         """Let the publishers begin nothing new; the workers go on."""
-        self._workforce.finish()
+        self._workload.finish()
 
     def undone(self) -> list[str]:
         """Return what the servers were asked to add or change and did not."""
-        return self._workforce.undone()
+        return self._workload.undone()
 
     def dial(self, caller: Caller, server: str) -> TcpConnection:
         """Open a connection from a client to the port of a server, or of one that has its address."""
@@ -161,27 +161,27 @@ class Served(ABC):
 
     def connect(self, caller: Caller, endpoint: str, address: str) -> TcpConnection:
         """Open a connection for ``caller``, who is at ``endpoint``."""
-        behind = self._behind[address]
-        server = behind[0]
-        self._behind[address] = [*behind[1:], server]
+        backends = self._backends[address]
+        server = backends[0]
+        self._backends[address] = [*backends[1:], server]
         connection = TcpConnection(self._network, caller, self._port(server), endpoint, server)
-        connection.footage = self.history.footage
+        connection.capture = self.history.capture
         return connection
 
     @property
-    def stands_alone(self) -> bool:
+    def is_standalone(self) -> bool:
         """Whether there is one server, which belongs to no cluster."""
         return False
 
     @property
-    def is_as_founded(self) -> bool:
+    def has_initial_members(self) -> bool:
         """Whether the servers are those of the beginning."""
         return tuple([host.name for host in self.hosts]) == self._app.servers
 
     def operate(self, server: str, *, up: bool) -> None:
         """End a server's process, or start it, for a client that asks for it."""
         host = next(host for host in self.hosts if host.name == server)
-        if up == (host.life is not Life.DOWN):
+        if up == (host.life is not ProcessState.DOWN):
             return
         if up:
             host.start()
@@ -207,7 +207,7 @@ class Served(ABC):
 
     def _note_copies(self) -> None:
         """Record which streams copy others."""
-        for added in self._workforce.streams:
+        for added in self._workload.streams:
             if added.mirror or added.sources:
                 origin = added.mirror or added.sources[0]
                 self.history.add(Copies(self.history.now, added.stream, origin, bool(added.mirror)))

@@ -9,27 +9,29 @@ from refjs.raft.durable_state import DiskStore
 from refjs.raft.encoding import decode_entry, encode_entry, encode_snapshot
 from refjs.raft.messages import Entry, EntryKind, Members, Peers, Snapshot
 from refjs.storage.codec import CorruptData
-from refjs.storage.records import FRAME_SIZE, OVERHEAD, look, solid_size
+from refjs.storage.records import FRAME_SIZE, OVERHEAD, look, written_size
 from refjs.storage.write_ahead_log import Recovery, Wal
-from sim.cluster.profiles import Lapse, Profile
+from sim.cluster.profiles import KnownBug, Profile
 from sim.world.disk import SimDisk
 
 
 def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
     """Do to a group's log what servers of ``profile`` do to it before they take part."""
-    lapses = profile.lapses
-    if not lapses:
+    known_bugs = profile.known_bugs
+    if not known_bugs:
         return
     name = f"{group}/log"
     before = disk.read(name)
     wal = Wal(disk, name)
     recovery = wal.recover()
-    if recovery.mended or (recovery.damage is not None and recovery.damage.at == 0):
-        if Lapse.FORGET_SNAPSHOTS in lapses:  # refjs makes good what one place of a snapshot has lost; releases did not
+    if recovery.repaired or (recovery.damage is not None and recovery.damage.at == 0):
+        if (
+            KnownBug.FORGET_SNAPSHOTS in known_bugs
+        ):  # refjs makes good what one place of a snapshot has lost; releases did not
             _forget_snapshot(wal, before, peers)
-    elif recovery.damage is not None and Lapse.GLOSS_OVER_HOLES in lapses:
-        _gloss_over(wal, recovery, before)
-    if Lapse.SNAPSHOT_UNAPPLIED in lapses:
+    elif recovery.damage is not None and KnownBug.SKIP_HOLES in known_bugs:
+        _skip_unreadable(wal, recovery, before)
+    if KnownBug.SNAPSHOT_UNAPPLIED in known_bugs:
         _make_up_snapshot(disk, group, peers)
 
 
@@ -41,17 +43,17 @@ def _forget_snapshot(wal: Wal, data: bytes, peers: Peers) -> None:
         return
     first = min(entries)
     members = Members(peers)
-    preface = encode_snapshot(Snapshot(first - 1, entries[first].term, members, b"")) if first > 1 else b""
-    wal.reset(first, preface, _without_holes(entries, first))
+    checkpoint = encode_snapshot(Snapshot(first - 1, entries[first].term, members, b"")) if first > 1 else b""
+    wal.reset(first, checkpoint, _without_holes(entries, first))
 
 
-def _gloss_over(wal: Wal, recovery: Recovery, data: bytes) -> None:
+def _skip_unreadable(wal: Wal, recovery: Recovery, data: bytes) -> None:
     """Write the log anew with nothing in the place of what cannot be read."""
     assert recovery.damage is not None
     found = {recovery.first_index + at: record for at, record in enumerate(recovery.records)}
     entries = _entries(found | _readable(data, recovery.damage.at))
     if entries:
-        wal.reset(recovery.first_index, recovery.preface, _without_holes(entries, recovery.first_index))
+        wal.reset(recovery.first_index, recovery.checkpoint, _without_holes(entries, recovery.first_index))
 
 
 def _without_holes(entries: dict[int, Entry], first: int) -> list[bytes]:
@@ -68,7 +70,7 @@ def _without_holes(entries: dict[int, Entry], first: int) -> list[bytes]:
 def _readable(data: bytes, begin: int) -> dict[int, bytes]:
     """Return every record that can still be found from byte ``begin`` on, by its number."""
     found: dict[int, bytes] = {}
-    at, solid = begin, solid_size(data)
+    at, solid = begin, written_size(data)
     while at + OVERHEAD <= solid:
         record = look(data, at, solid)
         if record.size >= 0 and not record.problem:

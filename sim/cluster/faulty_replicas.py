@@ -14,13 +14,13 @@ from typing import Final, final
 from refjs.cluster.logs import META
 from refjs.cluster.node import Node
 from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import NOBODY, Ballot
+from refjs.raft.durable_state import NOBODY, HardState
 from refjs.raft.messages import AppendEntries, AppendRejected, Entry, Members, Message, Snapshot
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos
-from sim.cluster.profiles import Lapse, Profile
+from sim.cluster.profiles import KnownBug, Profile
 from sim.world.disk import SimDisk
-from sim.world.replica import Asked, Due, Effect, Event, Forget, Heard, Ordered, Replica, Tell, pack, unpack
+from sim.world.replica import Asked, Due, Effect, Event, Forget, Heard, Ordered, Replica, SendMessage, pack, unpack
 
 _JUST_NOW: Final[Nanos] = SECOND
 """For so long what a leader had begun goes on after it was deposed."""
@@ -33,20 +33,22 @@ _FLUSH: Final[Nanos] = 10 * MILLISECOND
 
 
 @final
-class CarelessReplica(Replica):
+class BuggyReplica(Replica):
     """A replica with the lapses of a profile."""
 
-    __slots__ = ("_lapses", "_running", "claimed", "disk")
+    __slots__ = ("_known_bugs", "_running", "claimed", "disk")
 
     def __init__(self, config: RaftConfig, disk: SimDisk, rng: Rng, now: Nanos, *, profile: Profile) -> None:
         super().__init__(config, disk, rng, now, compact_every=profile.compact_every)
         self.disk = disk
-        self._lapses = [kind(self, profile) for lapse, kind in _KINDS.items() if lapse in profile.lapses]
+        self._known_bugs = [
+            kind(self, profile) for known_bug, kind in _KINDS.items() if known_bug in profile.known_bugs
+        ]
         self._running = False
         self.claimed = 0
         """The term of a leader's message that this server has just sent without leading; 0 for none."""
-        for lapse in self._lapses:
-            lapse.started()
+        for known_bug in self._known_bugs:
+            known_bug.started()
 
     @property
     def leads_in(self) -> int:
@@ -54,30 +56,30 @@ class CarelessReplica(Replica):
 
     def step(self, event: Event, now: Nanos) -> list[Effect]:
         self._running, self.claimed = True, 0
-        for lapse in self._lapses:
-            lapse.before(event, now)
+        for known_bug in self._known_bugs:
+            known_bug.before(event, now)
         effects = super().step(event, now)
-        for lapse in self._lapses:
-            effects += lapse.after(event, effects, now)
+        for known_bug in self._known_bugs:
+            effects += known_bug.after(event, effects, now)
         return effects
 
     def restore(self, snapshot: Snapshot) -> None:
         if not self._running:  # its own snapshot it takes
             super().restore(snapshot)
-            for lapse in self._lapses:
-                lapse.restored()
-        elif all(lapse.restores() for lapse in self._lapses):
+            for known_bug in self._known_bugs:
+                known_bug.restored()
+        elif all(known_bug.restores() for known_bug in self._known_bugs):
             super().restore(snapshot)
 
     def apply(self, entry: Entry) -> None:
-        if all(lapse.applies() for lapse in self._lapses):
+        if all(known_bug.applies() for known_bug in self._known_bugs):
             super().apply(entry)
 
 
-class _Lapse:
+class _BugBehaviour:
     """What a server does besides; this one does nothing."""
 
-    def __init__(self, replica: CarelessReplica, profile: Profile) -> None:
+    def __init__(self, replica: BuggyReplica, profile: Profile) -> None:
         self.replica = replica
         self.profile = profile
 
@@ -104,7 +106,7 @@ class _Lapse:
 
 
 @final
-class _SkipBehindSnapshot(_Lapse):
+class _SkipAfterSnapshot(_BugBehaviour):
     """The number of the entry behind the snapshot is off by one."""
 
     _skips = False
@@ -119,7 +121,7 @@ class _SkipBehindSnapshot(_Lapse):
 
 
 @final
-class _SkipCatchUp(_Lapse):
+class _SkipCatchUp(_BugBehaviour):
     """A server without room is content with what it has."""
 
     def restores(self) -> bool:
@@ -127,7 +129,7 @@ class _SkipCatchUp(_Lapse):
 
 
 @final
-class _SyncDropsWrites(_Lapse):
+class _SyncDropsWrites(_BugBehaviour):
     """Values that are not written out yet are lost where the next thing that happens is the sync."""
 
     _stepped_at: Nanos = 0
@@ -135,7 +137,7 @@ class _SyncDropsWrites(_Lapse):
 
     def before(self, event: Event, now: Nanos) -> None:
         stood_still, self._stepped_at = now - self._stepped_at, now
-        if self._unwritten and 0 < self.profile.habits.sync_every_ns <= stood_still:
+        if self._unwritten and 0 < self.profile.disk_behaviour.sync_every_ns <= stood_still:
             del self.replica.values[-self._unwritten :]
         if stood_still >= _FLUSH:
             self._unwritten = 0
@@ -145,7 +147,7 @@ class _SyncDropsWrites(_Lapse):
         return True
 
 
-class _AfterLeading(_Lapse):
+class _AfterLeading(_BugBehaviour):
     """What goes on for a moment after the lead was lost."""
 
     _led_at: Nanos = -_JUST_NOW
@@ -163,7 +165,7 @@ class _AfterLeading(_Lapse):
 class _RepeatOldProposals(_AfterLeading):
     """The work of an old term was never stopped, and goes on in a new one."""
 
-    def __init__(self, replica: CarelessReplica, profile: Profile) -> None:
+    def __init__(self, replica: BuggyReplica, profile: Profile) -> None:
         super().__init__(replica, profile)
         self._late: list[bytes] = []
 
@@ -189,14 +191,16 @@ class _SpeakWhenDeposed(_AfterLeading):
         self.replica.claimed = raft.term
         memory_log = raft.state.memory_log
         return [
-            Tell(AppendEntries(raft.me, peer, raft.term, memory_log.last_index, memory_log.last_term, raft.commit, []))
+            SendMessage(
+                AppendEntries(raft.me, peer, raft.term, memory_log.last_index, memory_log.last_term, raft.commit, [])
+            )
             for peer in raft.peers
             if peer != raft.me
         ]
 
 
 @final
-class _KeepOldCatchUp(_Lapse):
+class _KeepOldCatchUp(_BugBehaviour):
     """A server that is being caught up when it votes goes on with the old leader, until the new one is heard."""
 
     _source = NOBODY
@@ -207,34 +211,34 @@ class _KeepOldCatchUp(_Lapse):
         self._term = 0
         if isinstance(message, AppendEntries) and message.source == self._source and message.term < raft.term:
             self._term = raft.term
-            raft.state.ballot = replace(raft.state.ballot, term=message.term)
+            raft.state.hard_state = replace(raft.state.hard_state, term=message.term)
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
         raft, message = self.replica.raft, _heard(event)
         if self._term:
-            raft.state.ballot = replace(raft.state.ballot, term=self._term)
+            raft.state.hard_state = replace(raft.state.hard_state, term=self._term)
         elif isinstance(message, AppendEntries) and message.term == raft.term:
             self._source = message.source if _rejects(effects) or message.source == self._source else NOBODY
         return []
 
 
 @final
-class _RevertTerm(_Lapse):
+class _RevertTerm(_BugBehaviour):
     """To be caught up, a server goes back to the term of its last entry."""
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
         state, message = self.replica.raft.state, _heard(event)
         if _rejects(effects) and isinstance(message, AppendEntries) and message.term == state.term:
-            state.ballot = Ballot(state.memory_log.last_term, NOBODY, state.ballot.fence)
-            state.store.save_ballot(state.ballot)
+            state.hard_state = HardState(state.memory_log.last_term, NOBODY, state.hard_state.fence)
+            state.store.save_hard_state(state.hard_state)
         return []
 
 
 @final
-class _DeleteWhenStopped(_Lapse):
+class _DeleteWhenStopped(_BugBehaviour):
     """Whatever goes wrong in a server that is being stopped counts as a group that cannot be started."""
 
-    def __init__(self, replica: CarelessReplica, profile: Profile) -> None:
+    def __init__(self, replica: BuggyReplica, profile: Profile) -> None:
         super().__init__(replica, profile)
         self._found = replica.raft.last_index
 
@@ -244,7 +248,7 @@ class _DeleteWhenStopped(_Lapse):
 
 
 @final
-class _AbandonCatchUp(_Lapse):
+class _AbandonCatchUp(_BugBehaviour):
     """A catch-up that failed too often ends with the deletion of the log, and of what was acknowledged with it."""
 
     _until: Nanos = 0
@@ -263,7 +267,7 @@ class _AbandonCatchUp(_Lapse):
 
 
 @final
-class _KeepLastEntry(_Lapse):
+class _KeepLastEntry(_BugBehaviour):
     """The terms of the last entries differ, and only their numbers are compared."""
 
     def before(self, event: Event, now: Nanos) -> None:
@@ -279,7 +283,7 @@ class _KeepLastEntry(_Lapse):
 
 
 @final
-class _QuitCatchUp(_Lapse):
+class _QuitCatchUp(_BugBehaviour):
     """What a snapshot says is fetched beside the log, and a server that starts again takes it for fetched."""
 
     _until: Nanos = 0
@@ -304,7 +308,7 @@ class _QuitCatchUp(_Lapse):
 
 
 @final
-class _RecallMembers(_Lapse):
+class _RecallMembers(_BugBehaviour):
     """The file with the members was not written when they changed."""
 
     def started(self) -> None:
@@ -312,19 +316,19 @@ class _RecallMembers(_Lapse):
         state.members.restore(Members(state.config.peers))
 
 
-_KINDS: Final[Mapping[Lapse, type[_Lapse]]] = {
-    Lapse.SKIP_BEHIND_SNAPSHOT: _SkipBehindSnapshot,
-    Lapse.SKIP_CATCH_UP: _SkipCatchUp,
-    Lapse.SYNC_DROPS_WRITES: _SyncDropsWrites,
-    Lapse.REPEAT_OLD_PROPOSALS: _RepeatOldProposals,
-    Lapse.SPEAK_WHEN_DEPOSED: _SpeakWhenDeposed,
-    Lapse.KEEP_OLD_CATCH_UP: _KeepOldCatchUp,
-    Lapse.REVERT_TERM: _RevertTerm,
-    Lapse.DELETE_WHEN_STOPPED: _DeleteWhenStopped,
-    Lapse.ABANDON_CATCH_UP: _AbandonCatchUp,
-    Lapse.KEEP_LAST_ENTRY: _KeepLastEntry,
-    Lapse.QUIT_CATCH_UP: _QuitCatchUp,
-    Lapse.RECALL_MEMBERS: _RecallMembers,
+_KINDS: Final[Mapping[KnownBug, type[_BugBehaviour]]] = {
+    KnownBug.SKIP_AFTER_SNAPSHOT: _SkipAfterSnapshot,
+    KnownBug.SKIP_CATCH_UP: _SkipCatchUp,
+    KnownBug.SYNC_DROPS_WRITES: _SyncDropsWrites,
+    KnownBug.REPEAT_OLD_PROPOSALS: _RepeatOldProposals,
+    KnownBug.SPEAK_WHEN_DEPOSED: _SpeakWhenDeposed,
+    KnownBug.KEEP_OLD_CATCH_UP: _KeepOldCatchUp,
+    KnownBug.REVERT_TERM: _RevertTerm,
+    KnownBug.DELETE_WHEN_STOPPED: _DeleteWhenStopped,
+    KnownBug.ABANDON_CATCH_UP: _AbandonCatchUp,
+    KnownBug.KEEP_LAST_ENTRY: _KeepLastEntry,
+    KnownBug.QUIT_CATCH_UP: _QuitCatchUp,
+    KnownBug.RECALL_MEMBERS: _RecallMembers,
 }
 """The lapses of running replicas; others happen at the start (``sim.cluster.faulty_logs``), or to the metadata of whole
 servers."""
@@ -336,7 +340,7 @@ def _heard(event: Event) -> Message | None:
 
 def _rejects(effects: list[Effect]) -> bool:
     """Tell whether a leader is told that our log does not match its own."""
-    return any(isinstance(effect, Tell) and isinstance(effect.message, AppendRejected) for effect in effects)
+    return any(isinstance(effect, SendMessage) and isinstance(effect.message, AppendRejected) for effect in effects)
 
 
 def known_streams(node: Node) -> Snapshot:
@@ -347,11 +351,11 @@ def known_streams(node: Node) -> Snapshot:
     return Snapshot(applied, raft.state.memory_log.term_at(applied), raft.members, jetstream.snapshot())
 
 
-def take_late(node: Node, told: Snapshot) -> None:
+def take_late(node: Node, on_send: Snapshot) -> None:
     """Put what another server knew of the streams in the place of what is known here, though that is newer."""
     state = node.group(META).raft.state
-    if told.index < state.applied:
-        state.restoring = told
+    if on_send.index < state.applied:
+        state.restoring = on_send
 
 
 def forget_deliveries(node: Node, group: str) -> None:
@@ -360,4 +364,4 @@ def forget_deliveries(node: Node, group: str) -> None:
     host = None if jetstream is None or group == META else jetstream.host_of(group)
     for consumer in [] if host is None else host.replica.consumers.values():
         for delivery in consumer.outstanding():
-            consumer.pending.settle(delivery)
+            consumer.pending.remove(delivery)

@@ -15,9 +15,9 @@ def gathered(waiting: deque[NodeEvent]) -> NodeEvent:
     """Take the first event that waits, and as one with it those of its kind that need not wait for any between."""
     first = waiting.popleft()
     if isinstance(first, PeerReceived | PeersReceived):
-        told = [each for each in _ahead(waiting) if isinstance(each, PeerReceived | PeersReceived)]
-        _drop(waiting, told)
-        return PeersReceived([message for each in (first, *told) for message in _messages(each)])
+        on_send = [each for each in _ahead(waiting) if isinstance(each, PeerReceived | PeersReceived)]
+        _drop(waiting, on_send)
+        return PeersReceived([message for each in (first, *on_send) for message in _messages(each)])
     if isinstance(first, DiskSynced):
         syncs = [each for each in _ahead(waiting) if isinstance(each, DiskSynced)]
         _drop(waiting, syncs)

@@ -58,18 +58,18 @@ from sim.cluster.deployment import Port, Served
 from sim.cluster.faulty_logs import prepare
 from sim.cluster.faulty_replicas import forget_deliveries, known_streams, take_late
 from sim.cluster.gathering import gathered
-from sim.cluster.profiles import PROFILES, SAFE, Lapse, Profile
-from sim.cluster.witness import Seen, Witness
+from sim.cluster.profiles import PROFILES, SAFE, KnownBug, Profile
+from sim.cluster.witness import RaftObserver, Seen
 from sim.faults.targets import Reply
 from sim.histories import survey
 from sim.histories.audit import Auditor, Store
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked
-from sim.histories.stock import take_stock
+from sim.histories.stock import check_leaks
 from sim.plans.actions import Action
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
-from sim.world.footage import Footage
+from sim.world.footage import Capture
 from sim.world.message_size import weight
 from sim.world.message_text import of_peer
 from sim.world.network import MILLION, Deliver, Link, Network, Pipe
@@ -85,7 +85,7 @@ _LOOKS: Final = 40
 
 
 @final
-class _Way:
+class _PeerLink:
     """A way from one server to another: packets for what Raft says, a ``pipe`` for everything else."""
 
     def __init__(self, source: str, server: Server[NodeEvent], link: Link, pipe: Pipe | None = None) -> None:
@@ -109,8 +109,8 @@ class _Machine(Machine[NodeEvent]):
         self.configuration = Configuration()
         self.joins = False
         """Whether it knows no other server when it starts, and waits to be found and taken in, as a served one does."""
-        self.packets: dict[ServerId, _Way] = {}
-        self.pipes: dict[ServerId, _Way] = {}
+        self.packets: dict[ServerId, _PeerLink] = {}
+        self.pipes: dict[ServerId, _PeerLink] = {}
         self._cluster = cluster
         self._server = server
         self._rng = rng
@@ -174,32 +174,32 @@ class _Machine(Machine[NodeEvent]):
         return DeadlineReached()
 
     def _perform_all(self, effects: list[NodeEffect]) -> None:
-        ways: list[_Way] = []
+        ways: list[_PeerLink] = []
         others: list[NodeEffect] = []
         for effect in effects:
             if not isinstance(effect, SendPeer):
                 others.append(effect)
                 continue
-            way = self._way(effect)
-            if not way.messages:
-                ways.append(way)
-            way.messages.append(effect.message)
-        for way in ways:
-            messages, way.messages = way.messages, []
-            self._cluster.tell(way, messages)
+            link = self._peer_link(effect)
+            if not link.messages:
+                ways.append(link)
+            link.messages.append(effect.message)
+        for link in ways:
+            messages, link.messages = link.messages, []
+            self._cluster.send(link, messages)
         for effect in others:
             self._perform(effect)
 
-    def _way(self, told: SendPeer) -> _Way:
-        return (self.packets if isinstance(told.message, GroupMessage) else self.pipes)[told.peer]
+    def _peer_link(self, on_send: SendPeer) -> _PeerLink:
+        return (self.packets if isinstance(on_send.message, GroupMessage) else self.pipes)[on_send.peer]
 
     def _perform(self, effect: NodeEffect) -> None:
         if isinstance(effect, SendPeer):  # compiled, a match would ask more slowly
-            self._cluster.tell(self._way(effect), [effect.message])
+            self._cluster.send(self._peer_link(effect), [effect.message])
         elif isinstance(effect, SyncDisk):
             self.watch()
             done = self._server.receiver(DiskSynced(effect.ticket))
-            self._server.disk.sync(self._cluster.witness.syncing(self._server.name, done))
+            self._server.disk.sync(self._cluster.observer.syncing(self._server.name, done))
         elif isinstance(effect, Send):
             self.port.send(effect.conn, effect.data)
         else:
@@ -240,12 +240,12 @@ class _Machine(Machine[NodeEvent]):
             if state is not None:
                 self._cluster.auditor.look(self._server.name, group.name, group.raft.state.applied, state)
         if self._cluster.as_served:
-            take_stock(self._cluster.history, self._server.name, self._server.disk, self.node)
+            check_leaks(self._cluster.history, self._server.name, self._server.disk, self.node)
 
     def _read_disk(self, node: Node) -> None:
         """Compare each group with what a start would make of the disk."""
         store = Store(self._server.name, self._server.disk, self.configuration.keys)
-        for group, state in _states(node) if self._server.disk.is_sound else []:
+        for group, state in _states(node) if self._server.disk.is_healthy else []:
             self._cluster.auditor.read_disk(
                 store, group.name, group.raft, state if isinstance(state, Replica) else None
             )
@@ -269,54 +269,54 @@ class _Machine(Machine[NodeEvent]):
         self._audit_in -= 1
         if self._audit_in == 0 and not self._server.disk.full:
             self._read_disk(node)
-        if cluster.footage is not None:
-            self._film(node, cluster.footage)
-        if has_left or self._turned != cluster.witness.turned:
-            self._turned = cluster.witness.turned
+        if cluster.capture is not None:
+            self._capture_progress(node, cluster.capture)
+        if has_left or self._turned != cluster.observer.turned:
+            self._turned = cluster.observer.turned
             self._note_leaders(node, groups)
 
     def _note_leaders(self, node: Node, groups: list[Group]) -> None:
         leads = {group.name: group.raft.term for group in groups if group.raft.role is Role.LEADER}
         if leads.get(META, 0) > self._leads.get(META, 0) and self._pushes_state():
-            self._cluster.tell_streams(self._server.name, known_streams(node))
+            self._cluster.send_stream_status(self._server.name, known_streams(node))
         for name, term in self._leads.items():
             if leads.get(name) != term:
                 self._cluster.history.mark(Mark.DEPOSED, self._server.name, group=name, term=term)
         for name, term in leads.items():
             if self._leads.get(name) != term:
                 self._cluster.history.mark(Mark.LED, self._server.name, group=name, term=term)
-                if Lapse.FORGET_DELIVERIES in self._cluster.profiles[self._server.name].lapses:
+                if KnownBug.FORGET_DELIVERIES in self._cluster.profiles[self._server.name].known_bugs:
                     forget_deliveries(node, name)
         self._leads = leads
 
     def _pushes_state(self) -> bool:
-        return Lapse.PUSH_STATE in self._cluster.profiles[self._server.name].lapses
+        return KnownBug.PUSH_STATE in self._cluster.profiles[self._server.name].known_bugs
 
-    def take_late(self, told: Snapshot) -> None:
+    def take_late(self, on_send: Snapshot) -> None:
         """Hand the node, where it runs, what a new leader has told of the streams."""
         if self.node is not None:
-            take_late(self.node, told)
+            take_late(self.node, on_send)
 
     def _leave(self, groups: list[Group]) -> None:
         """Let the witness know which groups the server belongs to no more."""
         for name in sorted(self._seen.keys() - {group.name for group in groups}):
             if not self._server.disk.list(f"{name}/"):  # else it was restarted, and will open the group again
-                self._cluster.witness.left(self._seen.pop(name))
+                self._cluster.observer.left(self._seen.pop(name))
                 del self._since[name]
 
     def _look(self, node: Node, groups: list[Group]) -> None:
         """Let the witness see what is new in every group."""
-        witness, auditor, jetstream = self._cluster.witness, self._cluster.auditor, node.broker.jetstream
+        observer, auditor, jetstream = self._cluster.observer, self._cluster.auditor, node.broker.jetstream
         for group in groups:
             seen = self._seen.get(group.name)
             if seen is None or seen.raft is not group.raft:
                 seen = self._opened(group.name, seen)
             if self._cluster.as_served and seen.applied != group.raft.state.applied:
                 self._check(node, group)
-            if witness.look(seen, group.raft) and jetstream is not None and group.health <= ReplicaHealth.FENCED:
+            if observer.look(seen, group.raft) and jetstream is not None and group.health <= ReplicaHealth.FENCED:
                 state = _state_of(jetstream, group.name)
                 if state is not None:
-                    witness.sum_up(seen, group.raft, sha256(_written(state)).hexdigest())
+                    observer.sum_up(seen, group.raft, sha256(_written(state)).hexdigest())
                     _finish_counts(node, group)
                     auditor.look(self._server.name, group.name, seen.applied, state)
             elif seen.applied >= auditor.due.get(group.name, 0) and jetstream is not None:
@@ -328,34 +328,34 @@ class _Machine(Machine[NodeEvent]):
         """Hold a stream that has changed to its invariants, where nothing of it is damaged."""
         jetstream = node.broker.jetstream
         host = None if jetstream is None else jetstream.host_of(group.name)
-        if host is not None and group.health <= ReplicaHealth.FENCED and self._server.disk.is_sound:
+        if host is not None and group.health <= ReplicaHealth.FENCED and self._server.disk.is_healthy:
             self._cluster.auditor.step(self._server.name, group.name, host.replica)
 
     def _opened(self, name: str, seen: Seen | None) -> Seen:
         """Note that a group was opened; it may have been left, and joined again, without a step between the two."""
         since = self._server.disk.read(f"{name}/since")
         if seen is not None and self._since[name] != since:
-            self._cluster.witness.left(seen)
+            self._cluster.observer.left(seen)
             seen = None
         if seen is None:
-            seen = self._seen[name] = self._cluster.witness.join(self._server.name, name)
+            seen = self._seen[name] = self._cluster.observer.join(self._server.name, name)
         self._since[name] = since
         return seen
 
-    def _film(self, node: Node, footage: Footage) -> None:
+    def _capture_progress(self, node: Node, capture: Capture) -> None:
         """Note how far the logs have come, and what the streams hold."""
         for group in node.groups():
             state = group.raft.state
-            footage.reach(self._server.name, group.name, state.memory_log.last_index, state.commit, state.applied)
+            capture.reach(self._server.name, group.name, state.memory_log.last_index, state.commit, state.applied)
         assert node.broker.jetstream is not None
         for streams in node.broker.jetstream.streams.values():
             for name, host in streams.hosts.items():
-                footage.hold(self._server.name, name, len(host.replica.stream.store))
+                capture.hold(self._server.name, name, len(host.replica.stream.store))
 
 
 def _written_and_read(messages: list[PeerMessage]) -> list[PeerMessage]:
     """Return what the other end of a route makes of the bytes of ``messages``."""
-    writing, reading = codec.Way(), codec.Way()
+    writing, reading = codec.LastTarget(), codec.LastTarget()
     return [codec.decode(b"".join(codec.pieces_of(message, writing)), reading) for message in messages]
 
 
@@ -366,10 +366,10 @@ def _arrive_late(server: Server[NodeEvent], generation: int, messages: list[Peer
         server.receive(PeersReceived(left))
 
 
-def _send(way: _Way, event: NodeEvent) -> None:
+def _send(link: _PeerLink, event: NodeEvent) -> None:
     """Let a server notice something of a route, in order with what comes over it."""
-    assert way.pipe is not None
-    way.pipe.send(Arrival(way.server, event))
+    assert link.pipe is not None
+    link.pipe.send(Arrival(link.server, event))
 
 
 def _state_of(jetstream: JetStream, group: str) -> JetStream | Replica | None:
@@ -436,10 +436,10 @@ class JetStreamCluster(Served):
         self.quicker = setup.quicker or quicker
         self.as_served = as_served
         """Whether large work is done in parts, what has waited is read at once, and servers tell one another bytes."""
-        self.footage = history.footage
-        self.witness = Witness(history, world.cues, asserts=as_served)
+        self.capture = history.capture
+        self.observer = RaftObserver(history, world.cues, asserts=as_served)
         self.auditor = Auditor(history)
-        self.witness.on_commit.append(self.auditor.commit)
+        self.observer.on_commit.append(self.auditor.commit)
         self._routes_end = setup.routes_end
         profile = profile if rules is None else replace(profile, rules=rules)
         self._profile = PROFILES[setup.profile] if setup.profile else profile
@@ -474,17 +474,17 @@ class JetStreamCluster(Served):
             for name, machine in self._machines.items()
             if machine.node is not None
             for group in machine.node.groups()
-            if self._workforce.stream in group.name and group.raft.role is Role.LEADER
+            if self._workload.stream in group.name and group.raft.role is Role.LEADER
         ]
         return max(leading)[1] if leading else None
 
     def step_down(self) -> None:
         """Ask, through the API, for another leader of the stream."""
-        self._workforce.ask_for_another_leader()
+        self._workload.ask_for_another_leader()
 
     def reshape(self, members: tuple[str, ...]) -> None:
         """Ask, through the API, for as many replicas as there are ``members``; which servers keep them is not ours."""
-        self._workforce.scale(self._workforce.stream, min(len(members), _REPLICAS_MAX))
+        self._workload.scale(self._workload.stream, min(len(members), _REPLICAS_MAX))
 
     def retire(self, server: str) -> None:
         """Tell a server to be a lame duck, as its operator's signal does; a served one lets others lead first."""
@@ -512,19 +512,19 @@ class JetStreamCluster(Served):
         self._machines[name].joins = True
         self._machines[name].configuration.change(self._account)
         self.has_grown = any(mark.mark is Mark.LED for mark in self.history.of(Marked))
-        shared = [behind for behind in self._behind.values() if instead_of in behind]
-        behind = shared[0] if shared else min(self._behind.values(), key=len)
+        shared = [backends for backends in self._backends.values() if instead_of in backends]
+        backends = shared[0] if shared else min(self._backends.values(), key=len)
         if instead_of in self._gone:  # connections to it are reset, now that its address answers
             self._port(instead_of).without_power = False
-        behind[:] = [name, *[each for each in behind if each not in self._gone]]
+        backends[:] = [name, *[each for each in backends if each not in self._gone]]
         return self._servers[name]
 
     def give_up(self, server: str) -> None:
         """Count on a server no more; clients try it in vain as long as no other has its address."""
         self._gone.append(server)
-        for behind in self._behind.values():
-            if server in behind and len(behind) > 1:
-                behind.remove(server)
+        for backends in self._backends.values():
+            if server in backends and len(backends) > 1:
+                backends.remove(server)
 
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
         """Ask the API as the operator."""
@@ -564,7 +564,7 @@ class JetStreamCluster(Served):
     def reinstall(self, server: str, release: Release) -> None:
         """Let a server begin anew as one of another release."""
         self.profiles[server] = PROFILES[release]
-        self._servers[server].disk.adopt(PROFILES[release].habits)
+        self._servers[server].disk.adopt(PROFILES[release].disk_behaviour)
 
     def observe(self) -> None:
         """Record what every living server holds and knows at the end."""
@@ -589,31 +589,31 @@ class JetStreamCluster(Served):
         """Draw once more from every server's randomness."""
         return sum(machine.unseed() for machine in self._machines.values()) % MILLION
 
-    def tell(self, way: _Way, messages: list[PeerMessage]) -> None:
+    def send(self, link: _PeerLink, messages: list[PeerMessage]) -> None:
         """Send what one turn of a server tells another."""
         if self.as_served:
             messages = _written_and_read(messages)
         event = PeerReceived(messages[0]) if len(messages) == 1 else PeersReceived(messages)
-        deliver: Deliver = Arrival(way.server, event)
-        if self.as_served and way.pipe is not None:
-            if way.link.cuts or way.link.clogs:
-                deliver = partial(_arrive_late, way.server, way.generation, messages)
+        deliver: Deliver = Arrival(link.server, event)
+        if self.as_served and link.pipe is not None:
+            if link.link.cuts or link.link.clogs:
+                deliver = partial(_arrive_late, link.server, link.generation, messages)
             else:
-                way.generation = way.server.generation
-        if self.footage is not None:
+                link.generation = link.server.generation
+        if self.capture is not None:
             for message in messages:
-                deliver = self.footage.follow(way.source, way.server.name, of_peer(message), deliver)
-        if way.pipe is not None:
-            way.pipe.send(deliver)
+                deliver = self.capture.follow(link.source, link.server.name, of_peer(message), deliver)
+        if link.pipe is not None:
+            link.pipe.send(deliver)
             return
         size = 0
         for message in messages:
             assert isinstance(message, GroupMessage)
-            self.witness.told(message.group, message.message)
-            size += weight(message.message) if self._network.weighs else 0
-        self._network.carry(way.link, deliver, size)
+            self.observer.on_send(message.group, message.message)
+            size += weight(message.message) if self._network.counts_bytes else 0
+        self._network.carry(link.link, deliver, size)
 
-    def tell_streams(self, source: str, known: Snapshot) -> None:
+    def send_stream_status(self, source: str, known: Snapshot) -> None:
         """Send all other servers what one knows of the streams."""
         for name, machine in self._machines.items():
             if name != source:
@@ -630,22 +630,22 @@ class JetStreamCluster(Served):
         """
         self._notify(name, PeerFound(ServerId(name)))
         machine = self._machines[name]
-        for peer, way in machine.pipes.items():
+        for peer, link in machine.pipes.items():
             other = self._machines[peer]
             if other.node is not None and (machine.joins or other.joins):
                 if not self._routes_end:
-                    _send(way, PeerFound(ServerId(name)))
+                    _send(link, PeerFound(ServerId(name)))
                 _send(other.pipes[ServerId(name)], PeerFound(peer))
 
     def _notify(self, name: str, event: NodeEvent) -> None:
-        for way in self._machines[name].pipes.values() if self._routes_end else ():
-            _send(way, event)
+        for link in self._machines[name].pipes.values() if self._routes_end else ():
+            _send(link, event)
 
     def _build(self, world: World, name: str) -> None:
         self.profiles[name] = self._profile
         rng = world.stream(f"server {name}")
         clock = Clock(rng.between(-_CLOCK_ERROR_NS, _CLOCK_ERROR_NS), rng.between(-200, 200))
-        disk = SimDisk(world, rng.split(), habits=self.profiles[name].habits)
+        disk = SimDisk(world, rng.split(), disk_behaviour=self.profiles[name].disk_behaviour)
         server: Server[NodeEvent] = Server(world, name, clock=clock, disk=disk)
         machine = _Machine(self, server, rng)
         server.install(machine)
@@ -658,5 +658,5 @@ class JetStreamCluster(Served):
 
     def _link(self, source: str, target: str) -> None:
         machine, server, link = self._machines[source], self._servers[target], self._network.link(source, target)
-        machine.packets[ServerId(target)] = _Way(source, server, link)
-        machine.pipes[ServerId(target)] = _Way(source, server, link, self._network.pipe(source, target))
+        machine.packets[ServerId(target)] = _PeerLink(source, server, link)
+        machine.pipes[ServerId(target)] = _PeerLink(source, server, link, self._network.pipe(source, target))

@@ -35,7 +35,7 @@ from sim.cluster.profiles import PROFILES
 from sim.histories import survey
 from sim.histories.audit import Auditor, Promises, Store, promises_of
 from sim.histories.history import History
-from sim.histories.stock import take_stock
+from sim.histories.stock import check_leaks
 from sim.plans.actions import Action
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
@@ -62,7 +62,7 @@ class _Machine(Machine[Event]):
         self._lagged = 0
         self._steps = 0
         """Since the server started."""
-        self._told: dict[str, Promises] = {}
+        self._last_promises: dict[str, Promises] = {}
         """Where each stream had come to when it was last looked at."""
         self._sync_always = sync_always
         self._incremental = incremental
@@ -77,7 +77,7 @@ class _Machine(Machine[Event]):
 
     def boot(self, now: Nanos) -> None:
         self.port.without_power = False
-        self._steps, self._told = 0, {}
+        self._steps, self._last_promises = 0, {}
         options = self.configuration.options(self._server.name)
         options.sync_always, options.incremental = self._sync_always, self._incremental
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
@@ -86,16 +86,16 @@ class _Machine(Machine[Event]):
         assert self.broker is not None
         disk = self._server.disk
         try:
-            settled, effects = disk.settled, self.broker.step(event, now)
+            settled, effects = disk.durable_writes, self.broker.step(event, now)
         except LostBodyError:  # both copies of a page of an index: the next start goes on without (decision 0020)
-            if disk.is_sound:
+            if disk.is_healthy:
                 raise
             self.give_up()
             return
         self._steps += 1
-        if self._sync_always and disk.is_sound and not disk.is_lax and not disk.full:
+        if self._sync_always and disk.is_healthy and not disk.is_lax and not disk.full:
             self._hold_to_answers(effects, settled)
-        for host in self.hosts() if self._incremental and disk.is_sound else []:
+        for host in self.hosts() if self._incremental and disk.is_healthy else []:
             self._auditor.step(self._server.name, host.assignment.group, host.replica)
         if self._steps >= _FIRST_AUDIT and self._steps.bit_count() == 1:
             self.read_disk()
@@ -104,7 +104,7 @@ class _Machine(Machine[Event]):
 
     def read_disk(self) -> None:
         """Compare each stream in files with what a start would make of them."""
-        if self._server.disk.is_sound and not self._server.disk.full:
+        if self._server.disk.is_healthy and not self._server.disk.full:
             for host in self._in_files():
                 self._auditor.read_files(self._store, host)
 
@@ -114,15 +114,15 @@ class _Machine(Machine[Event]):
         That costs much: where more is ``settled`` than before the step, as with each delivery, it is done now and then.
         """
         disk = self._server.disk
-        lags = disk.settled < disk.written
+        lags = disk.durable_writes < disk.written
         if lags and not any(isinstance(each, Send) for each in effects):
             return
         for host in self._in_files():
             group, promises = host.assignment.group, promises_of(host.replica)
-            if promises != self._told.get(group):
-                self._told[group] = promises
+            if promises != self._last_promises.get(group):
+                self._last_promises[group] = promises
                 self._lagged += lags
-                if lags and (disk.settled == settled or self._lagged.bit_count() == 1):
+                if lags and (disk.durable_writes == settled or self._lagged.bit_count() == 1):
                     self._auditor.read_durable(self._store, host)
 
     def hosts(self) -> list[StreamHost]:
@@ -165,7 +165,7 @@ class _Machine(Machine[Event]):
 
 
 @final
-class LoneServer(Served):
+class StandaloneServer(Served):
     """The deployment: one server."""
 
     def __init__(  # noqa: PLR0913 - what all deployments take, and what makes lone servers differ
@@ -201,7 +201,7 @@ class LoneServer(Served):
         return [self._server]
 
     @property
-    def stands_alone(self) -> bool:
+    def is_standalone(self) -> bool:
         """It does."""
         return True
 
@@ -230,7 +230,7 @@ class LoneServer(Served):
     def reinstall(self, server: str, release: Release) -> None:
         """Let the server treat its disk as another release does; without a group, nothing else differs."""
         assert server == self._server.name
-        self._server.disk.adopt(PROFILES[release].habits)
+        self._server.disk.adopt(PROFILES[release].disk_behaviour)
 
     def observe(self) -> None:
         """Record what the server holds and knows at the end, and hold it to its own invariants."""
@@ -242,7 +242,7 @@ class LoneServer(Served):
         for host in self._machine.hosts():
             self._auditor.look(self._server.name, host.assignment.group, 0, host.replica)
         for broker in self._living().values():
-            take_stock(self.history, self._server.name, self._server.disk, broker)
+            check_leaks(self.history, self._server.name, self._server.disk, broker)
 
     def _port(self, server: str) -> Port:
         return self._machine.port

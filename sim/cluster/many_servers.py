@@ -43,13 +43,13 @@ RATE: Final = 100
 """How many messages a second are published under load."""
 WINDOW_SECONDS: Final = 6
 """Whole rounds of what servers tell each other every two seconds."""
-_PATIENCE_SECONDS: Final = 120
+_TIMEOUT_SECONDS: Final = 120
 _CONN: Final = ConnId(1)
 
 
 @final
 @dataclass(frozen=True, slots=True)
-class Spent:
+class StepCost:
     """What a simulated second took: CPU seconds, events, and what servers told one another."""
 
     cpu: float
@@ -62,9 +62,9 @@ class Spent:
 class Member(Machine[NodeEvent]):
     """Runs a node on a simulated server, with one client right at it."""
 
-    def __init__(self, crowd: Crowd, server: Server[NodeEvent], seed: int) -> None:
+    def __init__(self, large_cluster: LargeCluster, server: Server[NodeEvent], seed: int) -> None:
         self.node: Node | None = None
-        self._crowd = crowd
+        self._large_cluster = large_cluster
         self._server = server
         self._seed = seed
         self._parser = Parser()
@@ -73,7 +73,7 @@ class Member(Machine[NodeEvent]):
     def boot(self, now: Nanos) -> None:
         me = ServerId(self._server.name)
         options = BrokerOptions(server_name=me, server_id=me, cluster_name="crowd")
-        cluster = ClusterOptions(me, [ServerId(name) for name in self._crowd.names])
+        cluster = ClusterOptions(me, [ServerId(name) for name in self._large_cluster.names])
         self.node = Node(options, cluster, disk=self._server.disk, now=now, seed=self._seed)
 
     def step(self, event: NodeEvent, now: Nanos) -> None:
@@ -94,11 +94,11 @@ class Member(Machine[NodeEvent]):
     def _perform(self, effect: NodeEffect) -> None:
         match effect:
             case SendPeer():
-                self._crowd.tell(self._server.name, effect)
+                self._large_cluster.send(self._server.name, effect)
             case SyncDisk():
                 self._server.disk.sync(self._server.receiver(DiskSynced(effect.ticket)))
             case Send():
-                self._crowd.answers += effect.data.count(b'"seq":') + effect.data.count(b'"did_create":')
+                self._large_cluster.answers += effect.data.count(b'"seq":') + effect.data.count(b'"did_create":')
             case Reload() | CheckPassword() | CloseConnection() | LogLine():
                 pass
             case _:
@@ -119,7 +119,7 @@ class Member(Machine[NodeEvent]):
 
 
 @final
-class Crowd:
+class LargeCluster:
     """Many servers on one simulated switch."""
 
     def __init__(self, size: int, seed: int = 1) -> None:
@@ -128,7 +128,7 @@ class Crowd:
         self.answers = 0
         self.messages = 0
         self.bytes = 0
-        self.weighs = False
+        self.counts_bytes = False
         self.loaded = True
         self.published = 0
         network = Network(self.world, full_mesh(self.names, (), MILLISECOND), Weather())
@@ -150,10 +150,10 @@ class Crowd:
             machine.connect()
         self.run(1)
 
-    def tell(self, source: str, effect: SendPeer) -> None:
+    def send(self, source: str, effect: SendPeer) -> None:
         """Carry a message from one server to another, in order."""
         self.messages += 1
-        if self.weighs:
+        if self.counts_bytes:
             self.bytes += len(encode(effect.message))
         self._pipes[source, effect.peer].send(Arrival(self.servers[effect.peer], PeerReceived(effect.message)))
 
@@ -175,30 +175,30 @@ class Crowd:
         """Let time pass until all ``groups`` are led; return how many seconds that took."""
         began = self.world.now
         while not groups <= self.leaders().keys():
-            assert self.world.now - began < _PATIENCE_SECONDS * SECOND, "some groups find no leader"
+            assert self.world.now - began < _TIMEOUT_SECONDS * SECOND, "some groups find no leader"
             self.run(0.001)
         return (self.world.now - began) / SECOND
 
-    def spend(self) -> Spent:
+    def spend(self) -> StepCost:
         """Return what a second takes now: time and events first, and then, in as long, what the messages weigh."""
         steps, cpu = self.steps(), process_time()
         self.run(WINDOW_SECONDS)
         steps, cpu = self.steps() - steps, process_time() - cpu
-        self.weighs, self.messages, self.bytes = True, 0, 0
+        self.counts_bytes, self.messages, self.bytes = True, 0, 0
         self.run(WINDOW_SECONDS)
-        self.weighs = False
+        self.counts_bytes = False
         figures = cpu, steps, self.messages, self.bytes / 1000
-        return Spent(*(round(figure / WINDOW_SECONDS, 4) for figure in figures))
+        return StepCost(*(round(figure / WINDOW_SECONDS, 4) for figure in figures))
 
     def steps(self) -> int:
         """Return how many events all servers have handled."""
         return sum(server.steps for server in self.servers.values())
 
-    def place(self, number: int) -> None:
+    def create_stream(self, number: int) -> None:
         """Create a stream of three replicas, and wait for it."""
         config = json.dumps({"name": f"S{number}", "subjects": [f"s.{number}"], "num_replicas": 3}).encode()
         self.machines["n1"].ask(f"$JS.API.STREAM.CREATE.S{number}", config)
-        until = self.world.now + _PATIENCE_SECONDS * SECOND
+        until = self.world.now + _TIMEOUT_SECONDS * SECOND
         while self.answers <= number:
             self.run(0.01)
             assert self.world.now < until, f"stream {number} is not created"

@@ -19,20 +19,20 @@ from typing import Final, final
 from refjs.raft.config import RaftRules
 from refjs.testing.durations import Duration, nanoseconds
 from refjs.types.units import MINUTE
-from sim.world.disk import Habits
+from sim.world.disk import DiskBehaviour
 
 
 @unique
-class Lapse(StrEnum):
+class KnownBug(StrEnum):
     """One thing that releases of nats-server did, with the number of the change that ended it, where one did."""
 
-    GLOSS_OVER_HOLES = "gloss over holes"
+    SKIP_HOLES = "gloss over holes"
     """What cannot be read in a log is taken for nothing, and what stands behind it still counts (#7549)."""
     FORGET_SNAPSHOTS = "forget snapshots"
     """A snapshot that cannot be read is taken for an empty one (#7580)."""
     SNAPSHOT_UNAPPLIED = "snapshot what is not applied"
     """A server that starts puts an empty snapshot in the place of a log that it has not applied yet (#5946)."""
-    SKIP_BEHIND_SNAPSHOT = "skip behind a snapshot"
+    SKIP_AFTER_SNAPSHOT = "skip behind a snapshot"
     """After a leader's snapshot was installed, the first entry behind it is never applied (#8321)."""
     SKIP_CATCH_UP = "skip a catch-up without room"
     """A server that has reached its limits takes a leader's snapshot for installed, and not its content (#8265)."""
@@ -69,12 +69,12 @@ class Profile:
 
     name: str = "safe"
     rules: RaftRules = field(default_factory=partial(RaftRules, guard_empty_votes=True))
-    habits: Habits = field(default_factory=Habits)
+    disk_behaviour: DiskBehaviour = field(default_factory=DiskBehaviour)
     cautious: bool = True
     """Servers ask before they campaign, and stay with a leader that they hear (NRG D4: nats-server does neither)."""
     contested: bool = False
     """Servers lose patience almost at the same time, so that elections have several candidates."""
-    lapses: frozenset[Lapse] = frozenset()
+    known_bugs: frozenset[KnownBug] = frozenset()
     compact_every: int = 100
     """After so many entries a snapshot takes the place of the log."""
     room: int = 0
@@ -87,7 +87,7 @@ class Profile:
         """
         every_ns = nanoseconds(every_ns)
         rules = replace(self.rules, ack_before_sync=every_ns > 0)
-        return replace(self, rules=rules, habits=Habits(sync_every_ns=every_ns))
+        return replace(self, rules=rules, disk_behaviour=DiskBehaviour(sync_every_ns=every_ns))
 
 
 SAFE: Final = Profile()
@@ -96,44 +96,44 @@ NATS_2_15: Final = Profile(
     rules=RaftRules(
         guard_empty_votes=True, ack_before_sync=True, vote_with_hole=True, truncate_committed=True
     ),
-    habits=Habits(sync_every_ns=2 * MINUTE),
+    disk_behaviour=DiskBehaviour(sync_every_ns=2 * MINUTE),
     cautious=False,
-    lapses=frozenset({Lapse.GLOSS_OVER_HOLES}),
+    known_bugs=frozenset({KnownBug.SKIP_HOLES}),
 )  # fmt: skip
 NATS_2_12_1: Final = replace(
     NATS_2_15,
     name="nats-2.12.1",
     rules=replace(NATS_2_15.rules, hasty_changes=True),
-    lapses=NATS_2_15.lapses
+    known_bugs=NATS_2_15.known_bugs
     | {
-        Lapse.FORGET_SNAPSHOTS,
-        Lapse.SKIP_BEHIND_SNAPSHOT,
-        Lapse.SKIP_CATCH_UP,
-        Lapse.SYNC_DROPS_WRITES,
-        Lapse.REPEAT_OLD_PROPOSALS,
-        Lapse.RECALL_MEMBERS,
+        KnownBug.FORGET_SNAPSHOTS,
+        KnownBug.SKIP_AFTER_SNAPSHOT,
+        KnownBug.SKIP_CATCH_UP,
+        KnownBug.SYNC_DROPS_WRITES,
+        KnownBug.REPEAT_OLD_PROPOSALS,
+        KnownBug.RECALL_MEMBERS,
     },
 )
 NATS_2_10_22: Final = replace(
     NATS_2_12_1,
     name="nats-2.10.22",
     rules=replace(NATS_2_12_1.rules, guard_empty_votes=False),  # the guard came with 2.12 (#7038)
-    lapses=NATS_2_12_1.lapses - {Lapse.SYNC_DROPS_WRITES}
+    known_bugs=NATS_2_12_1.known_bugs - {KnownBug.SYNC_DROPS_WRITES}
     | {
-        Lapse.SNAPSHOT_UNAPPLIED,
-        Lapse.SPEAK_WHEN_DEPOSED,
-        Lapse.KEEP_OLD_CATCH_UP,
-        Lapse.REVERT_TERM,
-        Lapse.PUSH_STATE,
-        Lapse.DELETE_WHEN_STOPPED,
-        Lapse.QUIT_CATCH_UP,
-        Lapse.FORGET_DELIVERIES,
+        KnownBug.SNAPSHOT_UNAPPLIED,
+        KnownBug.SPEAK_WHEN_DEPOSED,
+        KnownBug.KEEP_OLD_CATCH_UP,
+        KnownBug.REVERT_TERM,
+        KnownBug.PUSH_STATE,
+        KnownBug.DELETE_WHEN_STOPPED,
+        KnownBug.QUIT_CATCH_UP,
+        KnownBug.FORGET_DELIVERIES,
     },
 )
 NATS_2_10_21: Final = replace(
     NATS_2_10_22,
     name="nats-2.10.21",
-    lapses=NATS_2_10_22.lapses | {Lapse.ABANDON_CATCH_UP, Lapse.KEEP_LAST_ENTRY},
+    known_bugs=NATS_2_10_22.known_bugs | {KnownBug.ABANDON_CATCH_UP, KnownBug.KEEP_LAST_ENTRY},
 )
 
 PROFILES: Final[Mapping[str, Profile]] = {

@@ -20,9 +20,9 @@ from refjs.raft.state import Role
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from sim.cluster.faulty_logs import prepare
-from sim.cluster.faulty_replicas import CarelessReplica
+from sim.cluster.faulty_replicas import BuggyReplica
 from sim.cluster.profiles import PROFILES, SAFE, Profile
-from sim.cluster.witness import Seen, Witness
+from sim.cluster.witness import RaftObserver, Seen
 from sim.histories.audit import disk_of
 from sim.histories.history import History
 from sim.histories.records import Mark, Observed, Outcome, Unequal
@@ -45,9 +45,9 @@ from sim.world.replica import (
     Ordered,
     Replica,
     Reply,
+    SendMessage,
     Sync,
     Synced,
-    Tell,
     pack,
 )
 from sim.world.server import Arrival, Machine, Server
@@ -88,22 +88,22 @@ class _Machine(Machine[Event]):
         prepare(disk, GROUP, group.peers, profile)
         self.audit()
         rng = self._rng.split()
-        if profile.lapses:
-            self.replica = CarelessReplica(config, disk, rng, now, profile=profile)
+        if profile.known_bugs:
+            self.replica = BuggyReplica(config, disk, rng, now, profile=profile)
         else:
             self.replica = Replica(config, disk, rng, now, compact_every=profile.compact_every)
-        if group.witness.listener is not None:
-            group.witness.listener.looked(GROUP, self.replica.raft)
+        if group.observer.listener is not None:
+            group.observer.listener.looked(GROUP, self.replica.raft)
         self.replica.wanted = self._group.wanted
         self._perform_all(self.replica.drain())
 
     def audit(self) -> None:
         """Record where a start would find damage on a disk that has kept all that it had to."""
         disk, history = self._server.disk, self._group.history
-        if self._group.tuning is None or not disk.is_sound or disk.is_lax:
+        if self._group.tuning is None or not disk.is_healthy or disk.is_lax:
             return
         found = DiskStore(disk_of(disk.files(f"{GROUP}/")), GROUP).recover()
-        if damage := found.damage or ("no ballot" if found.ballot_lost else ""):
+        if damage := found.damage or ("no ballot" if found.hard_state_lost else ""):
             history.add(Unequal(history.now, self._server.name, GROUP, 0, "damage", "none", damage, "its disk"))
 
     def step(self, event: Event, now: Nanos) -> None:
@@ -123,12 +123,12 @@ class _Machine(Machine[Event]):
 
     def _perform(self, effect: Effect) -> None:
         match effect:
-            case Tell():
-                self._group.tell(effect.message)
+            case SendMessage():
+                self._group.send(effect.message)
             case Sync():
                 self._look()
                 done = self._server.receiver(Synced(effect.ticket))
-                self._server.disk.sync(self._group.witness.syncing(self._server.name, done))
+                self._server.disk.sync(self._group.observer.syncing(self._server.name, done))
             case Reply():
                 effect.answer(effect.index, effect.leader)
             case Forget():
@@ -151,9 +151,9 @@ class _Machine(Machine[Event]):
     def watch(self) -> None:
         """Note in the history that leadership was won or lost."""
         raft = self._look()
-        if self._group.history.footage is not None:
+        if self._group.history.capture is not None:
             last = raft.state.memory_log.last_index
-            self._group.history.footage.reach(self._server.name, GROUP, last, raft.commit, raft.state.applied)
+            self._group.history.capture.reach(self._server.name, GROUP, last, raft.commit, raft.state.applied)
         led = 0 if self.replica is None else self.replica.leads_in
         if led != self._led:
             mark = Mark.LED if led else Mark.DEPOSED
@@ -163,11 +163,11 @@ class _Machine(Machine[Event]):
     def _look(self) -> Raft:
         """Let the witness see what is new."""
         assert self.replica is not None
-        raft, witness = self.replica.raft, self._group.witness
+        raft, observer = self.replica.raft, self._group.observer
         if self._seen is None:
-            self._seen = witness.join(self._server.name, GROUP)
-        if witness.look(self._seen, raft):
-            witness.sum_up(self._seen, raft, sha256(pack(self.replica.values)).hexdigest())
+            self._seen = observer.join(self._server.name, GROUP)
+        if observer.look(self._seen, raft):
+            observer.sum_up(self._seen, raft, sha256(pack(self.replica.values)).hexdigest())
         return raft
 
 
@@ -194,7 +194,7 @@ class RaftGroup:
         """
         self.tuning = tuning
         self.history = history
-        self.witness = Witness(history, world.cues, asserts=tuning is not None)
+        self.observer = RaftObserver(history, world.cues, asserts=tuning is not None)
         self.wanted: tuple[ServerId, ...] = ()
         profile = profile if rules is None else replace(profile, rules=rules)
         self.profiles = dict.fromkeys(setup.server_names, PROFILES[setup.profile] if setup.profile else profile)
@@ -252,7 +252,7 @@ class RaftGroup:
     def reinstall(self, server: str, release: Release) -> None:
         """Let a server begin anew as one of another release."""
         self.profiles[server] = PROFILES[release]
-        self.servers[server].disk.adopt(PROFILES[release].habits)
+        self.servers[server].disk.adopt(PROFILES[release].disk_behaviour)
 
     def start(self) -> None:
         """Start the servers; proposers begin at once and ask until there is a leader."""
@@ -288,18 +288,20 @@ class RaftGroup:
         """Open one direction of a connection between a proposer and a server."""
         return self._network.pipe(source, target)
 
-    def tell(self, message: Message) -> None:
+    def send(self, message: Message) -> None:
         """Send a packet from one replica to another."""
-        self.witness.told(GROUP, message)
+        self.observer.on_send(GROUP, message)
         deliver: Deliver = Arrival(self.servers[message.target], Heard(message))
-        if self.history.footage is not None:
-            deliver = self.history.footage.follow(message.source, message.target, of_raft(message), deliver)
-        self._network.send(message.source, message.target, deliver, weight(message) if self._network.weighs else 0)
+        if self.history.capture is not None:
+            deliver = self.history.capture.follow(message.source, message.target, of_raft(message), deliver)
+        self._network.send(
+            message.source, message.target, deliver, weight(message) if self._network.counts_bytes else 0
+        )
 
     def _build(self, world: World, name: str) -> None:
         rng = world.stream(f"server {name}")
         offset = rng.between(-_CLOCK_ERROR_NS, _CLOCK_ERROR_NS)
-        disk = SimDisk(world, rng.split(), habits=self.profiles[name].habits)
+        disk = SimDisk(world, rng.split(), disk_behaviour=self.profiles[name].disk_behaviour)
         server: Server[Event] = Server(world, name, clock=Clock(offset, rng.between(-200, 200)), disk=disk)
         machine = _Machine(self, server, rng)
         server.install(machine)
@@ -344,18 +346,18 @@ class Proposer:
         attempt, server, back = self._attempt, self._target, self._back[self._target]
 
         def answer(index: int, leader: str) -> None:
-            told = f"stored as {index}" if index else f"ask {leader or 'somebody else'}"
+            on_send = f"stored as {index}" if index else f"ask {leader or 'somebody else'}"
             deliver = partial(self._answered, attempt, index, leader)
-            back.send(self._filmed(server, self.name, Frame("answer", told), deliver))
+            back.send(self._captured(server, self.name, Frame("answer", on_send), deliver))
 
         value = f"{self.name}-{self._count}"
         deliver = partial(self._group.servers[server].receive, Asked(value.encode(), answer))
-        self._there[server].send(self._filmed(self.name, server, Frame("publish", f"append {value}"), deliver))
+        self._there[server].send(self._captured(self.name, server, Frame("publish", f"append {value}"), deliver))
         self._world.after(_TIMEOUT_NS, partial(self._timed_out, attempt))
 
-    def _filmed(self, source: str, target: str, frame: Frame, deliver: Deliver) -> Deliver:
-        footage = self._group.history.footage
-        return deliver if footage is None else footage.follow(source, target, frame, deliver)
+    def _captured(self, source: str, target: str, frame: Frame, deliver: Deliver) -> Deliver:
+        capture = self._group.history.capture
+        return deliver if capture is None else capture.follow(source, target, frame, deliver)
 
     def _answered(self, attempt: int, index: int, leader: str) -> None:
         if attempt != self._attempt:

@@ -20,7 +20,7 @@ from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos, ServerId
-from sim.cluster.witness import Seen, Witness
+from sim.cluster.witness import RaftObserver, Seen
 from sim.histories.history import History
 from sim.histories.records import Mark
 from sim.plans.actions import Action, Step
@@ -35,7 +35,7 @@ from sim.world.settings import Settings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
-Deed: TypeAlias = Callable[[Raft, Nanos], object]
+StepAction: TypeAlias = Callable[[Raft, Nanos], object]
 """What happens to a server at a time of its clock."""
 
 _RULES: Final = tuple(rule.name for rule in fields(RaftRules))
@@ -50,10 +50,10 @@ _EVENT: Final = re.compile(
 
 
 @final
-class _Machine(Machine[Deed]):
+class _Machine(Machine[StepAction]):
     """Runs Raft on a server."""
 
-    def __init__(self, group: RaftSteps, server: Server[Deed], rng: Rng) -> None:
+    def __init__(self, group: RaftSteps, server: Server[StepAction], rng: Rng) -> None:
         self.raft: Raft | None = None
         self.late_sync: Callable[[], None] | None = None
         """Begins the sync that a slow disk has yet to do."""
@@ -69,7 +69,7 @@ class _Machine(Machine[Deed]):
         self.raft = Raft.start(config, store, store.recover(), self._rng.split(), now)
         self._take()
 
-    def step(self, event: Deed, now: Nanos) -> None:
+    def step(self, event: StepAction, now: Nanos) -> None:
         assert self.raft is not None
         event(self.raft, now)
         self._take()
@@ -79,7 +79,7 @@ class _Machine(Machine[Deed]):
         assert self.raft is not None
         ready = self.raft.ready()
         for message in ready.messages:
-            self._group.tell(message)
+            self._group.send(message)
         if ready.sync:
             done = self._server.receiver(partial(_end_sync, ready.sync))
             if self._group.has_slow_disks and self.raft.state.open:
@@ -89,12 +89,12 @@ class _Machine(Machine[Deed]):
 
     def _sync(self, done: Callable[[], None]) -> None:
         self._look()
-        self._server.disk.sync(self._group.witness.syncing(self._server.name, done))
+        self._server.disk.sync(self._group.observer.syncing(self._server.name, done))
 
     def next_deadline(self) -> Nanos:
         return NEVER
 
-    def deadline(self) -> Deed:
+    def deadline(self) -> StepAction:
         return _campaign
 
     def stopped(self, *, power: bool) -> None:
@@ -111,8 +111,8 @@ class _Machine(Machine[Deed]):
     def _look(self) -> Raft:
         assert self.raft is not None
         if self._seen is None:
-            self._seen = self._group.witness.join(self._server.name, GROUP)
-        self._group.witness.look(self._seen, self.raft)
+            self._seen = self._group.observer.join(self._server.name, GROUP)
+        self._group.observer.look(self._seen, self.raft)
         return self.raft
 
 
@@ -135,21 +135,21 @@ class RaftSteps:
         """Build the servers; raise ``BadPlanError`` where the plan has anything but steps that there are."""
         del network
         self.history = history
-        self.witness = Witness(history)
+        self.observer = RaftObserver(history)
         peers = tuple(sorted(ServerId(name) for name in setup.server_names))
         self.config = RaftConfig(ServerId(""), peers, prevote=False, sticky=False, quorum_check=0, window=1)
         self.has_slow_disks = False
         self._world = world
-        self._told: dict[tuple[str, str], Message] = {}
+        self._outbox: dict[tuple[str, str], Message] = {}
         """What was ever sent, by the server that it is for, and in words."""
         self._steps = [(action, found) for action in actions if (found := self._understood(action)) is not None]
         if not self._steps:
             raise BadPlanError("raft_steps takes the steps of a plan: refjs models --plans FOLDER writes some")
-        self.servers: dict[str, Server[Deed]] = {}
+        self.servers: dict[str, Server[StepAction]] = {}
         self.machines: dict[str, _Machine] = {}
         for name in setup.server_names:
             rng = world.stream(f"server {name}")
-            server: Server[Deed] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, rng.split()))
+            server: Server[StepAction] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, rng.split()))
             self.servers[name], self.machines[name] = server, _Machine(self, server, rng)
             server.install(self.machines[name])
 
@@ -188,16 +188,16 @@ class RaftSteps:
 
     # --- one step ----------------------------------------------------------------------------------------------
 
-    def tell(self, message: Message) -> None:
+    def send(self, message: Message) -> None:
         """Keep what a server sends until it is received."""
-        self.witness.told(GROUP, message)
-        self._told[message.target, text_of(message)] = message
+        self.observer.on_send(GROUP, message)
+        self._outbox[message.target, text_of(message)] = message
 
     def _take_step(self, step: Action, found: re.Match[str]) -> None:
         name, does = found["server"], found["does"]
         server, machine = self.servers[name], self.machines[name]
         if found["message"]:
-            message = self._told.get((name, found["message"]))
+            message = self._outbox.get((name, found["message"]))
             if message is None:
                 raise BadPlanError(
                     f"the step at {step.at_ms} ms is not possible: nothing of the kind was sent to {name}."
@@ -217,7 +217,7 @@ class RaftSteps:
         else:
             self._end(server, does)
 
-    def _end(self, server: Server[Deed], does: str) -> None:
+    def _end(self, server: Server[StepAction], does: str) -> None:
         """Let a server end in one way or another, and start again."""
         if does == "restarts":
             self.history.mark(Mark.KILLED, server.name)
@@ -235,7 +235,7 @@ class RaftSteps:
     # --- a deployment ------------------------------------------------------------------------------------------
 
     @property
-    def hosts(self) -> Sequence[Server[Deed]]:
+    def hosts(self) -> Sequence[Server[StepAction]]:
         """The servers."""
         return list(self.servers.values())
 

@@ -27,8 +27,14 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
     "refjs.stream.incremental_state": {"_FREED_AT_ONCE": 4},
     "refjs.stream.encoded_ids": {"_BLOCK": 3},
     "refjs.storage.segments": {"_WINDOWS_MAX": 2, "_NEAR": 128, "_AHEAD": 512},
-    "refjs.raft.durable_state": {"_BALLOTS_MAX": 128},
-    "refjs.replica.stream_log": {"SEGMENT_MIN": 1_024, "_PREFACES": 1, "_PAGES": 1, "_MOVED_MIN": 2, "_MOVED_MAX": 3},
+    "refjs.raft.durable_state": {"_HARD_STATES_MAX": 128},
+    "refjs.replica.stream_log": {
+        "SEGMENT_MIN": 1_024,
+        "_CHECKPOINTS": 1,
+        "_PAGES": 1,
+        "_MOVED_MIN": 2,
+        "_MOVED_MAX": 3,
+    },
     "refjs.cluster.group_bodies": {"_GATHERED_MAX": 256, "_PAGES": 1, "_MOVED": 2, "_PARTS_MAX": 2, "WASTE_MAX": 2_048},
     "refjs.engine.engine": {"_FREED_PER_TURN": 3},
     "refjs.jetstream.streams.incremental": {"PART": 3, "_DENSE_PART": 2, "FEW": 5},
@@ -56,18 +62,18 @@ def small_sizes() -> Iterator[None]:
     for package in _PACKAGES:  # some are loaded late, and would have a constant from another module as it is then
         for each in walk_packages(import_module(package).__path__, f"{package}."):
             import_module(each.name)
-    places = [
+    positions = [
         (space, name, space[name], small)
         for module, constants in SMALL.items()
         for name, small in constants.items()
         for space in _spaces(module, name)
     ]
-    for space, name, _, small in places:
+    for space, name, _, small in positions:
         space[name] = small
     try:
         yield
     finally:
-        for space, name, usual, _ in places:
+        for space, name, usual, _ in positions:
             space[name] = usual
 
 

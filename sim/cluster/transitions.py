@@ -20,7 +20,7 @@ NOBODY: Final = 255
 _ROLES: Final = {Role.CANDIDATE: 1, Role.LEADER: 2}
 
 
-class _Looks(NamedTuple):
+class _SpecView(NamedTuple):
     """What the specification knows of a server."""
 
     term: int = 0
@@ -40,21 +40,21 @@ class Transitions:
         """The transitions, in their order."""
         self._peers = peers
         self._group = group
-        self._looks: dict[str, _Looks] = {}
+        self._looks: dict[str, _SpecView] = {}
         self._rafts: dict[str, Raft] = {}
-        self._told: list[AppendAccepted | RequestVote | VoteReply] = []
+        self._sent: list[AppendAccepted | RequestVote | VoteReply] = []
 
-    def told(self, group: str, message: Message) -> None:
+    def on_send(self, group: str, message: Message) -> None:
         """Hear what a server says; the step in which it does is looked at next."""
         if group == self._group and isinstance(message, RequestVote | VoteReply | AppendAccepted):
-            self._told.append(message)
+            self._sent.append(message)
 
     def looked(self, group: str, raft: Raft) -> None:
         """Note what the step of a server has changed, and what it told."""
         if group != self._group:
             return
         me = self._peers.index(raft.me)
-        before, now = self._looks.get(raft.me, _Looks()), self._look(raft)
+        before, now = self._looks.get(raft.me, _SpecView()), self._look(raft)
         found: list[str] = []
         if self._rafts.get(raft.me, raft) is not raft:
             base = raft.state.memory_log.base_index
@@ -67,12 +67,12 @@ class Transitions:
         if found:
             self.lines += [*found, " ".join(map(str, ("is", me, *now)))]
 
-    def _look(self, raft: Raft) -> _Looks:
-        vote, log = raft.state.ballot.vote, raft.state.memory_log
+    def _look(self, raft: Raft) -> _SpecView:
+        vote, log = raft.state.hard_state.vote, raft.state.memory_log
         voted = self._peers.index(vote) if vote else NOBODY
-        return _Looks(raft.term, voted, _ROLES.get(raft.role, 0), log.last_index, log.last_term, raft.commit)
+        return _SpecView(raft.term, voted, _ROLES.get(raft.role, 0), log.last_index, log.last_term, raft.commit)
 
-    def _changes(self, raft: Raft, me: int, before: _Looks, now: _Looks) -> Iterator[str]:
+    def _changes(self, raft: Raft, me: int, before: _SpecView, now: _SpecView) -> Iterator[str]:
         """Name what leads from one state to the next: first what belongs to the old term."""
         term, length, commit = before.term, before.length, before.commit
         if before.role == _ROLES[Role.LEADER] and now.term == term:
@@ -117,7 +117,7 @@ class Transitions:
             yield f"Store {me} {raft.term} {stored}"
             yield f"Conclude {me} 0 {reached}"
 
-    def _followed(self, raft: Raft, me: int, before: _Looks, now: _Looks) -> Iterator[str]:
+    def _followed(self, raft: Raft, me: int, before: _SpecView, now: _SpecView) -> Iterator[str]:
         """Name what a follower has taken from its leader."""
         base = raft.state.memory_log.base_index
         if (now.length, now.last) != (before.length, before.last):
@@ -126,10 +126,10 @@ class Transitions:
         if now.commit > before.commit:
             yield f"Learn {me} {now.term} {now.commit}"
 
-    def _said(self, me: int, now: _Looks) -> Iterator[str]:
+    def _said(self, me: int, now: _SpecView) -> Iterator[str]:
         """Name what was told in this step, and rests on the disk."""
-        told, self._told = self._told, []
-        for message in told:
+        on_send, self._sent = self._sent, []
+        for message in on_send:
             if isinstance(message, AppendAccepted):
                 yield f"Store {me} {message.term} {message.match}"
             elif not message.pre and (isinstance(message, RequestVote) or message.granted):

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol, final
 from zlib import crc32
 
-from refjs.raft.durable_state import Ballot
+from refjs.raft.durable_state import HardState
 from refjs.raft.messages import (
     AppendAccepted,
     AppendRejected,
@@ -38,7 +38,7 @@ _CHECKED: Final = 8
 _KINDS: Final = 16
 """More than there are kinds of entries."""
 _MASK: Final = (1 << 32) - 1
-_NO_BALLOT: Final = Ballot()
+_NO_HARD_STATE: Final = HardState()
 
 
 @final
@@ -84,7 +84,6 @@ class Seen:
 
     __slots__ = (
         "applied",
-        "ballot",
         "base",
         "chain",
         "commit",
@@ -92,6 +91,7 @@ class Seen:
         "due",
         "durable",
         "group",
+        "hard_state",
         "leading",
         "name",
         "noted",
@@ -120,7 +120,7 @@ class Seen:
         self.leading = 0
         self.durable = 0
         self.syncing: dict[int, int] = {}  # up to where each sync under way reaches
-        self.ballot = self.saved = _NO_BALLOT  # as it was last seen, and as the disk has it
+        self.hard_state = self.saved = _NO_HARD_STATE  # as it was last seen, and as the disk has it
         self.saved_by = 0  # the sync that has put it there
         self.due: dict[int, int] = {}  # what was committed in each term when its disk was found to lack something
 
@@ -135,7 +135,7 @@ class Seen:
 class _Syncing:
     """A sync under way, of all that a server has; called when it is done."""
 
-    __slots__ = ("_ballots", "_done", "_late", "_number")
+    __slots__ = ("_done", "_hard_states", "_late", "_number")
 
     def __init__(self, number: int, all_seen: list[Seen], done: Callable[[], None]) -> None:
         self._number = number
@@ -143,14 +143,14 @@ class _Syncing:
         self._late = [seen for seen in all_seen if seen.durable < seen.chain.last]
         for seen in self._late:
             seen.syncing[number] = seen.chain.last
-        self._ballots = [(seen, seen.ballot) for seen in all_seen if seen.ballot is not seen.saved]
+        self._hard_states = [(seen, seen.hard_state) for seen in all_seen if seen.hard_state is not seen.saved]
 
     def __call__(self) -> None:
         for seen in self._late:
             seen.durable = max(seen.durable, seen.syncing.pop(self._number, 0))
-        for seen, ballot in self._ballots:
+        for seen, hard_state in self._hard_states:
             if self._number > seen.saved_by:  # of two syncs the earlier may end last
-                seen.saved, seen.saved_by = ballot, self._number
+                seen.saved, seen.saved_by = hard_state, self._number
         self._done()
 
 
@@ -174,7 +174,7 @@ class _Group:
 class Listener(Protocol):
     """Hears what the witness sees: what a server tells, and then the server as its step has left it."""
 
-    def told(self, group: str, message: Message) -> None:
+    def on_send(self, group: str, message: Message) -> None:
         """Hear a message that a server of a group sends."""
 
     def looked(self, group: str, raft: Raft) -> None:
@@ -182,7 +182,7 @@ class Listener(Protocol):
 
 
 @final
-class Witness:
+class RaftObserver:
     """Watches every server's groups."""
 
     __slots__ = ("_asserts", "_cues", "_groups", "_history", "_of_server", "_syncs", "listener", "on_commit", "turned")
@@ -234,8 +234,8 @@ class Witness:
         if state.term < seen.term:
             seen.term = state.term
             self._history.add(Voted(self._history.now, seen.server, seen.name, state.term))
-        if state.ballot is not seen.ballot:
-            self._balloted(seen, state.ballot)
+        if state.hard_state is not seen.hard_state:
+            self._on_hard_state(seen, state.hard_state)
         leading = state.term if state.role is Role.LEADER else 0
         if leading != seen.leading:
             seen.leading = leading
@@ -254,10 +254,10 @@ class Witness:
         snapshots = seen.group.snapshots
         if state.snapshot is not None and state.snapshot.index == state.applied:
             snapshots.add(state.applied)
-            known, told = state.members.at(state.applied), state.snapshot.members
-            if known != told and state.memory_log.base_index == state.applied:
+            known, on_send = state.members.at(state.applied), state.snapshot.members
+            if known != on_send and state.memory_log.base_index == state.applied:
                 where = self._history.now, seen.server, seen.name, state.applied
-                self._history.add(Unequal(*where, "members", str(known), str(told)))
+                self._history.add(Unequal(*where, "members", str(known), str(on_send)))
         return state.applied in snapshots
 
     def left(self, seen: Seen) -> None:
@@ -266,10 +266,10 @@ class Witness:
         self._of_server[seen.server].remove(seen)
         self._history.mark(Mark.LEFT, seen.server, group=seen.name)
 
-    def told(self, name: str, message: Message) -> None:
+    def on_send(self, name: str, message: Message) -> None:
         """Note the votes that a server gives: only what it tells binds it."""
         if self.listener is not None:
-            self.listener.told(name, message)
+            self.listener.on_send(name, message)
         if isinstance(message, AppendAccepted):
             self._accepted(name, message)
         elif isinstance(message, VoteReply):
@@ -320,10 +320,10 @@ class Witness:
         if seen is not None and message.match > seen.durable:
             self._history.add(Promised(self._history.now, seen.server, name, "log", message.match, seen.durable))
 
-    def _balloted(self, seen: Seen, ballot: Ballot) -> None:
+    def _on_hard_state(self, seen: Seen, hard_state: HardState) -> None:
         """Note a new ballot, and where it ends a fence before the disk has what the fence stood for."""
-        before, seen.ballot = seen.ballot, ballot
-        if not before.fence or ballot.fence:
+        before, seen.hard_state = seen.hard_state, hard_state
+        if not before.fence or hard_state.fence:
             return
         known = min(before.fence - 1, seen.chain.terms[-1])  # it promised nothing in later terms, or not yet again
         due = max((upto for term, upto in seen.due.items() if term <= known), default=0)
@@ -392,8 +392,8 @@ class Witness:
         if is_first:
             first = max(group.committed.last, raft.state.memory_log.base_index) + 1
             entries = raft.state.memory_log.slice(first, index) if self.on_commit else []
-            for tell in self.on_commit:
-                tell(seen.name, entries)
+            for send in self.on_commit:
+                send(seen.name, entries)
             group.committed.extend_from(seen.chain, index)
             group.reached[raft.term] = index
             self._cues.give(Cue.COMMITS, seen.server)
@@ -405,8 +405,8 @@ class Witness:
             voters, durable = _count(raft, before, copies)
             if raft.state.members.last_change > before:
                 self._note_between(seen, raft, voters)
-        news = voters and (2 * len(durable) <= len(voters) or voters != group.voters)
-        if news or back or not agrees or index >= seen.noted + EVERY:
+        changed = voters and (2 * len(durable) <= len(voters) or voters != group.voters)
+        if changed or back or not agrees or index >= seen.noted + EVERY:
             seen.noted = index
             group.voters = voters or group.voters
             log = seen.chain.at(index)

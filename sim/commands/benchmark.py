@@ -13,7 +13,7 @@ from sim.histories.records import Observed, Outcome
 from sim.plans.actions import Action, appending, usual
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import Scenario, clear_away, draw_plan, run, seldom_collected
+from sim.scenarios.scenario import Scenario, collect_garbage, generate_plan, infrequent_gc, run
 
 _OPERATIONS: Final = 100_000
 _CHAOS_SEEDS: Final = 5
@@ -47,8 +47,8 @@ def measure() -> dict[str, float]:
         "simulated s/s, 3 Raft replicas idle": _speed(raft, (), _IDLE),
         "simulated s/s, 3 Raft replicas, 10 pub/s": _speed(raft, appends, _BUSY),
         "runs/s, Raft chaos of 90 s": _runs_per_second(raft),
-        "operations/s, P1 linearizable appends": _judged_per_second("P1"),
-        "operations/s, P3 nothing lost on 3 servers": _judged_per_second("P3"),
+        "operations/s, P1 linearizable appends": _checked_per_second("P1"),
+        "operations/s, P3 nothing lost on 3 servers": _checked_per_second("P3"),
     }
 
 
@@ -69,26 +69,26 @@ def _short_profiles_per_second() -> float:
     scenario = scenario_named("chaos")
     clients = usual(publishers=1, workers=0, every_ms=192)
     taken: list[list[float]] = [[] for _ in range(_CHAOS_SEEDS)]
-    with seldom_collected():
+    with infrequent_gc():
         for _ in range(_CHAOS_ROUNDS):
             for seed, times in enumerate(taken):
                 started = process_time()
-                run(scenario, seed, replace(draw_plan(scenario, seed), clients=clients, end_ms=_PROFILE_MS))
-                clear_away()
+                run(scenario, seed, replace(generate_plan(scenario, seed), clients=clients, end_ms=_PROFILE_MS))
+                collect_garbage()
                 times.append(process_time() - started)
     return _CHAOS_SEEDS / sum(map(min, taken))
 
 
 def _runs_per_second(scenario: Scenario) -> float:
     started = process_time()
-    with seldom_collected():
+    with infrequent_gc():
         for seed in range(_CHAOS_SEEDS):
             run(scenario, seed)
-            clear_away()
+            collect_garbage()
     return _CHAOS_SEEDS / (process_time() - started)
 
 
-def _judged_per_second(property_id: str) -> float:
+def _checked_per_second(property_id: str) -> float:
     publishes = [Publish("p", f"v{n}", 10 * n, f"v{n}") for n in range(_OPERATIONS)]
     for n, publish in enumerate(publishes):
         publish.outcome, publish.completed, publish.seq = Outcome.OK, 10 * n + 15, n + 1
@@ -96,6 +96,6 @@ def _judged_per_second(property_id: str) -> float:
     observed = [Observed(0, f"n{server}", "S", _OPERATIONS, "", messages) for server in range(3)]
     evidence = Evidence(publishes={"S": publishes}, observed={"S": observed})
     started = process_time()
-    with seldom_collected():
+    with infrequent_gc():
         assert PROPERTY_IDS[property_id](evidence).ok
     return _OPERATIONS / (process_time() - started)

@@ -17,7 +17,7 @@ from rich.text import Text
 
 from refjs.terminal import Progress, make_console, printable
 from refjs.types.units import SECOND
-from sim.checkers.verdict import GRAVITY, Exit, Kind, seconds
+from sim.checkers.verdict import SEVERITY, Exit, Kind, seconds
 from sim.commands.verdict_table import COLORS
 from sim.scenarios.campaign import campaign
 from sim.scenarios.own import file_of
@@ -163,7 +163,7 @@ def _profile_option(profile: Release | None) -> list[str]:
 
 
 def _worst(rows: list[Row]) -> Kind:
-    return min((row.kind for row in rows), key=GRAVITY.index, default=Kind.OK)
+    return min((row.kind for row in rows), key=SEVERITY.index, default=Kind.OK)
 
 
 def _summarize(rows: list[Row], wanted: int, new: int, wall_seconds: float) -> None:

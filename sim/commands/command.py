@@ -65,12 +65,12 @@ def add_parser(subparsers: SubParsers) -> None:
     _output(one)
     one.set_defaults(sim_run=_later("run_command", "run_one"))
     _add_plan_commands(commands)
-    again = _command(commands, "judge", "check a saved history against the properties", "judge run.jsonl --json")
+    again = _command(commands, "check", "check a saved history", "check run.jsonl --json", "judge")
     again.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
     again.add_argument("--scenario", default="", help="check this scenario's properties, for example mine.py:NAME")
     again.add_argument("--partial", action="store_true", help="accept a history that has no `ended` record")
     _output(again)
-    again.set_defaults(sim_run=_later("run_command", "judge_file"))
+    again.set_defaults(sim_run=_later("run_command", "check_file"))
     does = "reproduce published bugs of nats-server releases"
     found = _command(commands, "gallery", does, "gallery power_failure")
     names = ", ".join(finding.name for finding in FINDINGS)
@@ -92,10 +92,12 @@ def _later(module: str, name: str) -> Command:
     return carry_out
 
 
-def _command(commands: SubParsers, name: str, does: str, example: str) -> ArgumentParser:
+def _command(commands: SubParsers, name: str, does: str, example: str, *aliases: str) -> ArgumentParser:
     """Add a command with its help, which ends in an example."""
     about = does[0].upper() + does[1:]
-    return commands.add_parser(name, help=does, description=about, epilog=f"example: refjs sim {example}")
+    return commands.add_parser(
+        name, aliases=aliases, help=does, description=about, epilog=f"example: refjs sim {example}"
+    )
 
 
 def _add_plan_commands(commands: SubParsers) -> None:

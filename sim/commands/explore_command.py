@@ -16,7 +16,7 @@ from rich.text import Text
 from refjs.terminal import Progress, make_console, printable
 from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
-from sim.checkers.verdict import GRAVITY, Exit, Kind
+from sim.checkers.verdict import SEVERITY, Exit, Kind
 from sim.commands.campaign_command import INTERRUPTED, termination_interrupts
 from sim.commands.verdict_table import COLORS
 from sim.exploration.corpus import Corpus
@@ -89,7 +89,7 @@ class _Journal:
 
     def worst(self) -> Kind:
         """Return the worst verdict on any run."""
-        return min(self._kinds, key=GRAVITY.index, default=Kind.OK)
+        return min(self._kinds, key=SEVERITY.index, default=Kind.OK)
 
     def summary(self) -> str:
         """Return the progress as one line."""

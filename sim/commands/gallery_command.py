@@ -14,7 +14,7 @@ from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
 from sim.commands.plan_commands import with_result
 from sim.scenarios.findings import FINDINGS
-from sim.scenarios.gallery import Exhibit, show
+from sim.scenarios.gallery import Reproduction, show
 
 AS_EXPECTED: Final = {True: Text("as expected", style="green"), False: Text("not as expected", style="bold red")}
 
@@ -26,60 +26,60 @@ def show_gallery(args: Namespace) -> int:
         there = ", ".join(finding.name for finding in FINDINGS)
         raise UnknownFindingError(f"unknown finding {unknown[0]!r}; choose from {there}")
     chosen = [finding for finding in FINDINGS if not args.finding or finding.name in args.finding]
-    exhibits: list[Exhibit] = []
+    reproductions: list[Reproduction] = []
     with Progress("reproducing", len(chosen), unit="findings") as progress:
         for finding in chosen:
-            exhibits.append(show(finding))
+            reproductions.append(show(finding))
             progress.advance()
     if args.json:
-        for exhibit in exhibits:
-            print(_as_json(exhibit))
+        for shown in reproductions:
+            print(_as_json(shown))
     elif args.plans:
-        for exhibit in exhibits:
-            print(f"# {exhibit.finding.name}: {exhibit.finding.story}\n{with_result(exhibit.historic).dump()}")
+        for shown in reproductions:
+            print(f"# {shown.finding.name}: {shown.finding.story}\n{with_result(shown.historic).dump()}")
     else:
-        _tell(exhibits)
-    return Exit.OK if all(exhibit.as_expected for exhibit in exhibits) else Exit.SAFETY
+        _print_result(reproductions)
+    return Exit.OK if all(shown.as_expected for shown in reproductions) else Exit.SAFETY
 
 
 class UnknownFindingError(BadInputError):
     """There is no finding of that name; ``str(error)`` is one sentence that lists what there is."""
 
 
-def _tell(exhibits: list[Exhibit]) -> None:
+def _print_result(reproductions: list[Reproduction]) -> None:
     """Print a table of which property each finding breaks, and below it what the judges say."""
     console = make_console()
     table = Table(box=None, pad_edge=False)
     for title in ("finding", "release", "expected", "found", "2.15", "refjs", ""):
         table.add_column(title)
-    for exhibit in exhibits:
-        finding = exhibit.finding
-        found = finding.property_id if exhibit.evidence else "nothing"
+    for shown in reproductions:
+        finding = shown.finding
+        found = finding.property_id if shown.evidence else "nothing"
         release = finding.profile.name.removeprefix("nats-")
-        safe = exhibit.safe.judgement.kind.value
-        newest = "same" if exhibit.is_open else "fixed"
-        table.add_row(finding.name, release, finding.property_id, found, newest, safe, AS_EXPECTED[exhibit.as_expected])
+        safe = shown.safe.result.kind.value
+        newest = "same" if shown.is_open else "fixed"
+        table.add_row(finding.name, release, finding.property_id, found, newest, safe, AS_EXPECTED[shown.as_expected])
     console.print(table)
-    for exhibit in exhibits:
-        finding = exhibit.finding
+    for shown in reproductions:
+        finding = shown.finding
         console.print(Text.assemble(f"\n{finding.name}", f"  {finding.link}", style="bold"))
         console.print(f"  {finding.story}")
-        console.print(f"  {exhibit.evidence or 'not reproduced'}", style="dim")
+        console.print(f"  {shown.evidence or 'not reproduced'}", style="dim")
 
 
-def _as_json(exhibit: Exhibit) -> str:
-    finding = exhibit.finding
+def _as_json(shown: Reproduction) -> str:
+    finding = shown.finding
     record = {
         "finding": finding.name,
         "link": finding.link,
         "profile": finding.profile.name,
         "expected": {"profile": finding.property_id, "safe": "ok"},
-        "evidence": exhibit.evidence,
-        "open": exhibit.is_open,
-        "safe": exhibit.safe.judgement.kind,
-        "as_expected": exhibit.as_expected,
+        "evidence": shown.evidence,
+        "open": shown.is_open,
+        "safe": shown.safe.result.kind,
+        "as_expected": shown.as_expected,
         "faults": len(finding.faults),
         "publishes": sum(publish.count for publish in finding.publishes),
-        "cpu_seconds": round(exhibit.historic.cpu_seconds + exhibit.safe.cpu_seconds, 3),
+        "cpu_seconds": round(shown.historic.cpu_seconds + shown.safe.cpu_seconds, 3),
     }
     return msgspec.json.encode(record).decode()

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from sim.scenarios.findings import FINDINGS
-from sim.scenarios.gallery import Exhibit, show
+from sim.scenarios.gallery import Reproduction, show
 
 PAGE: Final = Path("docs/gallery.md")
 _HEAD: Final = """\
@@ -51,12 +51,12 @@ describe only the effect, the cause is inferred (`sim/cluster/profiles.py`, `sim
 """
 
 
-def row(exhibit: Exhibit) -> str:
+def row(reproduction: Reproduction) -> str:
     """Return an exhibit's line of the table."""
-    finding = exhibit.finding
+    finding = reproduction.finding
     number, release = finding.link.rpartition("/")[2], finding.profile.name.removeprefix("nats-")
-    newest = "same" if exhibit.is_open else "fixed"
-    cells = finding.name, f"[#{number}]({finding.link})", release, newest, finding.story, exhibit.evidence
+    newest = "same" if reproduction.is_open else "fixed"
+    cells = finding.name, f"[#{number}]({finding.link})", release, newest, finding.story, reproduction.evidence
     return f"| {' | '.join(cells)} |\n"
 
 

@@ -20,16 +20,16 @@ from rich.console import Console
 from refjs.terminal import Progress, make_console, printable
 from refjs.types.saved_text import as_utf8
 from sim.analysis.divergence import first_divergence, plan_differences
-from sim.checkers.verdict import Exit, Judgement
+from sim.checkers.verdict import CheckResult, Exit
 from sim.commands.verdict_table import as_json, show
 from sim.histories.history import History, load
 from sim.histories.records import Record
 from sim.pictures import story
-from sim.plans.plan import BadPlanError, CameTo, Plan, in_words, load_plan, plan_of
-from sim.scenarios.judgement import judge_run
+from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, load_plan, plan_of
+from sim.scenarios.judgement import check_run
 from sim.scenarios.own import file_of
 from sim.scenarios.registry import SCENARIOS, scenario_named
-from sim.scenarios.scenario import Run, draw_plan, promised, run, with_profile
+from sim.scenarios.scenario import Run, generate_plan, promised, run, with_profile
 from sim.scenarios.shrink import Progress as Shrunk
 from sim.scenarios.shrink import shrink, size
 from sim.wording import counted
@@ -49,7 +49,7 @@ class Kept:
     history: History | None = None
 
 
-def judge_again(history: History, name: str = "") -> Judgement:
+def recheck(history: History, name: str = "") -> CheckResult:
     """Judge a history that was read back: one of the simulator gets the verdict of its run.
 
     ``name`` is the scenario whose properties count instead.  A file that a history names is not run unasked.
@@ -57,17 +57,17 @@ def judge_again(history: History, name: str = "") -> Judgement:
     plan = plan_of(history)
     if name:
         chosen = scenario_named(name)
-        return judge_run(history, chosen.properties if plan is None else promised(chosen, plan), chosen.checkers)
+        return check_run(history, chosen.properties if plan is None else promised(chosen, plan), chosen.checkers)
     scenario = SCENARIOS.get(plan.scenario) if plan is not None else None
     if plan is None or scenario is None:
-        return judge_run(history)
-    return judge_run(history, promised(scenario, plan))
+        return check_run(history)
+    return check_run(history, promised(scenario, plan))
 
 
 def with_result(outcome: Run) -> Plan:
     """Return a run's plan with what it came to, to be compared by a later ``replay``."""
-    violated = tuple(verdict.property_id for verdict in outcome.judgement.verdicts if not verdict.ok)
-    return replace(outcome.plan, came_to=CameTo(outcome.judgement.kind, outcome.history.fingerprint(), violated))
+    violated = tuple(verdict.property_id for verdict in outcome.result.verdicts if not verdict.ok)
+    return replace(outcome.plan, came_to=RecordedResult(outcome.result.kind, outcome.history.fingerprint(), violated))
 
 
 def read(path: Path) -> Kept:
@@ -96,10 +96,10 @@ def replay(args: Namespace) -> int:
     same = kept.fingerprint == outcome.history.fingerprint()
     if args.json:
         more = {"scenario": outcome.scenario, "seed": outcome.seed, "expected": kept.fingerprint, "same": same}
-        print(as_json(outcome.judgement, outcome.history, **more))
+        print(as_json(outcome.result, outcome.history, **more))
     else:
         console, fingerprint = make_console(), outcome.history.fingerprint()[:16]
-        show(console, outcome.judgement, verbose=args.verbose)
+        show(console, outcome.result, verbose=args.verbose)
         if same:
             console.print(f"The history is identical: fingerprint {kept.fingerprint[:16]}")
         elif kept.fingerprint:
@@ -107,7 +107,7 @@ def replay(args: Namespace) -> int:
                 printable(f"The history differs: fingerprint {fingerprint}, expected {kept.fingerprint[:16]}")
             )
             if kept.history is not None:
-                _tell_divergence(console, kept.history, outcome.history)
+                _print_divergence(console, kept.history, outcome.history)
         else:
             console.print(f"The plan has no saved result to compare with. This run's fingerprint is {fingerprint}.")
     return Exit.OK if same or not kept.fingerprint else DIFFERENT
@@ -129,7 +129,7 @@ def diff(args: Namespace) -> int:
     if parting is None:
         console.print(f"The histories are identical ({counted(len(one.records), 'record')}).")
         return Exit.OK
-    _tell_divergence(console, one, other)
+    _print_divergence(console, one, other)
     return DIFFERENT
 
 
@@ -150,18 +150,18 @@ def shrink_plan(args: Namespace) -> int:
     if args.out:
         args.out.write_text(plan.dump(), encoding="utf-8")
     if args.json:
-        print(as_json(best.judgement, best.history, scenario=best.scenario, seed=best.seed, plan=plan.as_data()))
+        print(as_json(best.result, best.history, scenario=best.scenario, seed=best.seed, plan=plan.as_data()))
     else:
-        _tell_shrunk(failing, best, args.out)
+        _print_shrunk(failing, best, args.out)
     if interrupted:
         print("Interrupted. This is the smallest plan found so far.", file=sys.stderr)
-    return INTERRUPTED if interrupted else best.judgement.exit_code
+    return INTERRUPTED if interrupted else best.result.exit_code
 
 
 def _failing(args: Namespace) -> Run:
     if args.what in SCENARIOS or file_of(args.what) is not None:
         scenario = scenario_named(args.what)
-        return run(scenario, args.seed, draw_plan(scenario, args.seed, args.profile))
+        return run(scenario, args.seed, generate_plan(scenario, args.seed, args.profile))
     path = Path(args.what)
     if not path.exists():
         there = ", ".join(SCENARIOS)
@@ -181,7 +181,7 @@ def _history(path: Path) -> History:
     return kept.history if kept.history is not None else follow(_plan_in(kept, path)).history
 
 
-def _tell_divergence(console: Console, one: History, other: History) -> None:
+def _print_divergence(console: Console, one: History, other: History) -> None:
     parting = first_divergence(one, other)
     if parting is None:
         return
@@ -198,12 +198,12 @@ def _line(record: Record | None) -> str:
     return "(end of history)" if record is None else msgspec.json.encode(record).decode()
 
 
-def _tell_shrunk(failing: Run, best: Run, out: Path | None) -> None:
+def _print_shrunk(failing: Run, best: Run, out: Path | None) -> None:
     console = make_console(soft_wrap=True)
     console.print(f"Reduced {_measure(failing.plan)} to {_measure(best.plan)}:", style="bold")
     for line in in_words(best.plan):
         console.print(f"  {printable(line)}")
-    for paragraph in story.tell(best.history, best.judgement)[-2:]:
+    for paragraph in story.narrate(best.history, best.result)[-2:]:
         console.print(printable(paragraph))
     if out:
         console.print(printable(f"To run it again: refjs sim replay {shlex.quote(str(out))}"), style="dim")

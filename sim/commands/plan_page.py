@@ -115,8 +115,8 @@ def _row(kind: type[msgspec.Struct], common: tuple[str, ...]) -> str:
     explained = _explained(kind)
     for choices in (field.type for field in msgspec.structs.fields(kind) if _is_choice(field.type)):
         explained |= {vars(choices)[name].value: said for name, said in _explained(choices).items()}
-    told = " ".join([_prose(kind.__doc__ or ""), *(f"`{name}`: {said}" for name, said in explained.items())])
-    return f"| `{kind.__struct_config__.tag}` | {', '.join(fields)} | {told} |\n"
+    reported = " ".join([_prose(kind.__doc__ or ""), *(f"`{name}`: {said}" for name, said in explained.items())])
+    return f"| `{kind.__struct_config__.tag}` | {', '.join(fields)} | {reported} |\n"
 
 
 def _field(field: msgspec.structs.FieldInfo) -> str:

@@ -12,8 +12,8 @@ from rich.text import Text
 from refjs.terminal import Progress, make_console, printable
 from refjs.types.units import SECOND
 from sim.bad_input import BadInputError
-from sim.checkers.verdict import Judgement
-from sim.commands.plan_commands import judge_again, with_result
+from sim.checkers.verdict import CheckResult
+from sim.commands.plan_commands import recheck, with_result
 from sim.commands.verdict_table import as_json, show
 from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
@@ -22,7 +22,7 @@ from sim.pictures import story
 from sim.plans.plan import BadPlanError, load_plan
 from sim.report import page
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import Run, Scenario, complete, draw_plan, run, with_profile
+from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run, with_profile
 from sim.wording import counted
 
 _PICTURES: Final = (".png", ".svg", ".pdf")
@@ -42,35 +42,35 @@ def run_one(args: Namespace) -> int:
     scenario = scenario_named(name)
     _check_outputs(args)
     seed = next(seed for seed in (args.seed, plan.seed if plan else None, 1) if seed is not None)
-    plan = draw_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
+    plan = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     plan = with_profile(plan, args.profile)
     with Progress(f"simulating {scenario.name}") as progress:
-        outcome = run(scenario, seed, plan, film=args.report is not None)
+        outcome = run(scenario, seed, plan, capture=args.report is not None)
         progress.update(description="writing files")
         if args.save_plan:
             args.save_plan.write_text(with_result(outcome).dump(), encoding="utf-8")
-        _keep(args, outcome.history, outcome.judgement, scenario.question)
+        _keep(args, outcome.history, outcome.result, scenario.question)
     if args.json:
-        print(as_json(outcome.judgement, outcome.history, scenario=outcome.scenario, seed=outcome.seed))
+        print(as_json(outcome.result, outcome.history, scenario=outcome.scenario, seed=outcome.seed))
     else:
         _print_run(scenario, outcome, verbose=args.verbose)
-        _narrate(args, outcome.history, outcome.judgement)
-    return outcome.judgement.exit_code
+        _narrate(args, outcome.history, outcome.result)
+    return outcome.result.exit_code
 
 
-def judge_file(args: Namespace) -> int:
+def check_file(args: Namespace) -> int:
     """Judge a history that was saved."""
     _check_outputs(args)
     with Progress(f"checking {args.history_file}"):
         history = _load(args.history_file, require_end=not args.partial)
-        judgement = judge_again(history, args.scenario)
-        _keep(args, history, judgement)
+        result = recheck(history, args.scenario)
+        _keep(args, history, result)
     if args.json:
-        print(as_json(judgement, history))
+        print(as_json(result, history))
     else:
-        show(make_console(), judgement, verbose=args.verbose)
-        _narrate(args, history, judgement)
-    return judgement.exit_code
+        show(make_console(), result, verbose=args.verbose)
+        _narrate(args, history, result)
+    return result.exit_code
 
 
 def _load(path: Path, *, require_end: bool) -> History:
@@ -101,28 +101,28 @@ def _check_outputs(args: Namespace) -> None:
                 raise UsageError(f"{other} and {option} name the same file, {path}")
 
 
-def _narrate(args: Namespace, history: History, judgement: Judgement) -> None:
+def _narrate(args: Namespace, history: History, result: CheckResult) -> None:
     if args.story:
         print()
-        for paragraph in story.tell(history, judgement):
+        for paragraph in story.narrate(history, result):
             make_console(soft_wrap=True).print(printable(paragraph))
 
 
-def _keep(args: Namespace, history: History, judgement: Judgement, question: str = "") -> None:
+def _keep(args: Namespace, history: History, result: CheckResult, question: str = "") -> None:
     if args.history:
         history.save(args.history)
     if args.picture:
         from sim.pictures import timeline  # noqa: PLC0415 - matplotlib takes longer to load than a run takes
 
-        timeline.save(history, args.picture, judgement)
+        timeline.save(history, args.picture, result)
     if args.report:
-        page.save(history, args.report, judgement, question)
+        page.save(history, args.report, result, question)
 
 
 def _print_run(scenario: Scenario, outcome: Run, *, verbose: bool) -> None:
     """Print the verdict and a short summary; ``verbose`` adds the property table and the faults."""
     console, plan = make_console(), outcome.plan
-    show(console, outcome.judgement, verbose=verbose)
+    show(console, outcome.result, verbose=verbose)
     heading = Text.assemble((f"{outcome.scenario}, seed {outcome.seed}: ", "bold"), scenario.question)
     console.print(heading, soft_wrap=True)
     for fault in plan.faults:

@@ -10,8 +10,8 @@ from rich.table import Table
 from rich.text import Text
 
 from refjs.terminal import printable
-from sim.checkers.scope import is_judged, not_judged, summary, why_not
-from sim.checkers.verdict import Judgement, Kind, Verdict
+from sim.checkers.scope import is_checked, not_checked, summary, why_not
+from sim.checkers.verdict import CheckResult, Kind, Verdict
 from sim.histories.history import History
 
 COLORS: Final = {
@@ -23,32 +23,32 @@ COLORS: Final = {
 }
 
 
-def show(console: Console, judgement: Judgement, *, verbose: bool = False) -> None:
+def show(console: Console, result: CheckResult, *, verbose: bool = False) -> None:
     """Print the verdict, the violations and a count of the checked properties; ``verbose`` adds the property table."""
-    console.print(Text.assemble("verdict: ", (judgement.kind.value, COLORS[judgement.kind])))
-    for verdict in judgement.verdicts:
+    console.print(Text.assemble("verdict: ", (result.kind.value, COLORS[result.kind])))
+    for verdict in result.verdicts:
         for finding in verdict.findings:
             console.print(
                 Text.assemble((f"{verdict.property_id}: ", COLORS[verdict.kind]), printable(finding)), soft_wrap=True
             )
-    for note in dict.fromkeys(v.note for v in judgement.verdicts if v.kind is Kind.ALLOWED_LOSS and v.note):
+    for note in dict.fromkeys(v.note for v in result.verdicts if v.kind is Kind.ALLOWED_LOSS and v.note):
         console.print(Text(f"No cluster could prevent this loss: {printable(note)}."), soft_wrap=True)
     if verbose:
-        console.print(_table(judgement))
+        console.print(_table(result))
     hint = "" if verbose else " (--verbose lists them)"
-    counts = summary(judgement)
+    counts = summary(result)
     console.print(Text(f"{counts[0].upper()}{counts[1:]}{hint}."), soft_wrap=True)
 
 
-def _table(judgement: Judgement) -> Table:
+def _table(result: CheckResult) -> Table:
     """Return a row for every property, including those that the run did not check."""
     table = Table(box=None, pad_edge=False)
     for title in ("property", "verdict", "examined", "what must hold"):
         table.add_column(title, justify="right" if title == "examined" else "left")
-    for verdict in judgement.verdicts:
+    for verdict in result.verdicts:
         table.add_row(Text(verdict.property_id), _word(verdict), f"{verdict.examined:,}", printable(_title(verdict)))
-    present = {verdict.property_id for verdict in judgement.verdicts}
-    for name, reason in not_judged(judgement).items():
+    present = {verdict.property_id for verdict in result.verdicts}
+    for name, reason in not_checked(result).items():
         if name not in present:
             table.add_row(name, Text("not judged", style="dim"), "0", f"({reason})")
     return table
@@ -63,18 +63,18 @@ def _title(verdict: Verdict) -> str:
     return f"{verdict.title} ({note})" if note else verdict.title
 
 
-def as_json(judgement: Judgement, history: History, **more: object) -> str:
+def as_json(result: CheckResult, history: History, **more: object) -> str:
     """Return a judgement as a line of JSON, after whatever ``more`` says of the run."""
     record = {
         **more,
-        "verdict": judgement.kind,
+        "verdict": result.kind,
         "properties": [
             {"id": v.property_id, "verdict": v.kind, "examined": v.examined, "findings": v.findings, "note": v.note}
-            | {"judged": is_judged(v)}
-            for v in judgement.verdicts
+            | {"judged": is_checked(v)}
+            for v in result.verdicts
         ],
-        "judged": sum(map(is_judged, judgement.verdicts)),
-        "not_judged": not_judged(judgement),
+        "judged": sum(map(is_checked, result.verdicts)),
+        "not_judged": not_checked(result),
         "history": history.fingerprint(),
     }
     return msgspec.json.encode(record).decode()

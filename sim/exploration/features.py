@@ -68,7 +68,7 @@ class Features:
             cluster = deploy(world, network, history, setup, actions)
             self._history = history
             if isinstance(cluster, JetStreamCluster):
-                cluster.witness.on_commit.append(self._commit)
+                cluster.observer.on_commit.append(self._commit)
             return cluster
 
         return build

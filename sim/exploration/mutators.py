@@ -17,7 +17,7 @@ from sim.scenarios.drawing import (
     BEGIN_MS,
     SNAPSHOTS,
     consumer_config,
-    draw,
+    generate,
     is_covered,
     scope_of,
     stream_config,
@@ -25,9 +25,9 @@ from sim.scenarios.drawing import (
     with_ambush,
     with_fault,
 )
-from sim.scenarios.drawn_fields import NotDrawnError, any_size, one, redrawn
+from sim.scenarios.drawn_fields import CannotGenerateError, any_size, one, regenerated
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import draw_plan
+from sim.scenarios.scenario import generate_plan
 from sim.world.setup import Setup
 
 Mutator: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
@@ -53,7 +53,7 @@ _SHIFT_MS: Final = 50
 def fresh(rng: Rng, scenarios: Sequence[str]) -> Plan:
     """Generate a plan for one of ``scenarios``, weighted by ``SHARES``.  A plan with scripts keeps only one of them."""
     name = one(rng, [name for name in scenarios for _ in range(SHARES[name])])
-    plan = draw_plan(scenario_named(name), rng.below(1 << 32))
+    plan = generate_plan(scenario_named(name), rng.below(1 << 32))
     playing = _playing(plan)
     return plan if playing is None else with_scripts(plan, (one(rng, playing.scripts),))
 
@@ -62,10 +62,10 @@ def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
     """Return a plan of the same scenario that is similar to ``plan``."""
     playing = _playing(plan)
     if playing is not None:
-        from sim.clients.scripts import akin  # noqa: PLC0415 - it takes seconds to write all cases
+        from sim.clients.scripts import similar_cases  # noqa: PLC0415 - it takes seconds to write all cases
 
         name = one(rng, playing.scripts)
-        return with_scripts(fresh(rng, [plan.scenario]), (name if rng.below(2) else one(rng, akin(name)),))
+        return with_scripts(fresh(rng, [plan.scenario]), (name if rng.below(2) else one(rng, similar_cases(name)),))
     if plan.scenario.startswith(ANYTHING):
         return changed(rng, plan, other if other.scenario.startswith(ANYTHING) else plan)
     plan = replace(plan, seed=rng.below(1 << 32), came_to=None)
@@ -94,7 +94,7 @@ def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
             check(new)
             if is_covered(new):
                 return new
-    return replace(draw(rng), scenario=plan.scenario, seed=rng.below(1 << 32))
+    return replace(generate(rng), scenario=plan.scenario, seed=rng.below(1 << 32))
 
 
 def _without_refused(plan: Plan) -> Plan:
@@ -127,9 +127,9 @@ def _another_fault(rng: Rng, plan: Plan, other: Plan) -> Plan:
     if not plan.faults:
         return with_fault(rng, plan)
     at = rng.below(len(plan.faults))
-    with suppress(NotDrawnError):
+    with suppress(CannotGenerateError):
         return replace(
-            plan, faults=(*plan.faults[:at], redrawn(rng, plan.faults[at], scope_of(plan)), *plan.faults[at + 1 :])
+            plan, faults=(*plan.faults[:at], regenerated(rng, plan.faults[at], scope_of(plan)), *plan.faults[at + 1 :])
         )
     return plan
 
@@ -167,10 +167,10 @@ def _another_action(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     actions = plan.clients or ()
     at = rng.below(len(actions))
-    return replace(plan, clients=(*actions[:at], _redrawn(rng, actions[at], plan), *actions[at + 1 :]))
+    return replace(plan, clients=(*actions[:at], _regenerated(rng, actions[at], plan), *actions[at + 1 :]))
 
 
-def _redrawn(rng: Rng, action: Action, plan: Plan) -> Action:
+def _regenerated(rng: Rng, action: Action, plan: Plan) -> Action:
     match action:
         case AddStream():
             kept = {name: value for name, value in action.config.items() if name == "retention"}
@@ -180,8 +180,8 @@ def _redrawn(rng: Rng, action: Action, plan: Plan) -> Action:
             streams = [a for a in plan.clients or () if isinstance(a, AddStream) and a.stream == action.stream]
             return replace(action, config=consumer_config(rng, streams[0], action.consumer))
         case _:
-            with suppress(NotDrawnError):
-                return redrawn(rng, action, scope_of(plan))
+            with suppress(CannotGenerateError):
+                return regenerated(rng, action, scope_of(plan))
             return action
 
 

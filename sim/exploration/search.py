@@ -22,12 +22,12 @@ from sim.checkers.verdict import Kind
 from sim.exploration.corpus import Corpus
 from sim.exploration.features import Features
 from sim.exploration.mutators import ANYTHING, SHARES, fresh, mutated
-from sim.plans.plan import CameTo, Plan
+from sim.plans.plan import Plan, RecordedResult
 from sim.rounds import the_round
 from sim.scenarios.campaign import begin_process, interrupts_held, interrupts_ignored
 from sim.scenarios.drawn_fields import one
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import Run, clear_away, complete, run
+from sim.scenarios.scenario import Run, collect_garbage, complete, run
 from sim.scenarios.shrink import shrink
 
 SHRINK_SECONDS: Final = 60.0
@@ -73,7 +73,7 @@ class Execution(msgspec.Struct, frozen=True):
 
 def play(plan: Plan) -> Execution:
     """Run a plan and collect its features."""
-    clear_away()
+    collect_garbage()
     features = Features()
     scenario = scenario_named(plan.scenario or ANYTHING)
     outcome = run(replace_record(scenario, deploy=features.watching(scenario.deploy)), plan.seed or 0, plan)
@@ -153,12 +153,12 @@ def _again(plan: Plan) -> Run:
 
 
 def _execution(outcome: Run, coverage: frozenset[str]) -> Execution:
-    judgement = outcome.judgement
-    bad = [verdict for verdict in judgement.verdicts if verdict.kind is judgement.kind and not verdict.ok]
+    result = outcome.result
+    bad = [verdict for verdict in result.verdicts if verdict.kind is result.kind and not verdict.ok]
     violated = tuple(verdict.property_id for verdict in bad)
     plan = complete(scenario_named(outcome.scenario), outcome.seed, outcome.plan)
-    plan = replace(plan, came_to=CameTo(judgement.kind, outcome.history.fingerprint(), violated))
-    return Execution(plan, judgement.kind, coverage, bad[0].findings[0] if bad else "", outcome.cpu_seconds)
+    plan = replace(plan, came_to=RecordedResult(result.kind, outcome.history.fingerprint(), violated))
+    return Execution(plan, result.kind, coverage, bad[0].findings[0] if bad else "", outcome.cpu_seconds)
 
 
 def _processes(jobs: int | None) -> int:

@@ -9,7 +9,7 @@ from typing import Final, assert_never, final
 from refjs.types.units import MILLISECOND
 from sim.faults.networks import Partition
 from sim.faults.processes import Kill, Pause, PowerFailure
-from sim.faults.targets import LEADER, Arena, FaultBase, Mend
+from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal
 from sim.limits import Count, Millis, Number, PositiveMillis
 from sim.wording import counted
 from sim.world.cues import Cue
@@ -80,9 +80,9 @@ class Ambush(FaultBase, tag="ambush", frozen=True):
         blow = f"{_VICTIMS[self.victim]} {_BLOWS[self.blow]}{late}{write} for {self.down_ms / 1000:.3f} s"
         return f"when a server {cue}, {blow}{often}"
 
-    def strike(self, arena: Arena) -> Mend:
-        waiting = _Waiting(self, arena)
-        arena.world.cues.listen(self.cue, waiting.hear)
+    def inject(self, context: FaultContext) -> Heal:
+        waiting = _Waiting(self, context)
+        context.world.cues.listen(self.cue, waiting.hear)
         return waiting.end
 
 
@@ -90,13 +90,13 @@ class Ambush(FaultBase, tag="ambush", frozen=True):
 class _Waiting:
     """An ambush that is laid."""
 
-    def __init__(self, ambush: Ambush, arena: Arena) -> None:
+    def __init__(self, ambush: Ambush, context: FaultContext) -> None:
         self._ambush = ambush
-        self._arena = arena
+        self._context = context
         self._left = ambush.times
         self._heard = 0
         """How many cues have come since the last blow was over."""
-        self._mends: list[Mend] = []
+        self._heals: list[Heal] = []
 
     def hear(self, server: str) -> None:
         """Take a cue; the step that gives it goes on to its end, unless the power is to fail in one of its writes."""
@@ -105,28 +105,28 @@ class _Waiting:
         if not self._left or self._heard != ambush.skip + 1:
             return
         if ambush.blow is Blow.POWER_FAILURE and ambush.writes and not ambush.late_ms:
-            self._strike(server)
+            self._inject(server)
         else:
-            self._arena.world.after(ambush.late_ms * MILLISECOND, partial(self._strike, server))
+            self._context.world.after(ambush.late_ms * MILLISECOND, partial(self._inject, server))
 
     def end(self) -> None:
         """Wait no more, and mend what is struck."""
         self._left = 0
-        self._mend()
+        self._heal()
 
-    def _strike(self, server: str) -> None:
+    def _inject(self, server: str) -> None:
         if self._left:
             self._left -= 1
-            self._mends = [blow.strike(self._arena) for blow in self._blows(self._victims(server))]
-            self._arena.world.after(self._ambush.down_ms * MILLISECOND, self._mend)
+            self._heals = [blow.inject(self._context) for blow in self._blows(self._victims(server))]
+            self._context.world.after(self._ambush.down_ms * MILLISECOND, self._heal)
 
-    def _mend(self) -> None:
-        mends, self._mends, self._heard = self._mends, [], 0
-        for mend in mends:
-            mend()
+    def _heal(self) -> None:
+        heals, self._heals, self._heard = self._heals, [], 0
+        for heal in heals:
+            heal()
 
     def _victims(self, server: str) -> tuple[str, ...]:
-        everybody = tuple(host.name for host in self._arena.deployment.hosts)
+        everybody = tuple(host.name for host in self._context.deployment.hosts)
         match self._ambush.victim:
             case Victim.ITSELF:
                 return (server,)
@@ -141,7 +141,7 @@ class _Waiting:
 
     def _blows(self, victims: tuple[str, ...]) -> list[FaultBase]:
         ambush = self._ambush
-        when = self._arena.world.now // MILLISECOND, ambush.down_ms
+        when = self._context.world.now // MILLISECOND, ambush.down_ms
         match ambush.blow:
             case Blow.KILL:
                 return [Kill(*when, victim) for victim in victims]

@@ -8,7 +8,7 @@ from typing import Annotated, TypeAlias, final
 import msgspec
 
 from refjs.types.units import MILLISECOND
-from sim.faults.targets import LEADER, Arena, FaultBase, Mend
+from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal
 from sim.limits import SignedMillis
 
 Drift: TypeAlias = Annotated[int, msgspec.Meta(ge=-999_998, le=999_999)]
@@ -29,18 +29,18 @@ class ClockJump(FaultBase, tag="clock_jump", frozen=True):
         direction = "back" if self.by_ms < 0 else "ahead"
         return f"the clock of {self.target} jumps {direction} by {abs(self.by_ms) / 1000:.3f} s"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
-        arena.struck(hosts, f"clock set by {self.by_ms} ms")
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
+        context.record_injected(hosts, f"clock set by {self.by_ms} ms")
         for host in hosts:
             host.set_clock(self.by_ms * MILLISECOND)
 
-        def mend() -> None:
+        def heal() -> None:
             for host in hosts:
                 host.set_clock(-self.by_ms * MILLISECOND)
-            arena.mended(hosts, "clock")
+            context.record_healed(hosts, "clock")
 
-        return mend
+        return heal
 
 
 @final
@@ -57,11 +57,11 @@ class ClockDrift(FaultBase, tag="clock_drift", frozen=True):
         pace = abs(self.drift_ppm) / 10_000
         return f"the clock of {self.target} runs {pace:.1f} % too {'slow' if self.drift_ppm < 0 else 'fast'}"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
-        arena.struck(hosts, f"clock drifts by {self.drift_ppm} ppm")
-        mends = [
-            arena.impose(
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
+        context.record_injected(hosts, f"clock drifts by {self.drift_ppm} ppm")
+        heals = [
+            context.impose(
                 f"pace of the clock of {host.name}",
                 partial(host.set_drift, self.drift_ppm),
                 partial(host.set_drift, host.clock.drift_ppm),
@@ -69,9 +69,9 @@ class ClockDrift(FaultBase, tag="clock_drift", frozen=True):
             for host in hosts
         ]
 
-        def mend() -> None:
-            for restore in mends:
+        def heal() -> None:
+            for restore in heals:
                 restore()
-            arena.mended(hosts, "clock")
+            context.record_healed(hosts, "clock")
 
-        return mend
+        return heal

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final, final
 
 from refjs.types.units import MILLISECOND, Nanos
-from sim.faults.targets import LEADER, Arena, FaultBase, Held, Host, Mend
+from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host
 from sim.histories.records import Mark
 from sim.limits import Count, Millis, Repeats
 from sim.wording import counted
@@ -34,22 +34,22 @@ class DiskFull(FaultBase, tag="disk_full", frozen=True):
     def words(self) -> str:
         return f"the disk of {self.target} is full"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.running([self.target])
-        arena.struck(hosts, "disk full")
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.running([self.target])
+        context.record_injected(hosts, "disk full")
         for host in hosts:
             host.disk.full = True
-            arena.hold(Held.FULL, host, self)
+            context.hold(Held.FULL, host, self)
 
-        def mend() -> None:
-            emptied = arena.let_go(Held.FULL, hosts, self)
+        def heal() -> None:
+            emptied = context.release(Held.FULL, hosts, self)
             for host in emptied:
                 host.disk.full = False
-                arena.kill(host, self)
-            arena.mended(hosts, "disk full")
-            arena.bring_back(emptied, self)
+                context.kill(host, self)
+            context.record_healed(hosts, "disk full")
+            context.bring_back(emptied, self)
 
-        return mend
+        return heal
 
 
 @final
@@ -65,11 +65,11 @@ class SlowDisk(FaultBase, tag="slow_disk", frozen=True):
     def words(self) -> str:
         return f"the disk of {self.target} takes {self.sync_ms} ms per fsync"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
-        arena.struck(hosts, "slow disk")
-        mends = [
-            arena.impose(
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
+        context.record_injected(hosts, "slow disk")
+        heals = [
+            context.impose(
                 f"disk of {host.name}",
                 partial(_pace, host, self.sync_ms * MILLISECOND),
                 partial(_pace, host, host.disk.sync_ns),
@@ -77,12 +77,12 @@ class SlowDisk(FaultBase, tag="slow_disk", frozen=True):
             for host in hosts
         ]
 
-        def mend() -> None:
-            for restore in mends:
+        def heal() -> None:
+            for restore in heals:
                 restore()
-            arena.mended(hosts, "slow disk")
+            context.record_healed(hosts, "slow disk")
 
-        return mend
+        return heal
 
 
 @final
@@ -97,13 +97,13 @@ class LostDisk(FaultBase, tag="lost_disk", frozen=True):
     def words(self) -> str:
         return f"{self.target} loses its disk and restarts empty under the same name"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
         for host in hosts:
-            arena.cut_power(host, Fate.LOST, self)
+            context.cut_power(host, Fate.LOST, self)
             host.disk.wipe()
-            arena.history.mark(Mark.WIPED, host.name)
-        return partial(arena.bring_back, hosts, self)
+            context.history.mark(Mark.WIPED, host.name)
+        return partial(context.bring_back, hosts, self)
 
 
 @final
@@ -124,13 +124,13 @@ class BitFlips(FaultBase, tag="bit_flips", frozen=True):
         where = "at the end of one" if self.last else "in each"
         return f"{self.target} is killed, and {bits} {where} of its {_FILES[self.files]}"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.running([self.target])
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.running([self.target])
         for host in hosts:
-            arena.kill(host, self)
-            names = (flip_last_bits if self.last else flip_bits)(host.disk, arena.rng, self.files, self.bits)
-            arena.struck([host], f"bits flipped in {len(names)} files")
-        return partial(arena.bring_back, hosts, self)
+            context.kill(host, self)
+            names = (flip_last_bits if self.last else flip_bits)(host.disk, context.rng, self.files, self.bits)
+            context.record_injected([host], f"bits flipped in {len(names)} files")
+        return partial(context.bring_back, hosts, self)
 
 
 @final
@@ -147,13 +147,13 @@ class Truncation(FaultBase, tag="truncation", frozen=True):
     def words(self) -> str:
         return f"{self.target} is killed, and its {_FILES[self.files]} are truncated by up to {self.bytes_max} bytes"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.running([self.target])
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.running([self.target])
         for host in hosts:
-            arena.kill(host, self)
-            names = cut_short(host.disk, arena.rng, self.files, self.bytes_max)
-            arena.struck([host], f"{len(names)} files truncated")
-        return partial(arena.bring_back, hosts, self)
+            context.kill(host, self)
+            names = cut_short(host.disk, context.rng, self.files, self.bytes_max)
+            context.record_injected([host], f"{len(names)} files truncated")
+        return partial(context.bring_back, hosts, self)
 
 
 @final
@@ -169,17 +169,17 @@ class StaleRestore(FaultBase, tag="stale_restore", frozen=True):
     def words(self) -> str:
         return f"{self.target} is restarted with a stale block in each of its {_FILES[self.files]}"
 
-    def strike(self, arena: Arena) -> Mend:
-        pieces = [(host, remember(host.disk, arena.rng, self.files)) for host in arena.running([self.target])]
+    def inject(self, context: FaultContext) -> Heal:
+        pieces = [(host, remember(host.disk, context.rng, self.files)) for host in context.running([self.target])]
 
-        def mend() -> None:
+        def heal() -> None:
             for host, old in pieces:
-                arena.kill(host, self)
+                context.kill(host, self)
                 changed = bring_back(host.disk, old)
-                arena.struck([host], f"{_STALE} in {len(changed)} files")
-                arena.bring_back([host], self)
+                context.record_injected([host], f"{_STALE} in {len(changed)} files")
+                context.bring_back([host], self)
 
-        return mend
+        return heal
 
 
 @final
@@ -196,20 +196,20 @@ class MisdirectedWrites(FaultBase, tag="misdirected_writes", frozen=True):
         writes = f"{counted(self.count, 'write')} of {self.target} {'is' if self.count == 1 else 'are'}"
         return f"{writes} misdirected, and then it loses power"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.running([self.target])
-        arena.struck(hosts, "writes go astray")
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.running([self.target])
+        context.record_injected(hosts, "writes go astray")
         for host in hosts:
-            host.disk.lead_astray(self.count)
+            host.disk.misdirect_appends(self.count)
 
-        def mend() -> None:
+        def heal() -> None:
             for host in hosts:
-                host.disk.lead_astray(0)
-                arena.cut_power(host, Fate.LOST, self)
-            arena.mended(hosts, "writes go astray")
-            arena.bring_back(hosts, self)
+                host.disk.misdirect_appends(0)
+                context.cut_power(host, Fate.LOST, self)
+            context.record_healed(hosts, "writes go astray")
+            context.bring_back(hosts, self)
 
-        return mend
+        return heal
 
 
 def _pace(host: Host, sync_ns: Nanos) -> None:

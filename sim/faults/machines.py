@@ -8,11 +8,11 @@ from typing import Final, final
 from refjs.cluster.roster import STATUS_INTERVAL
 from refjs.errors import table
 from refjs.types.units import MILLISECOND
-from sim.faults.targets import LEADER, Arena, FaultBase, Host, Mend, Operation, Reply, ignore, nothing
+from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Host, Operation, Reply, ignore, nothing
 from sim.histories.records import Mark, Outcome
 from sim.limits import Millis
 from sim.world.disk import Fate
-from sim.world.server import Life
+from sim.world.server import ProcessState
 
 _AGAIN_MS: Final = 250
 """After how long an operator asks again, or looks again."""
@@ -30,8 +30,8 @@ class Grow(Operation, tag="grow", frozen=True):
     def words(self) -> str:
         return "a new server joins"
 
-    def strike(self, arena: Arena) -> Mend:
-        _join(arena, "")
+    def inject(self, context: FaultContext) -> Heal:
+        _join(context, "")
         return nothing
 
 
@@ -53,18 +53,18 @@ class Replace(Operation, tag="replace", frozen=True):
     def words(self) -> str:
         return f"{self.target} fails permanently, is removed {self.remove_ms / 1000:.3f} s later, and is replaced"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
         for host in hosts:
-            arena.cut_power(host, Fate.LOST, self)
-            _give_up(arena, host)
-            arena.after_ms_or_heal(self.remove_ms, _Removal(arena, host.name).ask)
+            context.cut_power(host, Fate.LOST, self)
+            _give_up(context, host)
+            context.after_ms_or_heal(self.remove_ms, _Removal(context, host.name).ask)
 
-        def mend() -> None:
+        def heal() -> None:
             for host in hosts:
-                _join(arena, host.name)
+                _join(context, host.name)
 
-        return mend
+        return heal
 
 
 @final
@@ -83,102 +83,102 @@ class Decommission(Operation, tag="decommission", frozen=True):
     def words(self) -> str:
         return f"a new server joins, and {self.target} is evacuated, stopped and removed"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
-        return _Emptying(arena, self, hosts[0]).give_in if hosts else nothing
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
+        return _Evacuation(context, self, hosts[0]).give_in if hosts else nothing
 
 
-def newcomers(faults: Iterable[FaultBase]) -> int:
+def max_joining(faults: Iterable[FaultBase]) -> int:
     """Return how many servers join at most."""
     return sum(isinstance(fault, Grow | Replace | Decommission) for fault in faults)
 
 
-def _join(arena: Arena, instead_of: str) -> Host:
-    host = arena.cluster.add_server(instead_of)
-    host.step_ns = arena.step_ns
-    arena.history.mark(Mark.JOINED, host.name, detail=instead_of and f"in the place of {instead_of}")
-    arena.start(host)
+def _join(context: FaultContext, instead_of: str) -> Host:
+    host = context.cluster.add_server(instead_of)
+    host.step_ns = context.step_ns
+    context.history.mark(Mark.JOINED, host.name, detail=instead_of and f"in the place of {instead_of}")
+    context.start(host)
     return host
 
 
-def _give_up(arena: Arena, host: Host) -> None:
+def _give_up(context: FaultContext, host: Host) -> None:
     """Count no more on a server that is down: the fault that has ended it never lets it start."""
-    arena.cluster.give_up(host.name)
-    arena.history.mark(Mark.GONE, host.name)
+    context.cluster.give_up(host.name)
+    context.history.mark(Mark.GONE, host.name)
 
 
 @final
 class _Removal:
     """The operator at work on a server that is gone and still a member; that goes on after the heal."""
 
-    def __init__(self, arena: Arena, server: str) -> None:
-        self._arena = arena
+    def __init__(self, context: FaultContext, server: str) -> None:
+        self._context = context
         self._server = server
 
     def ask(self) -> None:
         """Ask for the removal."""
-        cluster = self._arena.cluster
+        cluster = self._context.cluster
         quorum = cluster.quorum_left()
         if quorum:
-            self._arena.history.mark(Mark.STRUCK, detail=f"rescued with a quorum of {quorum}")
+            self._context.history.mark(Mark.STRUCK, detail=f"rescued with a quorum of {quorum}")
             cluster.ask("META.RESCUE", {"quorum_needed": quorum}, ignore)
         cluster.ask("SERVER.REMOVE", {"peer": self._server}, self._heard)
 
     def _heard(self, reply: Reply) -> None:
         """Go on where it is not done; who is called no member may be one again, as long as that is not committed."""
-        members = self._arena.cluster.members().everybody()
+        members = self._context.cluster.members().everybody()
         is_unknown = reply.error == table.CLUSTER_SERVER_NOT_MEMBER.text
         if reply.outcome is Outcome.OK or (is_unknown and members and self._server not in members):
-            self._arena.history.mark(Mark.REMOVED, self._server)
+            self._context.history.mark(Mark.REMOVED, self._server)
         else:
-            self._arena.world.after(_AGAIN_MS * MILLISECOND, self.ask)
+            self._context.world.after(_AGAIN_MS * MILLISECOND, self.ask)
 
 
 @final
-class _Emptying:
+class _Evacuation:
     """The operator at work on a server that is to go as planned."""
 
-    def __init__(self, arena: Arena, fault: FaultBase, old: Host) -> None:
-        self._arena = arena
+    def __init__(self, context: FaultContext, fault: FaultBase, old: Host) -> None:
+        self._context = context
         self._fault = fault
         self._old = old
-        self._new = _join(arena, old.name)
+        self._new = _join(context, old.name)
         self._retired_ms = 0
         """For how long the old server is known to have been a lame duck."""
         self._is_over = False
-        arena.struck([old], "emptied")
+        context.record_injected([old], "emptied")
         self._look()
 
     def _look(self) -> None:
         """Take the next step that can be taken."""
-        arena, cluster, old = self._arena, self._arena.cluster, self._old
-        if self._is_over or not arena.resolve([old.name]):
+        context, cluster, old = self._context, self._context.cluster, self._old
+        if self._is_over or not context.resolve([old.name]):
             return
         members = cluster.members()
-        is_whole = self._new.name in members.voters and len(arena.resolve(members.voters)) == len(members.voters)
+        is_whole = self._new.name in members.voters and len(context.resolve(members.voters)) == len(members.voters)
         if is_whole and cluster.keeps(old.name):
             cluster.ask("SERVER.EVACUATE", {"peer": old.name}, ignore)
         elif is_whole and self._retired_ms >= _KNOWN_MS:
             self._stop()
             return
-        if old.life is Life.RUNNING:
-            arena.deployment.retire(old.name)
-        self._retired_ms = self._retired_ms + _AGAIN_MS if old.life is Life.RUNNING else 0
-        arena.after_ms(_AGAIN_MS, self._look)
+        if old.life is ProcessState.RUNNING:
+            context.deployment.retire(old.name)
+        self._retired_ms = self._retired_ms + _AGAIN_MS if old.life is ProcessState.RUNNING else 0
+        context.after_ms(_AGAIN_MS, self._look)
 
     def _stop(self) -> None:
         self._is_over = True
-        self._arena.mended([self._old], "emptied")
-        self._arena.kill(self._old, self._fault)
-        _give_up(self._arena, self._old)
-        _Removal(self._arena, self._old.name).ask()
+        self._context.record_healed([self._old], "emptied")
+        self._context.kill(self._old, self._fault)
+        _give_up(self._context, self._old)
+        _Removal(self._context, self._old.name).ask()
 
     def give_in(self) -> None:
         """Let the old server serve on, where it has not gone."""
         if not self._is_over:
             self._is_over = True
-            hosts = self._arena.resolve([self._old.name])
-            self._arena.mended([self._old], "emptied")
+            hosts = self._context.resolve([self._old.name])
+            self._context.record_healed([self._old], "emptied")
             for host in hosts:
-                self._arena.kill(host, self._fault)
-            self._arena.bring_back(hosts, self._fault)
+                self._context.kill(host, self._fault)
+            self._context.bring_back(hosts, self._fault)

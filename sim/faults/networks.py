@@ -7,7 +7,7 @@ from functools import partial
 from typing import final
 
 from refjs.types.units import MICROSECOND, MILLISECOND
-from sim.faults.targets import LEADER, Arena, FaultBase, Host, Mend, Targets
+from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis
 from sim.wording import listed
@@ -36,13 +36,13 @@ class Partition(FaultBase, tag="partition", frozen=True):
         is_cut = "is" if len(self.isolated) == 1 else "are"
         return f"{listed(self.isolated)} {is_cut} partitioned from {whom}{direction}"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve(self.isolated)
-        isolated, others = [host.name for host in hosts], arena.others(hosts)
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve(self.isolated)
+        isolated, others = [host.name for host in hosts], context.others(hosts)
         if self.clients:
-            others += arena.deployment.clients
+            others += context.deployment.clients
         pairs = ([] if self.heard else between(isolated, others)) + ([] if self.hears else between(others, isolated))
-        return cut(arena, hosts, pairs)
+        return cut(context, hosts, pairs)
 
 
 @final
@@ -57,10 +57,10 @@ class Bridge(FaultBase, tag="bridge", frozen=True):
     def words(self) -> str:
         return f"the cluster splits in two, and only {self.target} can reach both halves"
 
-    def strike(self, arena: Arena) -> Mend:
-        others = arena.others(arena.resolve([self.target]))
+    def inject(self, context: FaultContext) -> Heal:
+        others = context.others(context.resolve([self.target]))
         half = len(others) // 2
-        return cut(arena, arena.resolve(others), both_ways(others[:half], others[half:]))
+        return cut(context, context.resolve(others), both_ways(others[:half], others[half:]))
 
 
 @final
@@ -70,12 +70,12 @@ class Ring(FaultBase, tag="ring", frozen=True):
     def words(self) -> str:
         return "every server can reach only its two neighbours"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.deployment.hosts
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.deployment.hosts
         names = [host.name for host in hosts]
         distances = range(2, len(names) - 1)
         pairs = [(name, names[(at + far) % len(names)]) for at, name in enumerate(names) for far in distances]
-        return cut(arena, hosts, pairs)
+        return cut(context, hosts, pairs)
 
 
 @final
@@ -90,8 +90,8 @@ class Clog(FaultBase, tag="clog", frozen=True):
     def words(self) -> str:
         return f"traffic to and from {listed(self.targets)} is stalled"
 
-    def strike(self, arena: Arena) -> Mend:
-        return clog(arena, arena.resolve(self.targets))
+    def inject(self, context: FaultContext) -> Heal:
+        return clog(context, context.resolve(self.targets))
 
 
 @final
@@ -107,28 +107,28 @@ class Swizzle(FaultBase, tag="swizzle", frozen=True):
     def words(self) -> str:
         return f"traffic is stalled for {', then '.join(self.order)}, and released for {', then '.join(self.back)}"
 
-    def strike(self, arena: Arena) -> Mend:
-        mends: dict[str, Mend] = {}
+    def inject(self, context: FaultContext) -> Heal:
+        heals: dict[str, Heal] = {}
         steps = len(self.order) + len(self.back)
 
         def begin(target: str) -> None:
-            if target not in mends:
-                mends[target] = clog(arena, arena.resolve([target]))
+            if target not in heals:
+                heals[target] = clog(context, context.resolve([target]))
 
         def end(target: str) -> None:
-            mends.pop(target, _nothing)()
+            heals.pop(target, _nothing)()
 
         for number, target in enumerate(self.order):
-            arena.after_ms(number * self.lasting_ms // steps, partial(begin, target))
+            context.after_ms(number * self.lasting_ms // steps, partial(begin, target))
         for number, target in enumerate(self.back, start=len(self.order)):
-            arena.after_ms(number * self.lasting_ms // steps, partial(end, target))
+            context.after_ms(number * self.lasting_ms // steps, partial(end, target))
 
-        def mend() -> None:
-            for target in list(mends):
+        def heal() -> None:
+            for target in list(heals):
                 end(target)
-            mends.update(dict.fromkeys(self.order, _nothing))  # a link that would still be clogged is not
+            heals.update(dict.fromkeys(self.order, _nothing))  # a link that would still be clogged is not
 
-        return mend
+        return heal
 
 
 @final
@@ -144,18 +144,18 @@ class SlowLinks(FaultBase, tag="slow_links", frozen=True):
     def words(self) -> str:
         return f"traffic to and from {listed(self.targets)} is delayed by {self.delay_ms} ms"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve(self.targets)
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve(self.targets)
         names = [host.name for host in hosts]
-        pairs = both_ways(names, [*arena.others(hosts), *arena.deployment.clients])
-        arena.struck(hosts, "slow links")
-        arena.network.slow(pairs, self.delay_ms * MILLISECOND)
+        pairs = both_ways(names, [*context.others(hosts), *context.deployment.clients])
+        context.record_injected(hosts, "slow links")
+        context.network.slow(pairs, self.delay_ms * MILLISECOND)
 
-        def mend() -> None:
-            arena.network.slow(pairs, -self.delay_ms * MILLISECOND)
-            arena.mended(hosts, "slow links")
+        def heal() -> None:
+            context.network.slow(pairs, -self.delay_ms * MILLISECOND)
+            context.record_healed(hosts, "slow links")
 
-        return mend
+        return heal
 
 
 @final
@@ -171,16 +171,16 @@ class SlowClient(FaultBase, tag="slow_client", frozen=True):
     def words(self) -> str:
         return f"traffic to and from client {self.client} is delayed by {self.delay_ms} ms"
 
-    def strike(self, arena: Arena) -> Mend:
-        pairs = both_ways([self.client], [host.name for host in arena.deployment.hosts])
-        arena.history.mark(Mark.STRUCK, detail=f"slow client {self.client}")
-        arena.network.slow(pairs, self.delay_ms * MILLISECOND)
+    def inject(self, context: FaultContext) -> Heal:
+        pairs = both_ways([self.client], [host.name for host in context.deployment.hosts])
+        context.history.mark(Mark.STRUCK, detail=f"slow client {self.client}")
+        context.network.slow(pairs, self.delay_ms * MILLISECOND)
 
-        def mend() -> None:
-            arena.network.slow(pairs, -self.delay_ms * MILLISECOND)
-            arena.history.mark(Mark.MENDED, detail=f"slow client {self.client}")
+        def heal() -> None:
+            context.network.slow(pairs, -self.delay_ms * MILLISECOND)
+            context.history.mark(Mark.MENDED, detail=f"slow client {self.client}")
 
-        return mend
+        return heal
 
 
 @final
@@ -194,47 +194,47 @@ class BadWeather(FaultBase, tag="bad_weather", frozen=True):
     def words(self) -> str:
         return f"links drop {self.loss_ppm / 10_000:.1f} % of packets and duplicate {self.duplicate_ppm / 10_000:.1f} %"
 
-    def strike(self, arena: Arena) -> Mend:
-        return arena.impose("weather", partial(self._turn, arena), partial(_clear, arena))
+    def inject(self, context: FaultContext) -> Heal:
+        return context.impose("weather", partial(self._turn, context), partial(_clear, context))
 
-    def _turn(self, arena: Arena) -> None:
-        arena.network.change(
+    def _turn(self, context: FaultContext) -> None:
+        context.network.change(
             loss_ppm=self.loss_ppm, duplicate_ppm=self.duplicate_ppm, jitter_ns=self.jitter_us * MICROSECOND
         )
-        arena.history.mark(Mark.WEATHER, detail=f"{self.loss_ppm // 10_000} % lost")
+        context.history.mark(Mark.WEATHER, detail=f"{self.loss_ppm // 10_000} % lost")
 
 
-def cut(arena: Arena, hosts: Sequence[Host], pairs: list[Pair]) -> Mend:
+def cut(context: FaultContext, hosts: Sequence[Host], pairs: list[Pair]) -> Heal:
     """Cut directed links, and note it with the servers concerned."""
-    arena.network.cut(pairs)
+    context.network.cut(pairs)
     for host in hosts:
-        arena.history.mark(Mark.CUT, host.name, detail=f"{len(pairs)} links")
+        context.history.mark(Mark.CUT, host.name, detail=f"{len(pairs)} links")
 
-    def mend() -> None:
-        arena.network.heal(pairs)
+    def heal() -> None:
+        context.network.heal(pairs)
         for host in hosts:
-            arena.history.mark(Mark.HEALED, host.name)
+            context.history.mark(Mark.HEALED, host.name)
 
-    return mend
+    return heal
 
 
-def clog(arena: Arena, hosts: list[Host]) -> Mend:
+def clog(context: FaultContext, hosts: list[Host]) -> Heal:
     """Hold up what goes between ``hosts`` and all others."""
-    pairs = arena.links_of(hosts)
-    arena.network.clog(pairs)
-    arena.struck(hosts, "clogged")
+    pairs = context.links_of(hosts)
+    context.network.clog(pairs)
+    context.record_injected(hosts, "clogged")
 
-    def mend() -> None:
-        arena.network.unclog(pairs)
-        arena.mended(hosts, "clogged")
+    def heal() -> None:
+        context.network.unclog(pairs)
+        context.record_healed(hosts, "clogged")
 
-    return mend
+    return heal
 
 
-def _clear(arena: Arena) -> None:
-    if arena.network.weather != arena.calm:
-        arena.network.weather = arena.calm
-        arena.history.mark(Mark.CLEARED)
+def _clear(context: FaultContext) -> None:
+    if context.network.weather != context.heal_network:
+        context.network.weather = context.heal_network
+        context.history.mark(Mark.CLEARED)
 
 
 def _nothing() -> None:

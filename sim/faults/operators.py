@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final, final
 
 from refjs.account.config import GLOBAL
-from sim.faults.targets import LEADER, Arena, FaultBase, Mend, Operation, Reply, Targets, ignore, nothing
+from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Operation, Reply, Targets, ignore, nothing
 from sim.histories.records import Action, Mark, Requested
 from sim.limits import Millis, Token
 from sim.wording import listed
@@ -24,14 +24,14 @@ class StepDown(FaultBase, tag="step_down", frozen=True):
     def words(self) -> str:
         return f"the leader is asked to step down every {self.every_ms / 1000:.3f} s"
 
-    def strike(self, arena: Arena) -> Mend:
+    def inject(self, context: FaultContext) -> Heal:
         for at in range(0, max(1, self.lasting_ms), max(1, self.every_ms)):
-            arena.after_ms(at, partial(self._ask, arena))
+            context.after_ms(at, partial(self._ask, context))
         return nothing
 
-    def _ask(self, arena: Arena) -> None:
-        arena.history.mark(Mark.STRUCK, detail="asked to step down")
-        arena.deployment.step_down()
+    def _ask(self, context: FaultContext) -> None:
+        context.history.mark(Mark.STRUCK, detail="asked to step down")
+        context.deployment.step_down()
 
 
 @final
@@ -46,16 +46,16 @@ class Reshape(FaultBase, tag="reshape", frozen=True):
     def words(self) -> str:
         return f"the group's membership is changed to {listed(self.members)}"
 
-    def strike(self, arena: Arena) -> Mend:
-        everybody = tuple(host.name for host in arena.deployment.hosts)
-        arena.history.mark(Mark.STRUCK, detail=f"members {listed(self.members)}")
-        arena.deployment.reshape(self.members)
+    def inject(self, context: FaultContext) -> Heal:
+        everybody = tuple(host.name for host in context.deployment.hosts)
+        context.history.mark(Mark.STRUCK, detail=f"members {listed(self.members)}")
+        context.deployment.reshape(self.members)
 
-        def mend() -> None:
-            arena.history.mark(Mark.MENDED, detail=f"members {listed(everybody)}")
-            arena.deployment.reshape(everybody)
+        def heal() -> None:
+            context.history.mark(Mark.MENDED, detail=f"members {listed(everybody)}")
+            context.deployment.reshape(everybody)
 
-        return mend
+        return heal
 
 
 @final
@@ -78,14 +78,14 @@ class HandOver(Operation, tag="hand_over", frozen=True):
         led = f"{self.stream}/{self.consumer}".rstrip("/") if self.stream else "the metadata"
         return f"{led} is asked to hand over{self.to and ' to '}{self.to}"
 
-    def strike(self, arena: Arena) -> Mend:
+    def inject(self, context: FaultContext) -> Heal:
         request = "META.LEADER.STEPDOWN"
         if self.stream:
             kind = "CONSUMER" if self.consumer else "STREAM"
             request = f"{kind}.LEADER.STEPDOWN.{self.stream}.{self.consumer}".rstrip(".")
-        heirs = arena.resolve(self.servers())
-        arena.history.mark(Mark.STRUCK, detail=f"whoever leads {self._request_in_words()}")
-        arena.cluster.ask(request, {"placement": {"preferred": heirs[0].name}} if heirs else {}, ignore)
+        successors = context.resolve(self.servers())
+        context.history.mark(Mark.STRUCK, detail=f"whoever leads {self._request_in_words()}")
+        context.cluster.ask(request, {"placement": {"preferred": successors[0].name}} if successors else {}, ignore)
         return nothing
 
 
@@ -104,17 +104,19 @@ class Move(Operation, tag="move", frozen=True):
     def words(self) -> str:
         return f"{self.stream} is moved off {self.target}{', and the move is then cancelled' * self.cancel}"
 
-    def strike(self, arena: Arena) -> Mend:
-        for host in arena.resolve([self.target]):
-            arena.struck([host], f"asked to let {self.stream} go")
-            self._ask(arena, Action.MOVE, "MOVE", host.name)
-        return partial(self._ask, arena, Action.CANCEL_MOVE, "CANCEL_MOVE", "") if self.cancel else nothing
+    def inject(self, context: FaultContext) -> Heal:
+        for host in context.resolve([self.target]):
+            context.record_injected([host], f"asked to let {self.stream} go")
+            self._ask(context, Action.MOVE, "MOVE", host.name)
+        return partial(self._ask, context, Action.CANCEL_MOVE, "CANCEL_MOVE", "") if self.cancel else nothing
 
-    def _ask(self, arena: Arena, action: Action, verb: str, server: str) -> None:
-        history, operation = arena.history, arena.history.number()
+    def _ask(self, context: FaultContext, action: Action, verb: str, server: str) -> None:
+        history, operation = context.history, context.history.number()
         history.add(Requested(history.now, _OPERATOR, operation, action, self.stream, server=server))
 
         def heard(reply: Reply) -> None:
             history.complete(_OPERATOR, operation, reply.outcome, error=reply.error)
 
-        arena.cluster.ask(f"ACCOUNT.STREAM.{verb}.{GLOBAL}.{self.stream}", {"server": server} if server else {}, heard)
+        context.cluster.ask(
+            f"ACCOUNT.STREAM.{verb}.{GLOBAL}.{self.stream}", {"server": server} if server else {}, heard
+        )

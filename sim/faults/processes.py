@@ -7,13 +7,13 @@ from functools import partial
 from typing import final
 
 from refjs.types.units import MICROSECOND, Nanos
-from sim.faults.targets import LEADER, Arena, FaultBase, Held, Host, Mend, Targets
+from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal, Held, Host, Targets
 from sim.histories.records import Mark
 from sim.limits import Millis, Number, PositiveMillis
 from sim.wording import counted, listed
 from sim.world.disk import Fate
 from sim.world.releases import Release
-from sim.world.server import Life
+from sim.world.server import ProcessState
 from sim.world.settings import AccountSettings, NewKey, ServerSettings
 
 
@@ -29,11 +29,11 @@ class Kill(FaultBase, tag="kill", frozen=True):
     def words(self) -> str:
         return f"{self.target} is killed"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
         for host in hosts:
-            arena.kill(host, self)
-        return partial(arena.bring_back, hosts, self)
+            context.kill(host, self)
+        return partial(context.bring_back, hosts, self)
 
 
 @final
@@ -55,20 +55,20 @@ class PowerFailure(FaultBase, tag="power_failure", frozen=True):
         loses = "loses" if len(self.targets) == 1 else "lose"
         return f"{listed(self.targets)} {loses} power{when}, and unsynced writes are {self.fate.replace('_', ' ')}"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve(self.targets)
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve(self.targets)
         for host in hosts:
-            cut = partial(arena.cut_power, host, self.fate, self)
+            cut = partial(context.cut_power, host, self.fate, self)
             if self.writes:
                 host.cut_in_write(self.writes - 1, cut)
             else:
                 cut()
-        return partial(self._mend, arena, hosts)
+        return partial(self._heal, context, hosts)
 
-    def _mend(self, arena: Arena, hosts: list[Host]) -> None:
+    def _heal(self, context: FaultContext, hosts: list[Host]) -> None:
         for host in hosts:
             host.disk.left = -1
-        arena.bring_back(hosts, self)
+        context.bring_back(hosts, self)
 
 
 @final
@@ -87,21 +87,21 @@ class Pause(FaultBase, tag="pause", frozen=True):
     def words(self) -> str:
         return f"{self.target} is paused" + (" and its connections are dropped" if self.deaf else "")
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
         for host in hosts:
-            if host.life is Life.RUNNING:
-                arena.history.mark(Mark.PAUSED, host.name)
+            if host.life is ProcessState.RUNNING:
+                context.history.mark(Mark.PAUSED, host.name)
             host.pause()
-            arena.hold(Held.PAUSED, host, self)
-        pairs = arena.links_of(hosts) if self.deaf else []
-        arena.network.cut(pairs)
+            context.hold(Held.PAUSED, host, self)
+        pairs = context.links_of(hosts) if self.deaf else []
+        context.network.cut(pairs)
 
-        def mend() -> None:
-            arena.network.heal(pairs)
-            _resume(arena, arena.let_go(Held.PAUSED, hosts, self))
+        def heal() -> None:
+            context.network.heal(pairs)
+            _resume(context, context.release(Held.PAUSED, hosts, self))
 
-        return mend
+        return heal
 
 
 @final
@@ -117,21 +117,21 @@ class SlowProcess(FaultBase, tag="slow_process", frozen=True):
     def words(self) -> str:
         return f"{self.target} takes {self.step_us} µs per event"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
-        arena.struck(hosts, "slow")
-        step_ns = arena.step_ns + self.step_us * MICROSECOND
-        mends = [
-            arena.impose(f"pace of {host.name}", partial(_pace, host, step_ns), partial(_pace, host, arena.step_ns))
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
+        context.record_injected(hosts, "slow")
+        step_ns = context.step_ns + self.step_us * MICROSECOND
+        heals = [
+            context.impose(f"pace of {host.name}", partial(_pace, host, step_ns), partial(_pace, host, context.step_ns))
             for host in hosts
         ]
 
-        def mend() -> None:
-            for restore in mends:
+        def heal() -> None:
+            for restore in heals:
                 restore()
-            arena.mended(hosts, "slow")
+            context.record_healed(hosts, "slow")
 
-        return mend
+        return heal
 
 
 @final
@@ -152,18 +152,18 @@ class RollingRestart(FaultBase, tag="rolling_restart", frozen=True):
         how = "power failure" if self.power else "restart"
         return f"rolling {how} of {listed(self.targets)}, each down for {self.down_ms / 1000:.3f} s"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = [host for target in self.targets for host in arena.resolve([target])]
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = [host for target in self.targets for host in context.resolve([target])]
         for number, host in enumerate(hosts):
-            arena.after_ms(number * (self.lasting_ms // len(hosts)), partial(self._restart, arena, host))
-        return partial(arena.bring_back, hosts, self)
+            context.after_ms(number * (self.lasting_ms // len(hosts)), partial(self._restart, context, host))
+        return partial(context.bring_back, hosts, self)
 
-    def _restart(self, arena: Arena, host: Host) -> None:
+    def _restart(self, context: FaultContext, host: Host) -> None:
         if self.power:
-            arena.cut_power(host, Fate.LOST, self)
+            context.cut_power(host, Fate.LOST, self)
         else:
-            arena.kill(host, self)
-        arena.after_ms(self.down_ms, partial(arena.bring_back, [host], self))
+            context.kill(host, self)
+        context.after_ms(self.down_ms, partial(context.bring_back, [host], self))
 
 
 @final
@@ -183,17 +183,17 @@ class Upgrade(FaultBase, tag="upgrade", frozen=True):
     def words(self) -> str:
         return f"rolling upgrade of {listed(self.targets)} to {self.profile}"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = [host for target in self.targets for host in arena.resolve([target])]
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = [host for target in self.targets for host in context.resolve([target])]
         for number, host in enumerate(hosts):
-            arena.after_ms(number * self.lasting_ms // len(hosts), partial(self._replace, arena, host))
-        return partial(arena.bring_back, hosts, self)
+            context.after_ms(number * self.lasting_ms // len(hosts), partial(self._replace, context, host))
+        return partial(context.bring_back, hosts, self)
 
-    def _replace(self, arena: Arena, host: Host) -> None:
-        arena.kill(host, self)
-        arena.struck([host], f"becomes {self.profile}")
-        arena.deployment.reinstall(host.name, self.profile)
-        arena.after_ms(self.down_ms, partial(arena.bring_back, [host], self))
+    def _replace(self, context: FaultContext, host: Host) -> None:
+        context.kill(host, self)
+        context.record_injected([host], f"becomes {self.profile}")
+        context.deployment.reinstall(host.name, self.profile)
+        context.after_ms(self.down_ms, partial(context.bring_back, [host], self))
 
 
 @final
@@ -229,23 +229,23 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
         )
         return listed([words for is_set, words in said if is_set] or ["the same configuration"])
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve(self.targets)
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve(self.targets)
         settings = ServerSettings(self.max_storage, self.max_memory, self.tags, self.sync_interval_ms)
         for host in hosts:
-            self._restart(arena, host, settings, self._settings_in_words())
+            self._restart(context, host, settings, self._settings_in_words())
 
-        def mend() -> None:
+        def heal() -> None:
             for host in hosts:
-                self._restart(arena, host, ServerSettings(), "all the room it had")
+                self._restart(context, host, ServerSettings(), "all the room it had")
 
-        return mend
+        return heal
 
-    def _restart(self, arena: Arena, host: Host, settings: ServerSettings, detail: str) -> None:
-        arena.kill(host, self)
-        arena.struck([host], detail)
-        arena.deployment.configure(host.name, settings)
-        arena.after_ms(self.down_ms, partial(arena.bring_back, [host], self))
+    def _restart(self, context: FaultContext, host: Host, settings: ServerSettings, detail: str) -> None:
+        context.kill(host, self)
+        context.record_injected([host], detail)
+        context.deployment.configure(host.name, settings)
+        context.after_ms(self.down_ms, partial(context.bring_back, [host], self))
 
 
 @final
@@ -265,20 +265,20 @@ class Rekey(FaultBase, tag="rekey", frozen=True):
         cut = f", and a power failure during write {self.writes} of startup" if self.writes else ""
         return f"restart of {listed(self.targets)} with a new encryption key{cut}"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve(self.targets)
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve(self.targets)
         for host in hosts:
-            arena.kill(host, self)
-            arena.deployment.configure(host.name, NewKey())
-        arena.struck(hosts, "a new key")
-        return partial(self._mend, arena, hosts)
+            context.kill(host, self)
+            context.deployment.configure(host.name, NewKey())
+        context.record_injected(hosts, "a new key")
+        return partial(self._heal, context, hosts)
 
-    def _mend(self, arena: Arena, hosts: list[Host]) -> None:
+    def _heal(self, context: FaultContext, hosts: list[Host]) -> None:
         for host in hosts if self.writes else ():
-            host.cut_in_write(self.writes - 1, partial(arena.cut_power, host, Fate.TORN, self))
-            arena.bring_back([host], self)
+            host.cut_in_write(self.writes - 1, partial(context.cut_power, host, Fate.TORN, self))
+            context.bring_back([host], self)
             host.disk.left = -1
-        arena.bring_back(hosts, self)
+        context.bring_back(hosts, self)
 
 
 @final
@@ -312,27 +312,27 @@ class Quota(FaultBase, tag="quota", frozen=True):
         room = f"room for {listed(said)}" if said else "no limits"
         return f"{room}, and no JetStream on {listed(self.off)}" if self.off else room
 
-    def strike(self, arena: Arena) -> Mend:
+    def inject(self, context: FaultContext) -> Heal:
         limits = AccountSettings(self.max_bytes, self.max_streams, self.max_consumers)
         detail = f"account with {self._limits_in_words()}"
-        arena.history.mark(Mark.STRUCK, detail=detail)
-        change = partial(self._set, arena, limits, self.off)
-        lift = arena.impose("quota", change, partial(self._set, arena, AccountSettings()))
+        context.history.mark(Mark.STRUCK, detail=detail)
+        change = partial(self._set, context, limits, self.off)
+        lift = context.impose("quota", change, partial(self._set, context, AccountSettings()))
 
-        def mend() -> None:
+        def heal() -> None:
             lift()
-            arena.history.mark(Mark.MENDED, detail=detail)
+            context.history.mark(Mark.MENDED, detail=detail)
 
-        return mend
+        return heal
 
-    def _set(self, arena: Arena, limits: AccountSettings, off: tuple[str, ...] = ()) -> None:
-        restarted = list(arena.deployment.hosts) if self.restart else []
+    def _set(self, context: FaultContext, limits: AccountSettings, off: tuple[str, ...] = ()) -> None:
+        restarted = list(context.deployment.hosts) if self.restart else []
         for host in restarted:
-            arena.kill(host, self)
-        without = arena.resolve(off)
-        for host in arena.deployment.hosts:
-            arena.deployment.configure(host.name, replace(limits, has_jetstream=host not in without))
-        arena.bring_back(restarted, self)
+            context.kill(host, self)
+        without = context.resolve(off)
+        for host in context.deployment.hosts:
+            context.deployment.configure(host.name, replace(limits, has_jetstream=host not in without))
+        context.bring_back(restarted, self)
 
 
 @final
@@ -348,30 +348,30 @@ class LameDuck(FaultBase, tag="lame_duck", frozen=True):
     def words(self) -> str:
         return f"{self.target} enters lame duck mode and stops {self.grace_ms / 1000:.3f} s later"
 
-    def strike(self, arena: Arena) -> Mend:
-        hosts = arena.resolve([self.target])
-        arena.struck(hosts, "lame duck")
+    def inject(self, context: FaultContext) -> Heal:
+        hosts = context.resolve([self.target])
+        context.record_injected(hosts, "lame duck")
         for host in hosts:
-            if host.life is Life.RUNNING:
-                arena.deployment.retire(host.name)
+            if host.life is ProcessState.RUNNING:
+                context.deployment.retire(host.name)
             if self.grace_ms < self.lasting_ms:  # else the mend ends it, and nothing may do so afterwards
-                arena.after_ms(self.grace_ms, partial(arena.kill, host, self))
+                context.after_ms(self.grace_ms, partial(context.kill, host, self))
 
-        def mend() -> None:
+        def heal() -> None:
             for host in hosts:
-                arena.kill(host, self)  # a fault that is mended early still ends with a new process
-            arena.mended(hosts, "lame duck")
-            arena.bring_back(hosts, self)
+                context.kill(host, self)  # a fault that is mended early still ends with a new process
+            context.record_healed(hosts, "lame duck")
+            context.bring_back(hosts, self)
 
-        return mend
+        return heal
 
 
 def _pace(host: Host, step_ns: Nanos) -> None:
     host.step_ns = step_ns
 
 
-def _resume(arena: Arena, hosts: list[Host]) -> None:
+def _resume(context: FaultContext, hosts: list[Host]) -> None:
     for host in hosts:
-        if host.life is Life.PAUSED:
-            arena.history.mark(Mark.RESUMED, host.name)
+        if host.life is ProcessState.PAUSED:
+            context.history.mark(Mark.RESUMED, host.name)
             host.resume()

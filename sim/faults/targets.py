@@ -23,7 +23,7 @@ from sim.world.clock import Clock
 from sim.world.disk import Fate, SimDisk
 from sim.world.network import Network, Pair, both_ways
 from sim.world.releases import Release
-from sim.world.server import Life
+from sim.world.server import ProcessState
 from sim.world.settings import Settings
 from sim.world.setup import Weather
 from sim.world.world import Action, World
@@ -31,7 +31,7 @@ from sim.world.world import Action, World
 LEADER: Final = "leader"
 
 Targets: TypeAlias = Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
-Mend: TypeAlias = Callable[[], None]
+Heal: TypeAlias = Callable[[], None]
 """Undoes a fault; it is called once."""
 
 
@@ -54,7 +54,7 @@ class Host(Protocol):
         """The server's name."""
 
     @property
-    def life(self) -> Life:
+    def life(self) -> ProcessState:
         """What the server is doing."""
 
     @property
@@ -154,7 +154,7 @@ class Operated(Protocol):
 
 @final
 @dataclass(slots=True)
-class Arena:
+class FaultContext:
     """Everything that a fault may need to strike and to be mended."""
 
     world: World
@@ -162,7 +162,7 @@ class Arena:
     history: History
     deployment: Deployment
     rng: Rng
-    calm: Weather
+    heal_network: Weather
     step_ns: Nanos = 0
     """What an event costs a server that nothing has befallen."""
     is_over: bool = False
@@ -187,12 +187,12 @@ class Arena:
 
     def leader(self) -> str | None:
         """Return the leader, or where there is none, the first server that is up."""
-        up = (host.name for host in self.deployment.hosts if host.life is not Life.DOWN)
+        up = (host.name for host in self.deployment.hosts if host.life is not ProcessState.DOWN)
         return self.deployment.leader() or next(up, None)
 
     def running(self, targets: Iterable[str]) -> list[Host]:
         """Return those of ``targets`` that are up, paused or not."""
-        return [host for host in self.resolve(targets) if host.life is not Life.DOWN]
+        return [host for host in self.resolve(targets) if host.life is not ProcessState.DOWN]
 
     def others(self, hosts: Iterable[Host]) -> list[str]:
         """Return the names of all servers but ``hosts``."""
@@ -207,7 +207,7 @@ class Arena:
         """Note that a fault keeps a server in something."""
         self.holders.setdefault((held, host.name), set()).add(fault)
 
-    def let_go(self, held: Held, hosts: Iterable[Host], fault: FaultBase) -> list[Host]:
+    def release(self, held: Held, hosts: Iterable[Host], fault: FaultBase) -> list[Host]:
         """End what a fault does to servers; return those that no other fault keeps in it."""
         free: list[Host] = []
         for host in hosts:
@@ -217,24 +217,24 @@ class Arena:
                 free.append(host)
         return free
 
-    def impose(self, what: str, change: Action, restore: Action) -> Mend:
+    def impose(self, what: str, change: Action, restore: Action) -> Heal:
         """Change something; the mend leaves it to the latest change that still lasts, or restores it."""
         changes = self.changes.setdefault(what, [restore])
         changes.append(change)
         change()
 
-        def mend() -> None:
+        def heal() -> None:
             was_latest = changes[-1] is change
             changes.remove(change)
             if was_latest:
                 changes[-1]()
 
-        return mend
+        return heal
 
     def kill(self, host: Host, fault: FaultBase) -> None:
         """End a server's process, where it has one, and keep it down until the fault brings it back."""
         self.hold(Held.DOWN, host, fault)
-        if host.life is not Life.DOWN:
+        if host.life is not ProcessState.DOWN:
             self.history.mark(Mark.KILLED, host.name)
             host.kill()
 
@@ -246,21 +246,21 @@ class Arena:
 
     def start(self, host: Host) -> None:
         """Start a server where it is down."""
-        if host.life is Life.DOWN:
+        if host.life is ProcessState.DOWN:
             self.history.mark(Mark.STARTED, host.name)
             host.start()
 
     def bring_back(self, hosts: Iterable[Host], fault: FaultBase) -> None:
         """Start those of ``hosts`` that are down, and that no other fault keeps down."""
-        for host in self.let_go(Held.DOWN, hosts, fault):
+        for host in self.release(Held.DOWN, hosts, fault):
             self.start(host)
 
-    def struck(self, hosts: Iterable[Host], detail: str) -> None:
+    def record_injected(self, hosts: Iterable[Host], detail: str) -> None:
         """Note in the history what has befallen servers."""
         for host in hosts:
             self.history.mark(Mark.STRUCK, host.name, detail=detail)
 
-    def mended(self, hosts: Iterable[Host], detail: str) -> None:
+    def record_healed(self, hosts: Iterable[Host], detail: str) -> None:
         """Note that it is over."""
         for host in hosts:
             self.history.mark(Mark.MENDED, host.name, detail=detail)
@@ -302,7 +302,7 @@ class FaultBase(msgspec.Struct, frozen=True, tag_field="fault", forbid_unknown_f
         """Say what happens, without the time."""
         raise NotImplementedError
 
-    def strike(self, arena: Arena) -> Mend:
+    def inject(self, context: FaultContext) -> Heal:
         """Let it happen; return what undoes it."""
         raise NotImplementedError
 

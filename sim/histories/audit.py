@@ -32,7 +32,7 @@ from refjs.types.records import SequenceInfo
 from refjs.types.units import Nanos, Seq
 from sim.histories.history import History
 from sim.histories.ledger import Ledger
-from sim.histories.records import Promised, Settled, Unequal, Unlogged
+from sim.histories.records import AckConfirmed, Promised, Unequal, Unlogged
 from sim.world.disk import SimDisk
 
 Facts: TypeAlias = Mapping[str, object]
@@ -99,17 +99,17 @@ class Auditor:
     def read_disk(self, store: Store, group: str, raft: Raft, live: Replica | None) -> None:
         """Compare a group's log, ballot and state with those that the server would come to if it started now."""
         copy, server, state = disk_of(store.disk.files(f"{group}/")), store.server, raft.state
-        place = log_of(copy, group, store.keys).settle()
-        found, log = DiskStore(copy, group, place, state_elsewhere=group != META).recover(), state.memory_log
+        position = log_of(copy, group, store.keys).open_with_current_key()
+        found, log = DiskStore(copy, group, position, state_elsewhere=group != META).recover(), state.memory_log
         stored = {entry.index: _facts_of_entry(entry) for entry in found.entries}
         first = log.base_index + 1 if found.snapshot is None else max(log.base_index, found.snapshot.index) + 1
         held = {entry.index: _facts_of_entry(entry) for entry in log.slice(first, log.last_index)}
-        here = {"damage": "", "ballot": state.ballot, "log": tuple(held.items())}
-        there = {"damage": found.damage, "ballot": found.ballot}
+        here = {"damage": "", "ballot": state.hard_state, "log": tuple(held.items())}
+        there = {"damage": found.damage, "ballot": found.hard_state}
         there["log"] = tuple([(index, facts) for index, facts in stored.items() if index >= first])
         self._compare(server, group, log.last_index, here, "its disk", there)
         if live is not None and here["log"] == there["log"] and not found.damage:
-            replica = _started_anew(bodies_of(copy, group, *place), found, live, state.applied)
+            replica = _restarted(bodies_of(copy, group, *position), found, live, state.applied)
             whole = _facts_with_bodies(live), "its disk", _facts_with_bodies(replica)
             self._compare(server, group, state.applied, *whole)
 
@@ -120,17 +120,17 @@ class Auditor:
 
     def read_durable(self, store: Store, host: StreamHost) -> None:
         """Record where a lone server has answered, and a power failure would take messages or acknowledgements."""
-        told, stored = promises_of(host.replica), promises_of(_opened(store, host, durable=True))
+        reported, stored = promises_of(host.replica), promises_of(_opened(store, host, durable=True))
         who = self._history.now, store.server, host.assignment.group
-        if stored.last_seq < told.last_seq:
-            self._history.add(Promised(*who, "stream", told.last_seq, stored.last_seq))
-        elif stored.acknowledged < told.acknowledged:
-            self._history.add(Promised(*who, "ack", told.acknowledged, stored.acknowledged))
+        if stored.last_seq < reported.last_seq:
+            self._history.add(Promised(*who, "stream", reported.last_seq, stored.last_seq))
+        elif stored.acknowledged < reported.acknowledged:
+            self._history.add(Promised(*who, "ack", reported.acknowledged, stored.acknowledged))
 
     def confirm(self) -> None:
         """Record which acknowledgements servers confirmed, and the log of the stream does not have."""
         by_stream: dict[str, list[Ledger]] = {}
-        for settled in list(self._history.of(Settled)):
+        for settled in list(self._history.of(AckConfirmed)):
             stream, _, name = settled.consumer.partition("/")
             if stream not in by_stream:
                 by_stream[stream] = [each for group, each in self._ledgers.items() if f"/{stream}-" in group]
@@ -152,8 +152,8 @@ class Auditor:
         self.due[group] = index + EVERY
         ledger = self._ledgers.get(group)
         for field, here, there in () if ledger is None else ledger.differences(index, replica):
-            told = _where_they_part(here, there)
-            self._history.add(Unequal(self._history.now, server, group, index, field, *told, "its log"))
+            reported = _where_they_part(here, there)
+            self._history.add(Unequal(self._history.now, server, group, index, field, *reported, "its log"))
 
     def look(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
         """Compare what a server has applied up to ``index`` with what others had there."""
@@ -186,8 +186,8 @@ class Auditor:
         for field in {**here, **there}:
             mine, theirs = here.get(field, _ABSENT), there.get(field, _ABSENT)
             if mine != theirs:
-                told = _where_they_part(mine, theirs)
-                self._history.add(Unequal(self._history.now, server, group, index, field, *told, other))
+                reported = _where_they_part(mine, theirs)
+                self._history.add(Unequal(self._history.now, server, group, index, field, *reported, other))
 
 
 def disk_of(files: Mapping[str, bytes]) -> MemoryDisk:
@@ -204,7 +204,7 @@ def _opened(store: Store, host: StreamHost, *, durable: bool) -> Replica:
     return StreamFiles(copy, store.keys, host.assignment).open(live.stream.config, live.profile, set).replica
 
 
-def _started_anew(body_store: GroupBodies, found: Recovered, live: Replica, upto: int) -> Replica:
+def _restarted(body_store: GroupBodies, found: Recovered, live: Replica, upto: int) -> Replica:
     """Return the replica that a server comes to with what it has ``found`` on the disk."""
     codec = GroupCodec()
     if found.snapshot is None:
@@ -226,7 +226,7 @@ def facts_of(state: Replica | JetStream) -> Facts:
     """Return the fields of a state, but for the messages, which digests have."""
     if isinstance(state, JetStream):
         return _facts_of_streams(state.assignments())
-    facts: dict[str, object] = {"revision": state.revision, "refilling": state.refilling}
+    facts: dict[str, object] = {"revision": state.revision, "refilling": state.restoring}
     facts |= _facts_of_stream(state.stream)
     for key in (MIRROR, *map(source_key, state.stream.config.sources or ())):
         copied = state.positions.find(key)
@@ -241,9 +241,9 @@ def _facts_of_stream(stream: Stream) -> Facts:
     return {
         "configuration": stream.config,
         "creation": stream.created,
-        "time": stream.stamp,
+        "time": stream.timestamp,
         "last message ID": stream.last_msg_id,
-        "message IDs": tuple([(each, window.find(each, stream.stamp)) for each in window.ages]),
+        "message IDs": tuple([(each, window.find(each, stream.timestamp)) for each in window.ages]),
         "duplicate window": window.window,
         "next expiry": stream.next_deadline(),
         "schedules": tuple(sorted(stream.schedules.fired.items())),
@@ -259,12 +259,12 @@ def _facts_of_consumer(consumer: Consumer) -> Facts:
     return {
         "configuration": consumer.config,
         "creation": consumer.created,
-        "time": consumer.stamp,
+        "time": consumer.timestamp,
         "revision": consumer.revision,
         "next sequence": consumer.next_seq,
         "first messages": tuple(consumer.first),
-        "last delivery": _place(consumer.delivered),
-        "ack floor": _place(consumer.ack_floor),
+        "last delivery": _position(consumer.delivered),
+        "ack floor": _position(consumer.ack_floor),
         "messages to come": consumer.num_pending,
         "unanswered deliveries": tuple(
             [(seq, each.consumer_seq, each.deadline) for seq, each in consumer.pending.items()]
@@ -279,8 +279,8 @@ def _facts_of_entry(entry: Entry) -> tuple[int, int, int]:
     return entry.term, entry.kind, crc32(entry.data)
 
 
-def _place(place: SequenceInfo) -> tuple[int, int, Nanos]:
-    return place.consumer_seq, place.stream_seq, place.last_active
+def _position(position: SequenceInfo) -> tuple[int, int, Nanos]:
+    return position.consumer_seq, position.stream_seq, position.last_active
 
 
 def _facts_of_streams(assignments: list[AssignStream]) -> Facts:
@@ -291,16 +291,16 @@ def _facts_of_assignment(each: AssignStream) -> tuple[object, ...]:
     """Return all but where a client waits for the stream's first leader: no snapshot has that."""
     move = None if each.move is None else (tuple(each.move.origin), each.move.config, each.move.began)
     upload = None if each.upload is None else (each.upload.reply, each.upload.subject, each.upload.client)
-    peers = tuple(each.peers), tuple(each.founders)
-    return each.config, each.group, peers, each.stamp, each.revision, each.term, move, upload
+    peers = tuple(each.peers), tuple(each.initial_members)
+    return each.config, each.group, peers, each.timestamp, each.revision, each.term, move, upload
 
 
 def _where_they_part(mine: object, theirs: object) -> tuple[str, str]:
     """Return two values as text, without the items that both begin with."""
     if isinstance(mine, tuple) and isinstance(theirs, tuple):
         same = next((i for i, (one, other) in enumerate(zip(mine, theirs, strict=False)) if one != other), None)
-        behind = min(len(mine), len(theirs)) if same is None else same
-        mine, theirs = mine[behind:], theirs[behind:]
+        after = min(len(mine), len(theirs)) if same is None else same
+        mine, theirs = mine[after:], theirs[after:]
     return _text(mine), _text(theirs)
 
 

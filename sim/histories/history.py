@@ -31,8 +31,8 @@ from sim.histories.records import (
     Record,
     Requested,
 )
-from sim.world.agenda import Agenda
-from sim.world.footage import Footage
+from sim.world.agenda import Scheduler
+from sim.world.footage import Capture
 
 R = TypeVar("R", bound=Record)
 
@@ -45,25 +45,30 @@ class BadHistoryError(BadInputError):
 
 @final
 class History:
-    """The records of one run, in order; ``footage`` is what was filmed beside them, where pictures are wanted."""
+    """The records of one run, in order; ``capture`` is what was filmed beside them, where pictures are wanted."""
 
-    __slots__ = ("_operations", "_world", "footage", "records")
+    __slots__ = ("_operations", "_world", "capture", "records")
 
     def __init__(
-        self, world: Agenda | None = None, records: Iterable[Record] = (), footage: Footage | None = None
+        self, world: Scheduler | None = None, records: Iterable[Record] = (), capture: Capture | None = None
     ) -> None:
         self.records: list[Record] = list(records)
-        self.footage = footage
+        self.capture = capture
         self._world = world
         self._operations = 0
 
-    def for_keeps(self) -> History:
+    @property
+    def footage(self) -> Capture | None:
+        """The name of ``capture`` up to version 0.2.0."""
+        return self.capture
+
+    def detached(self) -> History:
         """Return a history with the records of this one, which has none left.
 
         What is left of a run refers to the one that it wrote to, and is freed later.
         """
         records, self.records = self.records, []
-        return History(records=records, footage=self.footage)
+        return History(records=records, capture=self.capture)
 
     @property
     def now(self) -> Nanos:

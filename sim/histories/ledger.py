@@ -17,9 +17,9 @@ from refjs.consumer.entries import (
     AcknowledgeEach,
     ConsumerEntry,
     Deliver,
-    Extend,
+    InProgress,
+    Nak,
     Reconfigure,
-    Refuse,
     Reset,
     Terminate,
 )
@@ -66,7 +66,7 @@ class _Account:
         match entry:
             case Deliver() if entry.revision == self._revision:
                 for seq in entry.seqs:
-                    self._deliver(seq, entry.stamp)
+                    self._deliver(seq, entry.timestamp)
             case Acknowledge() | Terminate() if self._config.ack_policy is AckPolicy.ALL:
                 self.unanswered = {seq: known for seq, known in self.unanswered.items() if seq > entry.seq}
             case Acknowledge() | Terminate():
@@ -74,13 +74,13 @@ class _Account:
             case AcknowledgeEach():
                 for seq in entry.seqs:
                     self.unanswered.pop(seq, None)
-            case Extend() if entry.seq in self.unanswered:
+            case InProgress() if entry.seq in self.unanswered:
                 known = self.unanswered[entry.seq]
-                known.until, known.is_put_off = entry.stamp + self._wait(known.count), False
-            case Refuse() if entry.seq in self.unanswered:
+                known.until, known.is_put_off = entry.timestamp + self._wait(known.count), False
+            case Nak() if entry.seq in self.unanswered:
                 known = self.unanswered[entry.seq]
                 grown = self._wait(known.count) - self._wait(1)
-                known.until = entry.stamp + entry.delay + grown if entry.delay > 0 else None
+                known.until = entry.timestamp + entry.delay + grown if entry.delay > 0 else None
                 known.is_put_off = entry.delay > 0
             case Reset():
                 self.unanswered.clear()
@@ -97,14 +97,14 @@ class _Account:
         for known in self.unanswered.values():
             known.until = None
 
-    def _deliver(self, seq: Seq, stamp: Nanos) -> None:
+    def _deliver(self, seq: Seq, timestamp: Nanos) -> None:
         known = self.unanswered.get(seq)
         if known is not None:
             known.count += 1
-            known.until, known.is_put_off = stamp + self._wait(known.count), False
+            known.until, known.is_put_off = timestamp + self._wait(known.count), False
         elif seq > self._highest:  # else it was answered before it could go out again
             self._highest = seq
-            self.unanswered[seq] = _Delivery(stamp + self._wait(1))
+            self.unanswered[seq] = _Delivery(timestamp + self._wait(1))
 
     def _wait(self, count: int) -> Nanos:
         backoff = self._config.backoff
@@ -121,7 +121,7 @@ class Ledger:
         """What was not read yet: servers that are looked at may not have come so far."""
         self._accounts: dict[str, _Account] = {}
         self._is_whole = True
-        self._settled: dict[str, set[Seq]] = {}
+        self._acked: dict[str, set[Seq]] = {}
         """Which messages clients have settled, for each consumer that there ever was."""
         self._removes = False
         """Whether any entry may have removed messages that no consumer has answered."""
@@ -138,7 +138,7 @@ class Ledger:
         """Tell whether no entry says that a client of the consumer ``name`` has settled a message."""
         while self._committed:
             self._read(self._committed.popleft())
-        return self._is_whole and name in self._settled and seq not in self._settled[name]
+        return self._is_whole and name in self._acked and seq not in self._acked[name]
 
     def differences(self, index: int, replica: Replica) -> Iterator[Difference]:
         """Yield where a replica that has applied the log up to ``index`` is not as the log has it."""
@@ -166,10 +166,10 @@ class Ledger:
         match _CODEC.decode(entry.data):
             case Publish() | Publishes() | ReleaseForConsumer():
                 pass
-            case ForConsumer() as told:
-                if told.name in self._accounts:
-                    self._accounts[told.name].apply(told.entry)
-                    self._settled.setdefault(told.name, set()).update(_settled_by(told.entry))
+            case ForConsumer() as reported:
+                if reported.name in self._accounts:
+                    self._accounts[reported.name].apply(reported.entry)
+                    self._acked.setdefault(reported.name, set()).update(_acked_by(reported.entry))
             case CreateConsumer() as created:
                 config = decode_consumer_config(created.config)
                 if created.name in self._accounts:
@@ -187,7 +187,7 @@ def _is_followed(config: ConsumerConfig) -> bool:
     return config.ack_policy is AckPolicy.EXPLICIT or (config.ack_policy is AckPolicy.ALL and config.max_deliver <= 0)
 
 
-def _settled_by(entry: ConsumerEntry) -> Sequence[Seq]:
+def _acked_by(entry: ConsumerEntry) -> Sequence[Seq]:
     if isinstance(entry, AcknowledgeEach):
         return entry.seqs
     return [entry.seq] if isinstance(entry, Acknowledge | Terminate) else []
@@ -205,7 +205,7 @@ def _compared(consumer: Consumer, there: dict[Seq, _Delivery]) -> Iterator[Diffe
         count = consumer.deliveries.get(seq, 1)
         if count != known.count:
             yield f"delivery count of message {seq} of {consumer.name}", count, known.count
-        if known.is_put_off and known.until is not None and seq in due and consumer.stamp < known.until:
-            yield f"time at which message {seq} of {consumer.name} is due", consumer.stamp, known.until
+        if known.is_put_off and known.until is not None and seq in due and consumer.timestamp < known.until:
+            yield f"time at which message {seq} of {consumer.name} is due", consumer.timestamp, known.until
         if known.until is not None and seq in pending and seq not in due and pending[seq].deadline != known.until:
             yield f"ack wait of message {seq} of {consumer.name}", pending[seq].deadline, known.until

@@ -120,7 +120,7 @@ class Heard(msgspec.Struct, frozen=True, tag="heard", omit_defaults=True):
 
 
 @final
-class Settled(msgspec.Struct, frozen=True, tag="settled", omit_defaults=True):
+class AckConfirmed(msgspec.Struct, frozen=True, tag="settled", omit_defaults=True):
     """The server confirmed a client's acknowledgement (a double ack) of a delivered message."""
 
     at: Nanos
@@ -372,7 +372,7 @@ class Sized(msgspec.Struct, frozen=True, tag="sized", omit_defaults=True):
 
 
 @final
-class StreamTold(msgspec.Struct, frozen=True, tag="stream told", omit_defaults=True):
+class StreamInfoSeen(msgspec.Struct, frozen=True, tag="stream told", omit_defaults=True):
     """What a server told a client of a stream, which had asked ``since``: its counts, and its configuration.
 
     ``first_stored`` and ``last_stored`` are when the first and the last message were stored.
@@ -396,7 +396,7 @@ class StreamTold(msgspec.Struct, frozen=True, tag="stream told", omit_defaults=T
 
 
 @final
-class ConsumerTold(msgspec.Struct, frozen=True, tag="consumer told", omit_defaults=True):
+class ConsumerInfoSeen(msgspec.Struct, frozen=True, tag="consumer told", omit_defaults=True):
     """What a server told a client of a consumer, which had asked ``since``.
 
     ``delivered`` and ``floor`` are sequences of the stream, ``consumer_seq`` is the last of the consumer's own.
@@ -420,7 +420,7 @@ class ConsumerTold(msgspec.Struct, frozen=True, tag="consumer told", omit_defaul
 
 
 @final
-class Conversed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=True):
+class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=True):
     """A client has held a conversation of the conformance corpus, played a script, or restored a backup.
 
     It began ``since``, and ``said`` is a digest of it.  Where the servers answered otherwise than ``vector`` has it,
@@ -613,7 +613,7 @@ class Erased(msgspec.Struct, frozen=True, tag="erased", omit_defaults=True):
 
 
 @final
-class Stocked(msgspec.Struct, frozen=True, tag="stocked", omit_defaults=True):
+class LeaksChecked(msgspec.Struct, frozen=True, tag="stocked", omit_defaults=True):
     """A server's disk and memory were looked through at the end; ``needless`` is what it keeps there for nothing."""
 
     at: Nanos
@@ -639,7 +639,7 @@ Record: TypeAlias = (
     | Delivered
     | Acked
     | Heard
-    | Settled
+    | AckConfirmed
     | Pulled
     | PullEnded
     | FloorSeen
@@ -654,10 +654,10 @@ Record: TypeAlias = (
     | Unlogged
     | Sized
     | Erased
-    | Stocked
-    | StreamTold
-    | ConsumerTold
-    | Conversed
+    | LeaksChecked
+    | StreamInfoSeen
+    | ConsumerInfoSeen
+    | VectorPlayed
     | Reanswered
     | Quieted
     | Observed
@@ -668,3 +668,10 @@ Record: TypeAlias = (
     | Failed
     | Ended
 )
+
+# The names up to version 0.2.0.
+Settled = AckConfirmed
+StreamTold = StreamInfoSeen
+ConsumerTold = ConsumerInfoSeen
+Conversed = VectorPlayed
+Stocked = LeaksChecked

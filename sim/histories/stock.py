@@ -16,7 +16,7 @@ from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import LEFT, META
 from refjs.cluster.node import Node
 from refjs.consumer.consumer import Consumer
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica import stream_log
@@ -25,7 +25,7 @@ from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
 from sim.histories.history import History
-from sim.histories.records import Erased, Stocked
+from sim.histories.records import Erased, LeaksChecked
 from sim.world.disk import SimDisk
 
 _IN_USE: Final = 2.25
@@ -38,11 +38,11 @@ _STATES: Final = (StreamHost, Replica, ConsumerHost, Consumer)
 _NOT_ENTERED: Final = (type, ModuleType, CodeType, SimDisk, bytes, str, int)
 
 
-def take_stock(history: History, server: str, disk: SimDisk, core: Broker | Node) -> None:
+def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Node) -> None:
     """Record what a server keeps for nothing; a damaged disk may keep anything, for the operator to look at."""
     broker = core if isinstance(core, Broker) else core.broker
     assert broker.jetstream is not None, "every simulated server has JetStream"
-    if broker.jetstream.ended or not disk.is_sound or disk.full:
+    if broker.jetstream.ended or not disk.is_healthy or disk.full:
         return
     hosts = [host for streams in broker.jetstream.streams.values() for host in streams.hosts.values()]
     if isinstance(core, Node):
@@ -52,7 +52,7 @@ def take_stock(history: History, server: str, disk: SimDisk, core: Broker | Node
     found = [*_left_on_disk(disk, folders), *_left_in_memory(core, hosts)]
     found += [what for host in hosts for what in _wasted(disk, host)]
     found += _erased(disk, [each.text for each in history.of(Erased)])
-    history.add(Stocked(history.now, server, tuple(found)))
+    history.add(LeaksChecked(history.now, server, tuple(found)))
 
 
 def _left_on_disk(disk: SimDisk, folders: list[str]) -> list[str]:
@@ -73,8 +73,8 @@ def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
     segments, counted = store.body_store.segments, StreamBodies(Segments(MemoryDisk(), ""))
     if not segments.number:  # a replica that has all in its log: what an earlier process put down goes with the first
         return
-    for place, size in store.places():
-        counted.claim(place, size)
+    for location, size in store.locations():
+        counted.claim(location, size)
     believed, used = segments.usage.used(), counted.segments.usage.used()
     for number in sorted({*believed, *used}):
         kept, needed = believed.get(number, 0), used.get(number, 0)
@@ -113,4 +113,4 @@ def _left_in_memory(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
 
 def _is_idle(thing: object) -> bool:
     """Tell whether it is an alarm without a deadline: timers keep a few of those, and whom they would wake."""
-    return isinstance(thing, Alarm) and thing.deadline is None
+    return isinstance(thing, Timer) and thing.deadline is None

@@ -35,13 +35,13 @@ def observe(history: History, brokers: Mapping[str, Broker], applied: Callable[[
         history.add(_observed(history.now, server, stream, replica, applied(server, group)))
         store = replica.stream.store
         for name, consumer in replica.consumers.items():
-            place = (
+            position = (
                 consumer.delivered.stream_seq,
                 consumer.ack_floor.stream_seq,
                 store.last_seq,
                 consumer.config.opt_start_seq,
             )
-            history.add(Position(history.now, server, f"{stream}/{name}", *place))
+            history.add(Position(history.now, server, f"{stream}/{name}", *position))
     count(history, brokers)
     placed: dict[str, tuple[str, ...]] = {}
     for server, broker in brokers.items():

@@ -20,7 +20,7 @@ from msgspec.structs import replace as replace_struct
 from refjs.raft.config import RaftRules
 from sim.bad_input import BadInputError
 from sim.checkers.catalogue import PROPERTY_IDS
-from sim.checkers.verdict import Judgement, Kind
+from sim.checkers.verdict import CheckResult, Kind
 from sim.cluster.profiles import SAFE
 from sim.cluster.raft_group import RaftGroup
 from sim.mutants.patch import Mutant, Patch, TimeLimitError, applied, load, time_limit
@@ -70,7 +70,7 @@ def kill(mutant: Mutant, *, seeds: int, shrink_seconds: float) -> Result:
             failing = attempt(mutant, seed)
         except TimeLimitError:
             return Result(mutant.name, (TIMEOUT,), "", seed, seed + 1, process_time() - began)
-        if bad := [verdict for verdict in failing.judgement.verdicts if not verdict.ok]:
+        if bad := [verdict for verdict in failing.result.verdicts if not verdict.ok]:
             killed_by, killed_at = tuple(verdict.property_id for verdict in bad), process_time()
             smallest = _shrunk(mutant, failing, killed_at + shrink_seconds) if shrink_seconds > 0 else None
             timing = killed_at - began, smallest, process_time() - killed_at
@@ -82,18 +82,18 @@ def attempt(mutant: Mutant, seed: int, plan: Plan | None = None) -> Run:
     """Run one seed with the mutant, and drop the violations that the unmutated build also has."""
     with applied(mutant), time_limit(_RUN_SECONDS_MAX):
         outcome = run(scenario_of(mutant.patch), seed, plan)
-    if outcome.judgement.kind is Kind.OK:
+    if outcome.result.kind is Kind.OK:
         return outcome
     unmutated = run(scenario_of(replace_struct(mutant.patch, switch="")), seed, outcome.plan)
-    excused = {verdict.property_id for verdict in unmutated.judgement.verdicts if not verdict.ok}
-    verdicts = tuple(verdict for verdict in outcome.judgement.verdicts if verdict.property_id not in excused)
-    return replace(outcome, judgement=Judgement(verdicts))
+    excused = {verdict.property_id for verdict in unmutated.result.verdicts if not verdict.ok}
+    verdicts = tuple(verdict for verdict in outcome.result.verdicts if verdict.property_id not in excused)
+    return replace(outcome, result=CheckResult(verdicts))
 
 
 def _shrunk(mutant: Mutant, failing: Run, deadline: float) -> Plan:
     """Shrink towards the violation that shows soonest."""
-    kind = failing.judgement.kind
-    worst = [verdict.property_id for verdict in failing.judgement.verdicts if verdict.kind is kind]
+    kind = failing.result.kind
+    worst = [verdict.property_id for verdict in failing.result.verdicts if verdict.kind is kind]
     failure = Failure(kind, next((name for name in worst if name in AT_ONCE), worst[0]))
     steps = shrink(
         failing, lambda plan: attempt(mutant, plan.seed or 0, plan), failure, is_over=lambda: process_time() > deadline

@@ -13,7 +13,7 @@
   alias: a candidate tells its own vote at once
   story: A power failure erases the candidate's own vote, and it votes for another server.
   module: refjs.raft.state
-  function: State.tell
+  function: State.send
   insert: |
     from refjs.raft.messages import RequestVote
     if isinstance(message, RequestVote):
@@ -63,7 +63,7 @@
   insert: |
     if not reply.granted and reply.term == state.term and state.role is Role.CANDIDATE:
         state.follow(state.term, NOBODY)
-        return state.set_ballot(Ballot(state.term, NOBODY, state.ballot.fence))
+        return state.set_hard_state(HardState(state.term, NOBODY, state.hard_state.fence))
   killed_by: [R6]
   scenario: raft_group
   contested: true
@@ -75,7 +75,7 @@
   insert: |
     from refjs.raft.durable_state import NOBODY
     if message.term < state.term:
-        state.ballot = Ballot(message.term, NOBODY, state.ballot.fence)
+        state.hard_state = HardState(message.term, NOBODY, state.hard_state.fence)
   killed_by: [core]
   scenario: raft_group
 
@@ -297,7 +297,7 @@
   module: refjs.raft.durable_state
   function: DiskStore.recover
   sound: return found
-  insert: found.damage, found.ballot_lost = "", False
+  insert: found.damage, found.hard_state_lost = "", False
   killed_by: [core]
   scenario: raft_group
 
@@ -307,7 +307,7 @@
   module: refjs.raft.durable_state
   function: DiskStore.recover
   sound: return found
-  faulty: return Recovered(ballot=found.ballot) if found.damage else found
+  faulty: return Recovered(hard_state=found.hard_state) if found.damage else found
   killed_by: [R6]
   scenario: raft_group
 
@@ -316,7 +316,7 @@
   module: refjs.raft.durable_state
   function: DiskStore.recover
   sound: return found
-  insert: found.ballot = Ballot()
+  insert: found.hard_state = HardState()
   killed_by: [R6]
   scenario: raft_group
   trigger: restarted_candidates
@@ -494,7 +494,7 @@
   story: A restarted server stores duplicates.
   module: refjs.stream.duplicate_window
   function: DuplicateWindow.read
-  sound: window.remember(msg_id, seq, stamp)
+  sound: window.remember(msg_id, seq, timestamp)
   faulty: pass
   killed_by: [R10, R11]
   scenario: leader_crash
@@ -522,7 +522,7 @@
 - name: an ack after a redelivery is lost
   story: The message is redelivered indefinitely.
   module: refjs.consumer.consumer
-  function: Consumer._settle_one
+  function: Consumer._ack_one
   insert: |
     if self.deliveries.get(seq, 1) > 1:
         return
@@ -538,7 +538,7 @@
 - name: the ack floor follows deliveries
   story: The ack floor covers unacknowledged messages.
   module: refjs.consumer.consumer
-  function: Consumer._settle
+  function: Consumer._remove_pending
   sound: return True
   insert: self.ack_floor.stream_seq = self.delivered.stream_seq
   killed_by: [C3]
@@ -550,9 +550,9 @@
   module: refjs.consumer.consumer
   function: Consumer._pass_time
   insert: |
-    self.stamp = max(self.stamp, entry.stamp)
-    for seq in self.pending.expired(entry.stamp):
-        self.pending.settle(seq)
+    self.timestamp = max(self.timestamp, entry.timestamp)
+    for seq in self.pending.expired(entry.timestamp):
+        self.pending.remove(seq)
         self.deliveries.pop(seq, None)
     return
   killed_by: [R10]
@@ -620,7 +620,7 @@
 - name: one ack is enough for all
   story: Interest retention ignores the other consumers.
   module: refjs.replica.retention
-  function: let_go
+  function: remove_acked
   insert: 'interested = lambda subject: []'
   killed_by: [C4, W2]
   scenario: keeping
@@ -629,7 +629,7 @@
   alias: nothing is let go
   story: Interest and work-queue retention remove nothing.
   module: refjs.replica.retention
-  function: let_go
+  function: remove_acked
   insert: return
   killed_by: [W3]
   scenario: keeping
@@ -668,7 +668,7 @@
 - name: interest retention asks one consumer
   story: A message is removed after the first consumer acknowledges it.
   module: refjs.replica.retention
-  function: let_go
+  function: remove_acked
   sound: interested(message.subject)
   faulty: interested(message.subject)[:1]
   killed_by: [C4, W2]
@@ -678,7 +678,7 @@
   story: '`keep` is one too low.'
   module: refjs.stream.stream
   function: Stream._purge
-  insert: entry = Purge(entry.subject, entry.seq, max(0, entry.keep - 1), entry.stamp)
+  insert: entry = Purge(entry.subject, entry.seq, max(0, entry.keep - 1), entry.timestamp)
   killed_by: [P3]
   scenario: keeping
   clients:
@@ -707,7 +707,7 @@
   story: '`keep` is at least 1.'
   module: refjs.stream.stream
   function: Stream._purge
-  insert: entry = Purge(entry.subject, entry.seq, max(1, entry.keep), entry.stamp)
+  insert: entry = Purge(entry.subject, entry.seq, max(1, entry.keep), entry.timestamp)
   killed_by: [P11]
   scenario: keeping
 
@@ -752,7 +752,7 @@
   alias: a message has the time of its leader's clock
   story: Timestamps decrease after a leader with a fast clock fails.
   module: refjs.jetstream.streams.stream_host
-  function: StreamHost.stamp
+  function: StreamHost.timestamp
   insert: return self.engine.now
   killed_by: [P13]
   scenario: daily_work
@@ -830,7 +830,7 @@
   story: '`keep` is one too high.'
   module: refjs.stream.stream
   function: Stream._purge
-  insert: entry = Purge(entry.subject, entry.seq, entry.keep + (entry.keep > 0), entry.stamp)
+  insert: entry = Purge(entry.subject, entry.seq, entry.keep + (entry.keep > 0), entry.timestamp)
   killed_by: [M5]
   scenario: scripts
 
@@ -855,8 +855,8 @@
   module: refjs.consumer.consumer
   function: Consumer._pass_time
   insert: |
-    for seq in self.pending.expired(entry.stamp):
-        self.pending.restart(seq, entry.stamp + self.ack_wait(1))
+    for seq in self.pending.expired(entry.timestamp):
+        self.pending.restart(seq, entry.timestamp + self.ack_wait(1))
     return
   killed_by: [C4, R10]
   trigger: no_faults

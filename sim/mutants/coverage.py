@@ -31,7 +31,7 @@ from sim.plans.plan import Plan
 from sim.plans.seed_corpus import read_seed_corpus
 from sim.rounds import the_round
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import Scenario, clear_away, draw_plan, run
+from sim.scenarios.scenario import Scenario, collect_garbage, generate_plan, run
 
 PACKAGES: Final = ("stream", "consumer", "raft", "storage", "replica", "jetstream", "cluster")
 """The packages whose modules are mutated."""
@@ -130,7 +130,7 @@ def _plans(scenarios: Sequence[str], seeds: int) -> Iterator[tuple[Plan, str]]:
         yield from ((plan, ALL_SCRIPTS) for plan in the_round(Rng(1)))
     for seed, name in product(range(seeds), scenarios):
         if name not in (SEED_CORPUS, ALL_SCRIPTS):
-            yield draw_plan(scenario_named(name), seed), name
+            yield generate_plan(scenario_named(name), seed), name
 
 
 def simulated_mutants(modules: Sequence[str]) -> list[Mutant]:
@@ -271,8 +271,8 @@ def _mutated(mutants: Sequence[Mutant], trial: _Trial) -> _Run:
 
 
 def _played(scenario: Scenario, plan: Plan) -> _Run:
-    clear_away()
+    collect_garbage()
     began = process_time()
     outcome = run(scenario, plan.seed or 0, plan)
-    violated = frozenset(verdict.property_id for verdict in outcome.judgement.verdicts if not verdict.ok)
+    violated = frozenset(verdict.property_id for verdict in outcome.result.verdicts if not verdict.ok)
     return _Run(outcome.history.fingerprint(), violated, process_time() - began)

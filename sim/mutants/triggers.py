@@ -20,7 +20,7 @@ from sim.faults import (
     StepDown,
 )
 from sim.plans.plan import Plan
-from sim.scenarios.cluster import struck
+from sim.scenarios.cluster import with_recurring_faults
 from sim.scenarios.machines import damaged_disk
 from sim.scenarios.scenario import Planner
 from sim.world.disk import Fate
@@ -101,16 +101,16 @@ TRIGGERS: Final[dict[str, Planner]] = {
     "no_faults": lambda _rng, _servers: Plan(1, 30_000),
     "removed_first": _removed_first,
     "damaged_disk": damaged_disk().plan,
-    "dark_elections": struck("", "", _dark_elections).plan,
-    "restarted_candidates": struck("", "", _restarted_candidates).plan,
-    "late_votes": struck("", "", _late_votes).plan,
-    "returning_leaders": struck("", "", _returning_leaders).plan,
-    "lonely_leaders": struck("", "", _lonely_leaders).plan,
-    "minorities": struck("", "", _minorities).plan,
-    "half_joined": struck("", "", _half_joined).plan,
-    "smaller_groups": struck("", "", _smaller_groups).plan,
-    "islands": struck("", "", _islands).plan,
-    "late_snapshots": struck("", "", _late_snapshots).plan,
-    "clocks_ahead": struck("", "", _clocks_ahead).plan,
+    "dark_elections": with_recurring_faults("", "", _dark_elections).plan,
+    "restarted_candidates": with_recurring_faults("", "", _restarted_candidates).plan,
+    "late_votes": with_recurring_faults("", "", _late_votes).plan,
+    "returning_leaders": with_recurring_faults("", "", _returning_leaders).plan,
+    "lonely_leaders": with_recurring_faults("", "", _lonely_leaders).plan,
+    "minorities": with_recurring_faults("", "", _minorities).plan,
+    "half_joined": with_recurring_faults("", "", _half_joined).plan,
+    "smaller_groups": with_recurring_faults("", "", _smaller_groups).plan,
+    "islands": with_recurring_faults("", "", _islands).plan,
+    "late_snapshots": with_recurring_faults("", "", _late_snapshots).plan,
+    "clocks_ahead": with_recurring_faults("", "", _clocks_ahead).plan,
 }
 """The values of a patch's ``trigger`` field."""

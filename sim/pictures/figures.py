@@ -14,13 +14,13 @@ from matplotlib.figure import Figure
 
 from refjs.terminal import printable
 from refjs.types.units import SECOND
-from sim.analysis.disturbances import stretches, troubles
+from sim.analysis.disturbances import fault_intervals, stretches
 from sim.analysis.lanes import groups
 from sim.checkers.evidence import Evidence, collect
 from sim.histories.history import History
-from sim.world.footage import Reached
+from sim.world.footage import LogPosition
 
-Place: TypeAlias = Literal["best", "upper left", "upper right", "lower left", "lower right"]
+LegendLocation: TypeAlias = Literal["best", "upper left", "upper right", "lower left", "lower right"]
 
 COLORS: Final = ("#2a6fbb", "#d9822b", "#3a9d5d", "#8e5bb5", "#c2477f", "#3aa3a8")
 """Hues that colour-blind readers can tell apart by their lightness too."""
@@ -63,7 +63,7 @@ def panels(*titles: str, x: str = "", y: str = "", height: float = 3.0) -> tuple
     return figure, found
 
 
-def legend(axes: Axes, place: Place = "best") -> None:
+def legend(axes: Axes, place: LegendLocation = "best") -> None:
     """Explain the colours of a panel."""
     if axes.get_legend_handles_labels()[0]:
         axes.legend(loc=place, fontsize=8, frameon=True, framealpha=0.9, edgecolor="none")
@@ -84,12 +84,12 @@ def logs(history: History, group: str = "") -> Figure:
 
     ``group`` is the stream's where none is named.  Needs footage: ``run(..., film=True)``.
     """
-    assert history.footage is not None, "drawing logs requires run(..., film=True)"
+    assert history.capture is not None, "drawing logs requires run(..., film=True)"
     evidence = collect(history)
     chosen = group or next(iter(groups(evidence)), "")
     figure, (axes,) = panels("log of each server", x="simulated time [s]", y="entries", height=3.6)
     for color, server in zip(cycle(COLORS), evidence.servers, strict=False):
-        reached = [one for one in history.footage.positions if (one.server, one.group) == (server, chosen)]
+        reached = [one for one in history.capture.positions if (one.server, one.group) == (server, chosen)]
         _log(axes, reached, color, server)
     _shade(axes, evidence)
     legend(axes, "upper left")
@@ -98,11 +98,11 @@ def logs(history: History, group: str = "") -> Figure:
 
 def holdings(history: History, stream: str) -> Figure:
     """Draw how many messages of a stream each server held in a filmed run."""
-    assert history.footage is not None, "drawing holdings requires run(..., film=True)"
+    assert history.capture is not None, "drawing holdings requires run(..., film=True)"
     evidence = collect(history)
     figure, (axes,) = panels(f"messages of {literal(stream)} on each server", x="simulated time [s]", height=3.6)
     for color, server in zip(cycle(COLORS), evidence.servers, strict=False):
-        held = [one for one in history.footage.holdings if (one.server, one.stream) == (server, stream)]
+        held = [one for one in history.capture.holdings if (one.server, one.stream) == (server, stream)]
         times = [one.at / SECOND for one in held]
         axes.step(
             times, [one.messages for one in held], where="post", color=color, linewidth=1.6, label=literal(server)
@@ -113,11 +113,11 @@ def holdings(history: History, stream: str) -> Figure:
 
 
 def _shade(axes: Axes, evidence: Evidence) -> None:
-    for begin, end in stretches(troubles(evidence)):
+    for begin, end in stretches(fault_intervals(evidence)):
         axes.axvspan(begin / SECOND, end / SECOND, color=FAULT, alpha=0.06, linewidth=0)
 
 
-def _log(axes: Axes, reached: Sequence[Reached], color: str, server: str) -> None:
+def _log(axes: Axes, reached: Sequence[LogPosition], color: str, server: str) -> None:
     times = [one.at / SECOND for one in reached]
     axes.step(times, [one.last for one in reached], where="post", color=color, linestyle=":", linewidth=1.6)
     axes.step(times, [one.commit for one in reached], where="post", color=color, linewidth=1.6, label=literal(server))

@@ -13,27 +13,33 @@ from itertools import pairwise
 from typing import Final, final
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos
-from sim.analysis.disturbances import Trouble, stretches, troubles
-from sim.analysis.fates import Became, fates, is_content_known
+from sim.analysis.disturbances import FaultInterval, fault_intervals, stretches
+from sim.analysis.fates import PublishOutcome, is_content_known, publish_outcomes
 from sim.analysis.lanes import Role, Span, groups, lanes
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.scope import summary
-from sim.checkers.verdict import Judgement, Kind
+from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import Began, Mark, Outcome
 from sim.wording import counted
 from sim.world.world import NEVER
 
-CHAPTERS_MAX: Final = 9
-_TROUBLES_NAMED: Final = 3
+INCIDENTS_MAX: Final = 9
+_FAULTS_NAMED: Final = 3
 _LONG_NS: Final = SECOND
-_AFTERMATH_NS: Final = 20 * SECOND
+_RECOVERY_NS: Final = 20 * SECOND
 """How long after a fault clients may still suffer from it: two elections."""
-_TOLD: Final = (
-    Became.REMOVED, Became.DUPLICATE, Became.LOST, Became.TWICE, Became.UNKNOWN, Became.RECOVERED, Became.REFUSED,
-)  # fmt: skip
+_OUTCOMES_SHOWN: Final = (
+    PublishOutcome.REMOVED,
+    PublishOutcome.DUPLICATE,
+    PublishOutcome.LOST,
+    PublishOutcome.TWICE,
+    PublishOutcome.UNKNOWN,
+    PublishOutcome.RECOVERED,
+    PublishOutcome.REFUSED,
+)
 """What is told of publishes behind those that were kept."""
-_BROKEN_TOLD: Final = 3
+_VIOLATIONS_SHOWN: Final = 3
 _PREDICATES: Final = (
     (r"slow|clogged", r"is \g<0>"),
     (r"emptied", "is being evacuated"),
@@ -68,7 +74,7 @@ _EVENTS: Final = {
 
 @final
 @dataclass(frozen=True, slots=True)
-class Chapter:
+class Incident:
     """A stretch of trouble, and what it cost the publishers that met it, as a measure to compare."""
 
     begin: Nanos
@@ -76,17 +82,17 @@ class Chapter:
     cost: Nanos
 
 
-def tell(history: History, judgement: Judgement) -> list[str]:
+def narrate(history: History, result: CheckResult) -> list[str]:
     """Return the story of a run, a paragraph each."""
     evidence = collect(history)
-    chapters = _chapters(evidence)
-    told = sorted(sorted(chapters, key=lambda chapter: -chapter.cost)[:CHAPTERS_MAX], key=lambda one: one.begin)
-    lines = [_opening(history, evidence), *(chapter.text for chapter in told)]
-    if len(told) < len(chapters):
-        lines.append(f"Not shown: {counted(len(chapters) - len(told), 'more fault period')} with less impact.")
+    incidents = _chapters(evidence)
+    reported = sorted(sorted(incidents, key=lambda incident: -incident.cost)[:INCIDENTS_MAX], key=lambda one: one.begin)
+    lines = [_opening(history, evidence), *(incident.text for incident in reported)]
+    if len(reported) < len(incidents):
+        lines.append(f"Not shown: {counted(len(incidents) - len(reported), 'more fault period')} with less impact.")
     if evidence.quiet_at is not None:
         lines.append(f"{_at(evidence.quiet_at)} all faults are healed.")
-    return [*lines, _balance(evidence), _verdict(judgement)]
+    return [*lines, _balance(evidence), _verdict(result)]
 
 
 def _opening(history: History, evidence: Evidence) -> str:
@@ -110,23 +116,23 @@ def _led_first(history: History, evidence: Evidence) -> str:
     return " No leader was ever elected." if is_simulated and not took else " Leadership was not recorded."
 
 
-def _chapters(evidence: Evidence) -> list[Chapter]:
-    found, leaders = troubles(evidence), _leaders(evidence)
+def _chapters(evidence: Evidence) -> list[Incident]:
+    found, leaders = fault_intervals(evidence), _leaders(evidence)
     bounds = [*stretches(found), (NEVER, NEVER)]
     return [_chapter(evidence, found, leaders, one, until) for one, (until, _) in pairwise(bounds)]
 
 
 def _chapter(
     evidence: Evidence,
-    found: list[Trouble],
+    found: list[FaultInterval],
     leaders: list[tuple[Span, str]],
     stretch: tuple[Nanos, Nanos],
     until: Nanos,
-) -> Chapter:
+) -> Incident:
     """Tell of what began in ``stretch``, and of what happened because of it before ``until``."""
     begin, end = stretch
-    befell = [trouble for trouble in found if begin <= trouble.begin <= end]
-    sentences = [f"{_at(begin)} {_befell(befell, leaders)}."]
+    fault_text = [fault for fault in found if begin <= fault.begin <= end]
+    sentences = [f"{_at(begin)} {_describe_faults(fault_text, leaders)}."]
     after = [(span, server) for span, server in leaders if begin < span.begin < until]
     if after:
         names = [f"{server} at {_seconds(span.begin)} (term {span.term})" for span, server in after]
@@ -135,7 +141,7 @@ def _chapter(
         publish
         for publishes in evidence.publishes.values()
         for publish in publishes
-        if begin <= publish.ended and publish.invoked < min(until, end + _AFTERMATH_NS)
+        if begin <= publish.ended and publish.invoked < min(until, end + _RECOVERY_NS)
     ]
     waits = [publish.completed - publish.invoked for publish in met if publish.outcome is Outcome.OK]
     unanswered = sum(publish.outcome is Outcome.UNKNOWN for publish in met)
@@ -144,56 +150,56 @@ def _chapter(
         sentences.append(f"{counted(len(long), 'publish')} took over 1 s (max {_seconds(max(long))}).")
     if unanswered:
         sentences.append(f"{counted(unanswered, 'publish')} got no response.")
-    return Chapter(begin, " ".join(sentences), max(waits, default=0) + unanswered * _AFTERMATH_NS)
+    return Incident(begin, " ".join(sentences), max(waits, default=0) + unanswered * _RECOVERY_NS)
 
 
-def _befell(befell: list[Trouble], leaders: list[tuple[Span, str]]) -> str:
+def _describe_faults(fault_text: list[FaultInterval], leaders: list[tuple[Span, str]]) -> str:
     words = []
     named: set[str] = set()
-    for trouble in befell[:_TROUBLES_NAMED]:
-        leads = trouble.server not in named and any(
-            server == trouble.server and span.begin < trouble.begin <= span.end for span, server in leaders
+    for fault in fault_text[:_FAULTS_NAMED]:
+        leads = fault.server not in named and any(
+            server == fault.server and span.begin < fault.begin <= span.end for span, server in leaders
         )
-        named.add(trouble.server)
-        whom = f"{trouble.server} (leader)" if leads else trouble.server
-        lasting = f" for {_seconds(trouble.end - trouble.begin)}" if trouble.end > trouble.begin else ""
-        words.append(f"{whom} {_predicate(trouble)}{lasting}".strip())
-    more = len(befell) - _TROUBLES_NAMED
+        named.add(fault.server)
+        whom = f"{fault.server} (leader)" if leads else fault.server
+        lasting = f" for {_seconds(fault.end - fault.begin)}" if fault.end > fault.begin else ""
+        words.append(f"{whom} {_predicate(fault)}{lasting}".strip())
+    more = len(fault_text) - _FAULTS_NAMED
     return "; ".join([*words, *([f"plus {counted(more, 'more fault')}"] if more > 0 else [])])
 
 
-def _predicate(trouble: Trouble) -> str:
+def _predicate(fault: FaultInterval) -> str:
     """Say what befell a server as the rest of its sentence, and what befell no single one as a whole sentence."""
-    if trouble.mark is Mark.WEATHER:
+    if fault.mark is Mark.WEATHER:
         return "the network is unreliable"
-    if trouble.mark is not Mark.STRUCK:
-        return ("" if trouble.server else "the cluster ") + _EVENTS.get(trouble.mark, f"is {trouble.what}")
+    if fault.mark is not Mark.STRUCK:
+        return ("" if fault.server else "the cluster ") + _EVENTS.get(fault.mark, f"is {fault.what}")
     for detail, said in _PREDICATES:
-        if found := re.fullmatch(detail, trouble.what):
+        if found := re.fullmatch(detail, fault.what):
             return found.expand(said)
-    return f"{'' if trouble.server else 'the cluster '}suffers a fault ({trouble.what})"
+    return f"{'' if fault.server else 'the cluster '}suffers a fault ({fault.what})"
 
 
 def _balance(evidence: Evidence) -> str:
     """Count what became of the publishes, and of their deliveries."""
-    became = Counter(fate for stream in evidence.publishes for fate in fates(evidence, stream))
+    became = Counter(fate for stream in evidence.publishes for fate in publish_outcomes(evidence, stream))
     if not became:
         return f"Nothing was published.{_deliveries(evidence)}"
-    stored = became[Became.ACKNOWLEDGED] + became[Became.RETRIED]
+    stored = became[PublishOutcome.ACKNOWLEDGED] + became[PublishOutcome.RETRIED]
     kept = (
         "acknowledged and stored"
         if is_content_known(evidence)
         else "acknowledged (the stored messages were not recorded)"
     )
     parts = [f"{stored:,} {kept}"] if stored else []
-    parts += [f"{became[fate]:,} {_of_many(fate, became[fate])}" for fate in _TOLD if became[fate]]
+    parts += [f"{became[fate]:,} {_of_many(fate, became[fate])}" for fate in _OUTCOMES_SHOWN if became[fate]]
     times = [p.completed - p.invoked for ps in evidence.publishes.values() for p in ps if p.outcome is Outcome.OK]
     slowest = f" The slowest acknowledgement took {_exactly(max(times))}." if times else ""
     return f"{counted(became.total(), 'publish')}: {'; '.join(parts)}.{slowest}{_deliveries(evidence)}"
 
 
-def _of_many(fate: Became, number: int) -> str:
-    return "recognised as duplicates" if fate is Became.DUPLICATE and number > 1 else fate.value
+def _of_many(fate: PublishOutcome, number: int) -> str:
+    return "recognised as duplicates" if fate is PublishOutcome.DUPLICATE and number > 1 else fate.value
 
 
 def _deliveries(evidence: Evidence) -> str:
@@ -203,11 +209,11 @@ def _deliveries(evidence: Evidence) -> str:
     return f" {counted(len(evidence.delivered), 'delivery')}, {f'{again:,}' if again else 'none'} redelivered."
 
 
-def _verdict(judgement: Judgement) -> str:
-    broken = [verdict for verdict in judgement.verdicts if not verdict.ok]
-    said = summary(judgement)
-    sentences = [f"{verdict.property_id} is violated: {verdict.findings[0]}." for verdict in broken[:_BROKEN_TOLD]]
-    if judgement.kind is Kind.ALLOWED_LOSS:
+def _verdict(result: CheckResult) -> str:
+    broken = [verdict for verdict in result.verdicts if not verdict.ok]
+    said = summary(result)
+    sentences = [f"{verdict.property_id} is violated: {verdict.findings[0]}." for verdict in broken[:_VIOLATIONS_SHOWN]]
+    if result.kind is Kind.ALLOWED_LOSS:
         sentences.append(
             f"No cluster could prevent this loss: {next(verdict.note for verdict in broken if verdict.note)}."
         )

@@ -17,12 +17,12 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, NullFormatter
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos
-from sim.analysis.disturbances import stretches, troubles
-from sim.analysis.fates import Became, fates
+from sim.analysis.disturbances import fault_intervals, stretches
+from sim.analysis.fates import PublishOutcome, publish_outcomes
 from sim.analysis.lanes import Lane, Role, Span, groups, lanes
 from sim.checkers.evidence import Evidence, Publish, collect
 from sim.checkers.scope import summary
-from sim.checkers.verdict import Judgement
+from sim.checkers.verdict import CheckResult
 from sim.histories.history import History
 from sim.histories.records import Began, Outcome
 from sim.pictures.figures import COLORS, FAULT, INK, QUIET, legend, literal, tidy
@@ -36,22 +36,22 @@ RETRIED: Final = "#d9822b"
 BAD: Final = "#c22f2f"
 
 _DOTS: Final = {
-    Became.ACKNOWLEDGED: (OK, "o", 9),
-    Became.RETRIED: (RETRIED, "D", 22),
-    Became.DUPLICATE: ("#3aa3a8", "s", 9),
-    Became.RECOVERED: ("#8e5bb5", "x", 30),
-    Became.UNKNOWN: (QUIET, "x", 30),
-    Became.REFUSED: (QUIET, "v", 24),
-    Became.REMOVED: ("#9fb6cf", "o", 9),
-    Became.TWICE: ("#c2477f", "*", 60),
-    Became.LOST: (BAD, "P", 60),
+    PublishOutcome.ACKNOWLEDGED: (OK, "o", 9),
+    PublishOutcome.RETRIED: (RETRIED, "D", 22),
+    PublishOutcome.DUPLICATE: ("#3aa3a8", "s", 9),
+    PublishOutcome.RECOVERED: ("#8e5bb5", "x", 30),
+    PublishOutcome.UNKNOWN: (QUIET, "x", 30),
+    PublishOutcome.REFUSED: (QUIET, "v", 24),
+    PublishOutcome.REMOVED: ("#9fb6cf", "o", 9),
+    PublishOutcome.TWICE: ("#c2477f", "*", 60),
+    PublishOutcome.LOST: (BAD, "P", 60),
 }
 """How each fate of a publish is drawn: colour, marker, size; what matters most lies on top."""
 _LANE: Final = 0.62
 _TITLE_LENGTH: Final = 100
 
 
-def draw(history: History, judgement: Judgement | None = None) -> Figure:
+def draw(history: History, judgement: CheckResult | None = None) -> Figure:
     """Return the picture of a run."""
     evidence = collect(history)
     figure = Figure(figsize=(12, 7.2), layout="constrained", dpi=120)
@@ -79,16 +79,16 @@ def draw(history: History, judgement: Judgement | None = None) -> Figure:
     return figure
 
 
-def save(history: History, path: Path, judgement: Judgement | None = None) -> None:
+def save(history: History, path: Path, result: CheckResult | None = None) -> None:
     """Write the picture to ``path``; its suffix chooses the format (.png, .svg, .pdf)."""
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", "Glyph .* missing from")  # a name in a script that the font lacks
-        draw(history, judgement).savefig(path)
+        draw(history, result).savefig(path)
 
 
-def _draw_lanes(axes: Axes, drawn: list[Lane]) -> None:
-    span_seconds = max(1.0, max((lane.spans[-1].end for lane in drawn if lane.spans), default=0) / SECOND)
-    for row, lane in enumerate(reversed(drawn)):
+def _draw_lanes(axes: Axes, generated: list[Lane]) -> None:
+    span_seconds = max(1.0, max((lane.spans[-1].end for lane in generated if lane.spans), default=0) / SECOND)
+    for row, lane in enumerate(reversed(generated)):
         for span in lane.spans:
             begin, width = span.begin / SECOND, (span.end - span.begin) / SECOND
             face, hatch = _looks(span)
@@ -100,8 +100,8 @@ def _draw_lanes(axes: Axes, drawn: list[Lane]) -> None:
         for begin, end in lane.cuts:
             frame = [(begin / SECOND, (end - begin) / SECOND)]
             axes.broken_barh(frame, (row - 0.4, 0.8), facecolor="none", edgecolor=FAULT, linestyle="--", linewidth=1.4)
-    axes.set_yticks(range(len(drawn)), [literal(lane.server) for lane in reversed(drawn)])
-    axes.set_ylim(-0.6, max(1, len(drawn)) - 0.4)
+    axes.set_yticks(range(len(generated)), [literal(lane.server) for lane in reversed(generated)])
+    axes.set_ylim(-0.6, max(1, len(generated)) - 0.4)
 
 
 def _label(span: Span, share: float) -> str:
@@ -125,9 +125,9 @@ def _looks(span: Span) -> tuple[str, str | None]:
 
 
 def _draw_publishes(axes: Axes, evidence: Evidence) -> None:
-    became: dict[Became, list[Publish]] = {}
+    became: dict[PublishOutcome, list[Publish]] = {}
     for stream, publishes in evidence.publishes.items():
-        for publish, fate in zip(publishes, fates(evidence, stream), strict=True):
+        for publish, fate in zip(publishes, publish_outcomes(evidence, stream), strict=True):
             became.setdefault(fate, []).append(publish)
     ended = [p for publishes in became.values() for p in publishes if p.outcome is Outcome.OK]
     top = 3 * max(map(_latency_ms, ended), default=1.0)
@@ -178,20 +178,20 @@ def _staircase(axes: Axes, times: list[Nanos], label: str, color: str) -> None:
 
 def _shade(axes: Axes, evidence: Evidence) -> None:
     """Shade when anything was broken, and mark the heal."""
-    for begin, end in stretches(troubles(evidence)):
+    for begin, end in stretches(fault_intervals(evidence)):
         axes.axvspan(begin / SECOND, end / SECOND, color=FAULT, alpha=0.06, linewidth=0)
     if evidence.quiet_at is not None:
         axes.axvline(evidence.quiet_at / SECOND, color=HEAL, linewidth=1.2, linestyle=":")
 
 
-def _title(figure: Figure, history: History, judgement: Judgement | None) -> None:
+def _title(figure: Figure, history: History, result: CheckResult | None) -> None:
     began = next(history.of(Began), None)
     name = f"{literal(began.scenario)}, seed {began.seed}" if began is not None else "a run"
-    if judgement is None:
+    if result is None:
         figure.suptitle(name, fontsize=13, color=INK, x=0.01, ha="left")
         return
-    failed = [verdict for verdict in judgement.verdicts if not verdict.ok]
-    said = summary(judgement)
+    failed = [verdict for verdict in result.verdicts if not verdict.ok]
+    said = summary(result)
     if failed:
         broken = listed(verdict.property_id for verdict in failed)
         said = f"{broken} {'is' if len(failed) == 1 else 'are'} violated: {failed[0].findings[0]}"

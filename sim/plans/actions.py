@@ -515,7 +515,7 @@ def _describe_serving(action: Serving) -> str:
             slowly = f", working {action.work_ms / 1000:g} s on each message" if action.work_ms else ""
             return f"pulls from {action.stream}/{action.consumer}{slowly}"
         case Work():
-            return f"processes messages from {action.stream}/{action.consumer}{_manner(action)}"
+            return f"processes messages from {action.stream}/{action.consumer}{_describe_ack_behaviour(action)}"
         case Follow():
             return f"reads {action.stream} with an ordered consumer"
         case Inspect():
@@ -547,7 +547,7 @@ def _describe_administration(action: Administration) -> str:
             return f"{messages} of {action.stream} {verb} deleted, starting at sequence {action.first}{each}"
 
 
-def _manner(work: Work) -> str:
+def _describe_ack_behaviour(work: Work) -> str:
     """Return how a client treats what it is given."""
     slowly = f", {work.work_ms / 1000:g} s on each message" if work.work_ms else ""
     delay = f" with a delay of {work.nak_delay_ms / 1000:g} s" if work.nak_delay_ms else ""

@@ -8,7 +8,7 @@ from simpy.events import ProcessGenerator
 
 from refjs.types.units import MILLISECOND
 from sim.faults import Fault
-from sim.faults.targets import Arena, Deployment, Operated, Operation
+from sim.faults.targets import Deployment, FaultContext, Operated, Operation
 from sim.histories.history import History
 from sim.histories.records import Quieted
 from sim.plans.plan import BadPlanError, Plan
@@ -24,17 +24,19 @@ __all__ = ["Deployment", "Nemesis"]
 class Nemesis:
     """Turns a plan into SimPy's processes, one for each fault."""
 
-    __slots__ = ("_arena", "_environment", "_heal")
+    __slots__ = ("_context", "_environment", "_heal")
 
     def __init__(self, world: World, network: Network, history: History, deployment: Deployment) -> None:
         step_ns = min(host.step_ns for host in deployment.hosts)
-        self._arena = Arena(world, network, history, deployment, world.stream("nemesis"), network.weather, step_ns)
+        self._context = FaultContext(
+            world, network, history, deployment, world.stream("nemesis"), network.weather, step_ns
+        )
         self._environment = Environment(world)
         self._heal = self._environment.event()
 
     def follow(self, plan: Plan) -> None:
         """Let everything happen that the plan says, beginning now; raise ``BadPlanError`` where it cannot."""
-        deployment = self._arena.deployment
+        deployment = self._context.deployment
         for fault in plan.faults:
             if isinstance(fault, Operation) and not isinstance(deployment, Operated):
                 raise BadPlanError(f"the fault at {fault.at_ms} ms needs a cluster of JetStream servers")
@@ -44,21 +46,21 @@ class Nemesis:
         self._environment.process(self._follow(plan))
 
     def _follow(self, plan: Plan) -> ProcessGenerator:
-        faults = [self._environment.process(self._befall(fault)) for fault in plan.faults]
+        faults = [self._environment.process(self._run_fault(fault)) for fault in plan.faults]
         yield self._environment.timeout(plan.heal_ms * MILLISECOND)
         self._heal.succeed()
         yield self._environment.all_of(faults)
-        self._arena.is_over = True
-        for host in self._arena.deployment.hosts:
-            self._arena.start(host)
-        while self._arena.owed:
-            self._arena.owed[0]()
-        self._arena.history.add(Quieted(self._arena.world.now))
+        self._context.is_over = True
+        for host in self._context.deployment.hosts:
+            self._context.start(host)
+        while self._context.owed:
+            self._context.owed[0]()
+        self._context.history.add(Quieted(self._context.world.now))
 
-    def _befall(self, fault: Fault) -> ProcessGenerator:
+    def _run_fault(self, fault: Fault) -> ProcessGenerator:
         """Live through a fault: it strikes at its time, lasts, and is mended, at the latest when everything is."""
         yield self._environment.timeout(fault.at_ms * MILLISECOND) | self._heal
         if not self._heal.triggered:
-            mend = fault.strike(self._arena)
+            heal = fault.inject(self._context)
             yield self._environment.timeout(fault.lasting_ms * MILLISECOND) | self._heal
-            mend()
+            heal()

@@ -28,7 +28,7 @@ from sim.faults import (
     describe,
     targets,
 )
-from sim.faults.machines import newcomers
+from sim.faults.machines import max_joining
 from sim.histories.history import History
 from sim.histories.records import Began, ConsumerTerms
 from sim.histories.requests import record_of, stream_terms
@@ -86,7 +86,7 @@ _CHOICES: Final = {
 
 
 @final
-class CameTo(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class RecordedResult(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """What a run of the plan came to: a later run tells whether it came to the same."""
 
     verdict: str
@@ -109,12 +109,12 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     setup: Setup | None = None
     scenario: str = ""
     seed: int | None = None
-    came_to: CameTo | None = None
+    came_to: RecordedResult | None = None
 
     @property
     def server_names(self) -> tuple[str, ...]:
         """The servers of the beginning, and behind them those that may join."""
-        servers = (self.setup or Setup()).servers + newcomers(self.faults)
+        servers = (self.setup or Setup()).servers + max_joining(self.faults)
         return tuple(server_name(number) for number in range(1, servers + 1))
 
     def tags(self) -> dict[str, tuple[str, ...]]:

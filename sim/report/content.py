@@ -11,16 +11,16 @@ from typing import Final, TypeAlias, final
 import msgspec
 
 from refjs.types.units import SECOND, Nanos
-from sim.analysis.disturbances import troubles
-from sim.analysis.fates import Became, fates
+from sim.analysis.disturbances import fault_intervals
+from sim.analysis.fates import PublishOutcome, publish_outcomes
 from sim.analysis.lanes import groups, lanes
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.scope import summary, why_not
-from sim.checkers.verdict import Judgement, Kind
+from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import Began
 from sim.wording import counted, listed
-from sim.world.footage import Footage
+from sim.world.footage import Capture
 from sim.world.world import NEVER
 
 Row: TypeAlias = tuple[int, ...]
@@ -103,26 +103,26 @@ class Content(msgspec.Struct, frozen=True):
 class _Words:
     """Gives each text its place in a list."""
 
-    __slots__ = ("_places",)
+    __slots__ = ("_indexes",)
 
     def __init__(self) -> None:
-        self._places: dict[str, int] = {}
+        self._indexes: dict[str, int] = {}
 
-    def place(self, text: str) -> int:
+    def index_of(self, text: str) -> int:
         """Return where ``text`` stands, at the end where it is new."""
-        return self._places.setdefault(text, len(self._places))
+        return self._indexes.setdefault(text, len(self._indexes))
 
     def all(self) -> list[str]:
         """Return every text at its place."""
-        return list(self._places)
+        return list(self._indexes)
 
 
-def content(history: History, judgement: Judgement, question: str = "") -> Content:
+def content(history: History, result: CheckResult, question: str = "") -> Content:
     """Lay out a run; without footage there are no messages and no logs."""
     evidence = collect(history)
     began = next(history.of(Began), _NOBODY)
     names, kinds, texts = _Words(), _Words(), _Words()
-    footage = history.footage
+    capture = history.capture
     return Content(
         scenario=began.scenario,
         question=question,
@@ -132,66 +132,67 @@ def content(history: History, judgement: Judgement, question: str = "") -> Conte
         servers=evidence.servers,
         clients=began.clients,
         publishes=_publishes(evidence, names, texts),
-        messages=[] if footage is None else _messages(footage, names, kinds, texts),
+        messages=[] if capture is None else _messages(capture, names, kinds, texts),
         deliveries=[
-            (d.at, names.place(d.client), names.place(d.consumer), d.seq, d.delivery, texts.place(d.value))
+            (d.at, names.index_of(d.client), names.index_of(d.consumer), d.seq, d.delivery, texts.index_of(d.value))
             for d in evidence.delivered
         ],
         names=names.all(),
         kinds=kinds.all(),
         texts=texts.all(),
-        fates=[fate.value for fate in Became],
+        fates=[fate.value for fate in PublishOutcome],
         faults=[
-            Fault(t.begin, t.end, t.server, str(t), "" if t.detail == t.what else t.detail) for t in troubles(evidence)
+            Fault(t.begin, t.end, t.server, str(t), "" if t.detail == t.what else t.detail)
+            for t in fault_intervals(evidence)
         ],
-        groups={group: _lanes(evidence, group, footage) for group in groups(evidence) or [""]},
-        verdict=judgement.kind,
+        groups={group: _lanes(evidence, group, capture) for group in groups(evidence) or [""]},
+        verdict=result.kind,
         properties=[
             Property(v.property_id, v.title, v.kind, v.examined, v.findings, v.note or why_not(v), v.word)
-            for v in judgement.verdicts
+            for v in result.verdicts
         ],
-        facts=_facts(evidence, began, footage),
-        summary=summary(judgement),
+        facts=_facts(evidence, began, capture),
+        summary=summary(result),
     )
 
 
-def _facts(evidence: Evidence, began: Began, footage: Footage | None) -> str:
+def _facts(evidence: Evidence, began: Began, capture: Capture | None) -> str:
     numbers = {
         "server": len(evidence.servers),
         "client": len(began.clients),
         "publish": sum(map(len, evidence.publishes.values())),
-        "fault": len(troubles(evidence)),
+        "fault": len(fault_intervals(evidence)),
     }
     parts = [counted(number, what) for what, number in numbers.items()]
-    if footage is not None:
-        parts.append(counted(len(footage.messages), "message"))
+    if capture is not None:
+        parts.append(counted(len(capture.messages), "message"))
     return f"{listed(parts)} in {evidence.ended_at / SECOND:.0f} s"
 
 
 def _publishes(evidence: Evidence, names: _Words, texts: _Words) -> list[Row]:
-    places = {fate: place for place, fate in enumerate(Became)}
+    indexes = {fate: index for index, fate in enumerate(PublishOutcome)}
     rows: list[Row] = []
     for stream, publishes in evidence.publishes.items():
-        for publish, fate in zip(publishes, fates(evidence, stream), strict=True):
+        for publish, fate in zip(publishes, publish_outcomes(evidence, stream), strict=True):
             ended = publish.completed if publish.completed < NEVER else -1
-            told = publish.seq, publish.attempts, texts.place(publish.value)
-            rows.append((names.place(publish.client), publish.invoked, ended, places[fate], *told))
+            reported = publish.seq, publish.attempts, texts.index_of(publish.value)
+            rows.append((names.index_of(publish.client), publish.invoked, ended, indexes[fate], *reported))
     return sorted(rows, key=lambda row: row[1])
 
 
-def _messages(footage: Footage, names: _Words, kinds: _Words, texts: _Words) -> list[Row]:
+def _messages(capture: Capture, names: _Words, kinds: _Words, texts: _Words) -> list[Row]:
     """Return a row for each copy that arrived, and one for each message that did not."""
     return [
-        (m.sent, arrival, names.place(m.source), names.place(m.target), kinds.place(m.frame.kind), place)
-        for m in footage.messages
-        for place in (texts.place(m.frame.text),)
+        (m.sent, arrival, names.index_of(m.source), names.index_of(m.target), kinds.index_of(m.frame.kind), index)
+        for m in capture.messages
+        for index in (texts.index_of(m.frame.text),)
         for arrival in m.arrivals or (-1,)
     ]
 
 
-def _lanes(evidence: Evidence, group: str, footage: Footage | None) -> dict[str, ServerLane]:
+def _lanes(evidence: Evidence, group: str, capture: Capture | None) -> dict[str, ServerLane]:
     logs: dict[str, list[Row]] = {server: [] for server in evidence.servers}
-    for position in footage.positions if footage is not None else ():
+    for position in capture.positions if capture is not None else ():
         if position.group == group:
             logs[position.server].append((position.at, position.last, position.commit, position.applied))
     return {

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from refjs.terminal import printable
-from sim.checkers.verdict import Judgement
+from sim.checkers.verdict import CheckResult
 from sim.histories.history import History
 from sim.report.content import Content, content
 
@@ -32,6 +32,6 @@ def render(shown: Content) -> str:
     )
 
 
-def save(history: History, path: Path, judgement: Judgement, question: str = "") -> None:
+def save(history: History, path: Path, result: CheckResult, question: str = "") -> None:
     """Write the report of a run to ``path``; raise ``OSError`` where that cannot be done."""
-    path.write_text(render(content(history, judgement, question)), "utf-8")
+    path.write_text(render(content(history, result, question)), "utf-8")

@@ -8,13 +8,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.cluster.recovery.single_replica_recovery import PATIENCE
+from refjs.cluster.recovery.single_replica_recovery import TIMEOUT
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
 from sim.checkers.catalogue import PROPERTY_IDS
-from sim.clients.meddler import PATIENCE_NS, TAGS
+from sim.clients.meddler import TAGS, TIMEOUT_NS
 from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.lone_server import LoneServer
+from sim.cluster.lone_server import StandaloneServer
 from sim.cluster.small_sizes import small_sizes
 from sim.faults import (
     BitFlips,
@@ -33,18 +33,18 @@ from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, End
 from sim.plans.plan import Plan
 from sim.scenarios.drawing import (
     BEGIN_MS,
-    CALM_MS,
+    FAULT_FREE_MS,
     SNAPSHOTS,
     add_stream,
     backup,
-    calm,
-    draw,
+    generate,
+    generate_fault_free,
     random_script,
     scope_of,
     with_ambush,
     with_fault,
 )
-from sim.scenarios.drawn_fields import any_size, drawn, one, some, vectors
+from sim.scenarios.drawn_fields import any_size, generate_instance, one, some, vectors
 from sim.scenarios.judgement import STANDS
 from sim.scenarios.power_cuts import FORGOTTEN
 from sim.scenarios.scenario import Scenario
@@ -67,7 +67,7 @@ _TRACES: Final = 3
 _RESCUED_MS: Final = 20_000
 """By when a leader has given up that has lost its majority, and the operator could begin."""
 _ROUNDS: Final = 50
-_SETTLED_MS: Final = 8_000
+_STABLE_MS: Final = 8_000
 """After how long all streams have come to the servers that they were told to."""
 _SCRIPT_MS: Final = 1_500
 _RESTART_MS: Final = 3_000
@@ -78,62 +78,62 @@ _GIVEN_UP: Final = frozenset({"P8", "R13"})
 _DAMAGES: Final[tuple[type[Fault], ...]] = (BitFlips, BitFlips, Truncation, StaleRestore, MisdirectedWrites, LostDisk)
 
 
-def anything() -> Scenario:
+def fuzz() -> Scenario:
     """Return the scenario in which the size of the cluster, configurations, clients and faults are all drawn."""
     return Scenario(
         "anything",
         "Limits, windows and waits are drawn, too, and so small that they matter: does everything promised come true?",
-        partial(_alone_or_not, as_served=True),
-        draw,
+        partial(_deploy_cluster_or_standalone, as_served=True),
+        generate,
         clients=(),
         properties=tuple(name for name in PROPERTY_IDS if name not in _LATER),
         only_of_groups=FORGOTTEN,
     )
 
 
-def conversations() -> Scenario:
+def conformance_vectors() -> Scenario:
     """Return the scenario in which clients ask, without any fault, for every feature that the catalogue has."""
     return Scenario(
         "conversations",
         "Do servers, alone and in clusters, answer as the catalogue of rules says, whatever they are asked for?",
-        _alone_or_not,
+        _deploy_cluster_or_standalone,
         _talking,
         clients=(),
         properties=("P1", "P2", "P3", "P4", "P6", "P9", "P16", "R1", "R5", "R7", "R10", "R11", "R12", "M5", "M6"),
     )
 
 
-def scripts() -> Scenario:
+def conformance_traces() -> Scenario:
     """Return the scenario in which neither replicas nor restarts may change what the oracle's scripts are answered."""
     return Scenario(
         "scripts",
         "Does a cluster, or a server that is killed between two requests, answer like one server left in peace?",
-        partial(_alone_or_not, as_served=True),
+        partial(_deploy_cluster_or_standalone, as_served=True),
         _playing,
         clients=(),
         properties=("P16", *_OF_GROUPS, "M5"),
     )
 
 
-def damage() -> Scenario:
+def corruption() -> Scenario:
     """Return the scenario in which files are damaged beyond what the promise covers: much may be lost."""
     return Scenario(
         "damage",
         "Files of any servers are damaged, also the only ones: do they go on, and is nothing made up?",
-        partial(_alone_or_not, as_served=True),
+        partial(_deploy_cluster_or_standalone, as_served=True),
         _damaging,
         clients=(),
         properties=tuple(sorted(STANDS - _GIVEN_UP)),
     )
 
 
-def meddling() -> Scenario:
+def concurrent_admin() -> Scenario:
     """Return the scenario in which administrators get in each other's way, amid faults."""
     return Scenario(
         "meddling",
         "Streams are created, scaled, moved and deleted by several at once: do those that are left work?",
-        partial(_alone_or_not, as_served=True),
-        _meddling,
+        partial(_deploy_cluster_or_standalone, as_served=True),
+        _concurrent_admin,
         clients=(),
         properties=("P16", *_OF_GROUPS, "R8", "R13", "M5", "M7"),
     )
@@ -146,33 +146,33 @@ def small(scenario: Scenario) -> Scenario:
 
 
 def with_scripts(plan: Plan, names: tuple[str, ...]) -> Plan:
-    """Return a plan of ``scripts`` that plays others, and has the time for them."""
+    """Return a plan of ``conformance_traces`` that plays others, and has the time for them."""
     (playing,) = plan.clients or ()
     assert isinstance(playing, Play)
     is_alone = plan.setup is not None and plan.setup.servers == 1
     each_ms = _SCRIPT_MS + (0 if is_alone else _RESTART_MS * playing.restarts)
-    end_ms = 2 * CALM_MS + each_ms * len(names) + (_LONGEST_MS if is_alone else _RESTART_MS)
+    end_ms = 2 * FAULT_FREE_MS + each_ms * len(names) + (_LONGEST_MS if is_alone else _RESTART_MS)
     return replace(plan, clients=(replace(playing, scripts=names),), end_ms=end_ms)
 
 
-def one_conversation(vector: str, servers: int) -> Plan:
-    """Return a plan of ``conversations`` in which nothing else goes on."""
+def single_vector(vector: str, servers: int) -> Plan:
+    """Return a plan of ``conformance_vectors`` in which nothing else goes on."""
     setup = Setup(servers=servers, quicker=8, snapshot_entries=10)
-    return Plan(1, _LAST_MS, (), (Converse(CALM_MS, "x1", (vector,)),), setup, "conversations", 0)
+    return Plan(1, _LAST_MS, (), (Converse(FAULT_FREE_MS, "x1", (vector,)),), setup, "conversations", 0)
 
 
-def _meddling(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _concurrent_admin(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Draw servers with tags, how quickly they are asked, limits for the account, and a few faults."""
     del servers
     count, every_ms = one(rng, (1, 3, 3, 4, 4, 5)), one(rng, (3, 20, 100))
     tags = {server_name(number): some(rng, TAGS) for number in range(1, count + 1)}
     setup = Setup(count, quicker=8, snapshot_entries=one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0, tags=tags)
     heal_ms = BEGIN_MS + _ROUNDS * max(every_ms, 20)
-    try_ms = heal_ms + _SETTLED_MS
+    try_ms = heal_ms + _STABLE_MS
     asking = Meddle(BEGIN_MS, "x1", _ROUNDS, try_ms, every_ms, rng.below(1 << 32))
-    plan = Plan(heal_ms, try_ms + PATIENCE_NS // MILLISECOND + CALM_MS, (), (asking,), setup)
+    plan = Plan(heal_ms, try_ms + TIMEOUT_NS // MILLISECOND + FAULT_FREE_MS, (), (asking,), setup)
     if rng.below(3) == 0:
-        plan = replace(plan, faults=(drawn(rng, Quota, scope_of(plan)),))
+        plan = replace(plan, faults=(generate_instance(rng, Quota, scope_of(plan)),))
     for _ in range(rng.below(4)):
         plan = with_fault(rng, plan)
     return with_ambush(rng, plan, BEGIN_MS) if rng.below(2) else plan
@@ -181,21 +181,21 @@ def _meddling(rng: Rng, servers: tuple[str, ...]) -> Plan:
 def _damaging(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Draw damage when streams hold something, and ends of the same servers before and behind it."""
     del servers
-    plan = calm(rng)
+    plan = generate_fault_free(rng)
     scope = dataclasses.replace(scope_of(plan), from_ms=BEGIN_MS + _PASSING_MS)
     faults: list[Fault] = []
     for _ in range(any_size(rng, 4)):
         lasting = {"lasting_ms": rng.between(50, 500), "target": one(rng, scope.servers)}
-        faults.append(drawn(rng, one(rng, _DAMAGES), scope, **lasting))
+        faults.append(generate_instance(rng, one(rng, _DAMAGES), scope, **lasting))
         if rng.below(2):
-            faults.append(drawn(rng, Kill, scope, **lasting))
+            faults.append(generate_instance(rng, Kill, scope, **lasting))
     if len(scope.servers) > 1 and rng.below(4) == 0:  # most machines die, and the operator rescues the rest
         gone = scope.servers[len(scope.servers) // 2 :]
         faults += [Replace(plan.heal_ms - _PASSING_MS // 2, 500, server, 500) for server in gone]
         plan = replace(plan, end_ms=plan.end_ms + _RESCUED_MS)
     if rng.below(4) == 0:
-        faults.append(drawn(rng, Rekey, scope, lasting_ms=50, targets=scope.servers))
-    return replace(plan, faults=tuple(faults), end_ms=plan.end_ms + PATIENCE // MILLISECOND)
+        faults.append(generate_instance(rng, Rekey, scope, lasting_ms=50, targets=scope.servers))
+    return replace(plan, faults=tuple(faults), end_ms=plan.end_ms + TIMEOUT // MILLISECOND)
 
 
 def _playing(rng: Rng, servers: tuple[str, ...]) -> Plan:
@@ -210,7 +210,7 @@ def _playing(rng: Rng, servers: tuple[str, ...]) -> Plan:
     names += [random_script(rng) for _ in range(_TRACES // count)]
     replicas = one(rng, (1, count, count))
     ending = one(rng, tuple(each for each in Ending if replicas > 1 or each is not Ending.LOST_DISK))
-    playing = Play(CALM_MS, "x1", (), replicas, restarts, ending if restarts else Ending.KILL)
+    playing = Play(FAULT_FREE_MS, "x1", (), replicas, restarts, ending if restarts else Ending.KILL)
     return with_scripts(Plan(1, 2, (), (playing,), setup), tuple(names))
 
 
@@ -228,11 +228,11 @@ def _talking(rng: Rng, servers: tuple[str, ...]) -> Plan:
         Pull(BEGIN_MS, "q1", stream="S1", consumer="c"),
     )
     passing = AddStream(BEGIN_MS, "S2", 1), Ask(BEGIN_MS + _PASSING_MS, "STREAM.DELETE.S2")
-    asked = backup(rng, CALM_MS, consumers=True), Converse(CALM_MS, "x2", vectors(rng, 4))
+    asked = backup(rng, FAULT_FREE_MS, consumers=True), Converse(FAULT_FREE_MS, "x2", vectors(rng, 4))
     return Plan(1, _LAST_MS, (), (stream, *work, *passing, *asked), setup)
 
 
-def _alone_or_not(
+def _deploy_cluster_or_standalone(
     world: World,
     network: Network,
     history: History,
@@ -240,12 +240,12 @@ def _alone_or_not(
     actions: tuple[Action, ...],
     *,
     as_served: bool = False,
-) -> JetStreamCluster | LoneServer:
+) -> JetStreamCluster | StandaloneServer:
     """Build a cluster, or one server that belongs to none, where no stream is in memory: it forgets those.
 
     Those that are ``as_served`` do long work in parts, and tell one another bytes.
     """
     in_memory = any(isinstance(each, AddStream) and each.config.get("storage") == "memory" for each in actions)
     if setup.servers == 1 and not in_memory:
-        return LoneServer(world, network, history, setup, actions, incremental=as_served)
+        return StandaloneServer(world, network, history, setup, actions, incremental=as_served)
     return JetStreamCluster(world, network, history, setup, actions, as_served=as_served)

@@ -23,7 +23,7 @@ from sim.analysis.waits import waits
 from sim.bad_input import BadInputError
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.results import Row, code_of
-from sim.scenarios.scenario import COLLECTIONS, clear_away, draw_plan, run, seldom_collected
+from sim.scenarios.scenario import COLLECTIONS, collect_garbage, generate_plan, infrequent_gc, run
 from sim.world.releases import Release
 
 _QUEUED_MAX: Final = 4_096
@@ -37,15 +37,15 @@ class NoClusterError(BadInputError):
 def play(name: str, seed: int, profile: Release | None = None) -> Row:
     """Run one seed of the scenario ``name``, with servers of the release ``profile`` where there is one."""
     scenario = scenario_named(name)
-    clear_away()
-    outcome = run(scenario, seed, draw_plan(scenario, seed, profile))
+    collect_garbage()
+    outcome = run(scenario, seed, generate_plan(scenario, seed, profile))
     waited = waits(outcome.history)
-    bad = [verdict for verdict in outcome.judgement.verdicts if not verdict.ok]
+    bad = [verdict for verdict in outcome.result.verdicts if not verdict.ok]
     return Row(
         scenario=name,
         profile=profile,
         seed=seed,
-        kind=outcome.judgement.kind,
+        kind=outcome.result.kind,
         violated=tuple(verdict.property_id for verdict in bad),
         finding=bad[0].findings[0] if bad else "",
         fingerprint=outcome.history.fingerprint(),
@@ -82,7 +82,7 @@ def campaign(
         except ConnectionError as error:
             raise NoClusterError(str(error)) from error
     elif jobs == 1:
-        with seldom_collected():
+        with infrequent_gc():
             yield from (play(name, seed, profile) for seed in seeds)
     else:
         yield from _on_this_machine(name, seeds, profile, jobs)

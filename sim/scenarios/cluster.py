@@ -26,44 +26,44 @@ _FIRST_MS: Final = 15_000
 _HEAL_MS: Final = 60_000
 _END_MS: Final = 95_000
 
-Drawn: TypeAlias = Callable[[Rng, tuple[str, ...], int], tuple[Fault, ...]]
+FaultGenerator: TypeAlias = Callable[[Rng, tuple[str, ...], int], tuple[Fault, ...]]
 """How the faults that begin at a time (ms) are drawn."""
 
 
 def leader_crash() -> Scenario:
     """Return the scenario of a stream leader that is killed again and again."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         del servers
         return (Kill(at, rng.between(1_000, 12_000)),)
 
     question = "The stream's leader is killed under load, again and again: is anything lost, doubled or forgotten?"
-    return struck("leader_crash", question, strike)
+    return with_recurring_faults("leader_crash", question, generate_faults)
 
 
 def partition_leader() -> Scenario:
     """Return the scenario of a leader that is cut off, in every way."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         del servers
         hears, heard = ((False, False), (True, False), (False, True))[rng.below(3)]
         lasting, clients = rng.between(1_000, 14_000), rng.below(2) == 0
         return (Partition(at, lasting, (LEADER,), hears=hears, heard=heard, clients=clients),)
 
     question = "The leader is cut off from the others, wholly or in one direction: is there ever a second truth?"
-    return struck("partition_leader", question, strike)
+    return with_recurring_faults("partition_leader", question, generate_faults)
 
 
 def lossy_network() -> Scenario:
     """Return the scenario of links that lose, double and delay."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         del servers
         lasting = rng.between(2_000, 8_000)
         return (BadWeather(at, lasting, rng.below(300_000), rng.below(200_000), rng.below(30_000)),)
 
     question = "Links lose up to a third, double and reorder: do clients and replicas still agree?"
-    return struck("lossy_network", question, strike)
+    return with_recurring_faults("lossy_network", question, generate_faults)
 
 
 def rolling_restart() -> Scenario:
@@ -100,12 +100,12 @@ def upgrade() -> Scenario:
 def power_failure() -> Scenario:
     """Return the scenario of power that fails, for one machine or for all at once."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         targets = servers if rng.below(2) else (LEADER,)
         return (PowerFailure(at, rng.between(500, 6_000), targets, list(Fate)[rng.below(len(Fate))]),)
 
     question = "The power fails, on one machine or on all: does what was acknowledged survive on the disks?"
-    return struck("power_failure", question, strike)
+    return with_recurring_faults("power_failure", question, generate_faults)
 
 
 def chaos() -> Scenario:
@@ -120,27 +120,27 @@ def chaos_of_five() -> Scenario:
     return replace(chaos(), name="chaos_of_five", question=question, setup=Setup(servers=5), clients=usual(replicas=5))
 
 
-def copies() -> Scenario:
+def mirrors() -> Scenario:
     """Return the scenario of a stream that others copy while servers end and are cut off."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         server, lasting = servers[rng.below(len(servers))], rng.between(1_000, 12_000)
         return (Kill(at, lasting, server),) if rng.below(2) else (Partition(at, lasting, (server,)),)
 
     question = "A stream is copied while any server is killed or cut off: does each copy end as what it copies?"
-    scenario = struck("copies", question, strike)
+    scenario = with_recurring_faults("copies", question, generate_faults)
     copying = AddStream(0, "TWIN", mirror=STREAM), AddStream(0, "COPY", sources=(STREAM,))
     return replace(scenario, clients=(*usual(), *copying), properties=tuple(PROPERTY_IDS))
 
 
-def struck(name: str, question: str, strike: Drawn) -> Scenario:
-    """Return a scenario in which ``strike`` draws new faults every ten to eighteen seconds of the first minute."""
+def with_recurring_faults(name: str, question: str, generate_faults: FaultGenerator) -> Scenario:
+    """Return a scenario that calls ``generate_faults`` every ten to eighteen seconds of the first minute."""
 
     def plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
         faults: list[Fault] = []
         at = _FIRST_MS
         while at < _HEAL_MS:
-            faults += strike(rng, servers, at)
+            faults += generate_faults(rng, servers, at)
             at += rng.between(10_000, 18_000)
         return Plan(_HEAL_MS, _END_MS, tuple(faults))
 

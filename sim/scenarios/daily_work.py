@@ -57,7 +57,7 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 )
 
 
-def daily_work() -> Scenario:
+def mixed_workload() -> Scenario:
     """Return the scenario."""
     question = (
         "Clients give back, forget and terminate, administrators purge, change and pause: do all counts stay true?"

@@ -19,7 +19,7 @@ _BATCH: Final = 50_000
 """The number of runs that are submitted at a time; the scheduler keeps each one in memory."""
 _LOOK_SECONDS: Final = 5
 """How often it is asked whether there are workers, while nothing comes."""
-_LOOKS_IN_VAIN: Final = 12
+_MAX_EMPTY_POLLS: Final = 12
 """After how many of them without any it is given up: a worker that has ended is started again, which takes a while."""
 _LOGGERS: Final = ("distributed", "distributed.client", "distributed.core", "distributed.utils")
 """Those of Dask that speak up when a scheduler goes away; some have levels of their own."""
@@ -78,7 +78,7 @@ def _result(client: Client, done: Queue[Future[Row]], address: str) -> Row:
             row = future.result(timeout=_LOOK_SECONDS)
         except (Empty, TimeoutError):
             looks = 0 if client.scheduler_info()["workers"] else looks + 1
-            if looks >= _LOOKS_IN_VAIN or client.status != "running":
+            if looks >= _MAX_EMPTY_POLLS or client.status != "running":
                 _ask_for_workers(client, address)
         except KilledWorker as error:
             ended = "a run killed every worker that tried it, possibly by running out of memory"

@@ -59,10 +59,10 @@ from sim.plans.actions import (
 from sim.plans.plan import Plan
 from sim.scenarios.drawn_fields import (
     ELECTION_MS,
-    NotDrawnError,
+    CannotGenerateError,
     Scope,
     any_size,
-    drawn,
+    generate_instance,
     once_more,
     one,
     shuffled,
@@ -79,7 +79,7 @@ QUIET_MS: Final = 8_000
 """How long after the heal a run goes on: quick servers agree within two seconds, clients try again for six."""
 _TALK_MS: Final = 15_000
 """How much longer a run is in which servers are asked questions afterwards."""
-CALM_MS: Final = 5_000
+FAULT_FREE_MS: Final = 5_000
 """How long after the heal every group of a quick cluster has its leader for certain."""
 _BEAT_MS: Final = 125
 """Within so long a quick leader notices that a server is back."""
@@ -116,7 +116,7 @@ _CHANGING: Final = (Scale, Ask, Update, UpdateConsumer, Delete)
 _SPECIAL: Final = (AddStream, AddConsumer, *_CHANGING, Crash, Send, Converse, Play, Backup, Meddle, Step)
 """The actions that are drawn here, or, as steps of Raft, not at all; all others are drawn by their fields."""
 _OTHERS: Final = tuple(kind for kind in get_args(Action) if kind not in _SPECIAL)
-_LASTING: Final = ("retention", "storage")
+_DURATIONS: Final = ("retention", "storage")
 """What a stream cannot change."""
 _FAULTS: Final = tuple(kind for kind in get_args(Fault) if kind is not Upgrade)
 _OF_DISKS: Final = (Cue.STARTS, Cue.SYNCS, Cue.CREATES_A_FILE, Cue.REPLACES_A_FILE, Cue.REMOVES_A_FILE)
@@ -124,7 +124,7 @@ _OF_SNAPSHOTS: Final = (Cue.SENDS_A_SNAPSHOT, Cue.HOLDS_PART_OF_A_SNAPSHOT, Cue.
 _OF_ELECTIONS: Final = (Cue.CAMPAIGNS, Cue.VOTES, Cue.WINS, Cue.CUTS_ITS_LOG, Cue.REJECTS_ENTRIES)
 
 
-def calm(rng: Rng) -> Plan:
+def generate_fault_free(rng: Rng) -> Plan:
     """Draw the servers and what clients do, and no fault."""
     setup = Setup(
         servers=one(rng, (1, 1, 3, 3, 3, 3, 3, 5)),
@@ -137,12 +137,12 @@ def calm(rng: Rng) -> Plan:
     return Plan(heal_ms, heal_ms + QUIET_MS, (), _clients(rng, setup, heal_ms), setup)
 
 
-def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
+def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     """Draw a plan; how many servers there are is drawn, too."""
     del servers
     if rng.below(12) == 0:
-        return _with_changing_leaders(rng, _crowd(rng))
-    plan = calm(rng)
+        return _with_changing_leaders(rng, _concurrent_publishers(rng))
+    plan = generate_fault_free(rng)
     if rng.below(4) == 0:
         plan = with_operator(rng, plan, scope_of)
     heal_ms, clients = plan.heal_ms, plan.clients or ()
@@ -158,15 +158,15 @@ def draw(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
         plan = with_ambush(rng, plan, BEGIN_MS)
     if rng.below(4) == 0:
         about = vectors(rng, 1) if rng.below(3) == 0 else (one(rng, _FEATURES), one(rng, _FEATURES))
-        asked: tuple[Action, ...] = (Converse(heal_ms + CALM_MS, "x0", about),)
+        asked: tuple[Action, ...] = (Converse(heal_ms + FAULT_FREE_MS, "x0", about),)
         if not any(isinstance(action, Delete) and not action.consumer for action in clients):
             pushes = any(isinstance(action, AddConsumer) and action.consumer == _PUSHED for action in clients)
-            asked = backup(rng, heal_ms + CALM_MS, consumers=not pushes), *asked
+            asked = backup(rng, heal_ms + FAULT_FREE_MS, consumers=not pushes), *asked
         plan = replace(plan, end_ms=plan.end_ms + _TALK_MS, clients=(*clients, *asked))
     return plan
 
 
-def _crowd(rng: Rng) -> Plan:
+def _concurrent_publishers(rng: Rng) -> Plan:
     """Draw clients on every server that have several publishes under way, and a log that is seldom compacted."""
     stream, heal_ms = _STREAMS[0], BEGIN_MS + 4_000
     config: dict[str, object] = {"storage": one(rng, ("file", "memory"))}
@@ -202,14 +202,14 @@ def scope_of(plan: Plan) -> Scope:
         consumers=tuple(f"{action.stream}/{action.consumer}" for action in actions if isinstance(action, AddConsumer)),
         from_ms=BEGIN_MS,
         until_ms=plan.heal_ms,
-        newcomers=plan.server_names[(plan.setup or Setup()).servers :],
+        joining=plan.server_names[(plan.setup or Setup()).servers :],
     )
 
 
 def with_fault(rng: Rng, plan: Plan) -> Plan:
     """Return the plan with one more fault, where one was drawn that the promise covers."""
     for _ in range(3):
-        with suppress(NotDrawnError):
+        with suppress(CannotGenerateError):
             fault = _next_fault(rng, plan)
             more = with_time(replace(plan, faults=(*plan.faults, fault)))
             if fault.at_ms <= plan.heal_ms and is_covered(more):
@@ -223,7 +223,7 @@ def _next_fault(rng: Rng, plan: Plan) -> Fault:
     if way == 0:
         return once_more(rng, plan.faults)
     timing = {"at_ms": soon_after(rng, plan.faults)} if way in {1, 2} else {}
-    fault: Fault = drawn(rng, one(rng, _FAULTS), scope_of(plan), **timing)
+    fault: Fault = generate_instance(rng, one(rng, _FAULTS), scope_of(plan), **timing)
     return fault
 
 
@@ -272,7 +272,7 @@ def with_ambush(rng: Rng, plan: Plan, from_ms: int) -> Plan:
     cue = one(rng, _OF_DISKS if setup.servers == 1 else (*Cue, *_OF_SNAPSHOTS, Cue.REFILLS_ITS_LOG, Cue.SYNCS))
     at = rng.between(from_ms + 100, max(from_ms + 100, plan.heal_ms - 2_000))
     blow = Blow.POWER_FAILURE if setup.servers == 1 else one(rng, (*Blow, Blow.POWER_FAILURE))
-    ambush = drawn(
+    ambush = generate_instance(
         rng,
         Ambush,
         scope_of(plan),
@@ -285,14 +285,14 @@ def with_ambush(rng: Rng, plan: Plan, from_ms: int) -> Plan:
         writes=one(rng, (0, any_size(rng, 8))) if blow is Blow.POWER_FAILURE else 0,
     )
     slow = [SlowDisk(at, ambush.lasting_ms, name, any_size(rng, 100)) for name in setup.server_names]
-    faults = (*_bait(rng, cue, at, setup.server_names), ambush, *(slow if rng.below(4) == 0 else ()))
+    faults = (*_provoke_cue(rng, cue, at, setup.server_names), ambush, *(slow if rng.below(4) == 0 else ()))
     if cue in (*_OF_SNAPSHOTS, Cue.COMPACTS_ITS_LOG):
         setup = replace(setup, snapshot_entries=one(rng, SNAPSHOTS[:3]), snapshot_part=one(rng, (128, 512)))
     more = replace(plan, faults=(*plan.faults, *faults), setup=setup)
     return more if is_covered(more) else plan
 
 
-def _bait(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
+def _provoke_cue(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
     """Draw what makes a server give a cue, where it does not in its daily work."""
     server, away = one(rng, servers), rng.between(*ELECTION_MS)
     lags: tuple[Fault, ...] = Partition(at, away, (server,)), Kill(at, away, server), LostDisk(at, 100, server)
@@ -319,7 +319,7 @@ def is_covered(plan: Plan) -> bool:
 def with_action(rng: Rng, plan: Plan) -> Plan:
     """Return the plan with one more thing that a client does, where one was drawn."""
     actions = plan.clients or ()
-    with suppress(NotDrawnError):
+    with suppress(CannotGenerateError):
         name = next(f"x{number}" for number in itertools.count(len(actions)) if f"x{number}" not in clients_of(actions))
         added = _rare(rng, plan) if rng.below(4) == 0 else (_any_action(rng, plan, name),)
         return replace(plan, clients=(*actions, *added))
@@ -347,7 +347,7 @@ def _any_action(rng: Rng, plan: Plan, name: str) -> Action:
             given |= {"keep": 0, "seq": any_size(rng, 200)}
     if kind is Burst:
         given["atomic"] = "allow_atomic" in config
-    action: Action = drawn(rng, kind, scope, **given)
+    action: Action = generate_instance(rng, kind, scope, **given)
     if isinstance(action, Pull) and action.consumer == _PUSHED:
         return Work(action.at_ms, action.client, stream=action.stream, consumer=action.consumer)
     return _quick(action) if isinstance(action, Work) else action
@@ -379,12 +379,12 @@ def publish(rng: Rng, scope: Scope, name: str, stream: str, **given: object) -> 
     ids = one(rng, (Ids.OWN, Ids.OWN, Ids.SHARED, Ids.NONE))
     token = _TOKENS[0] if ids is Ids.SHARED else one(rng, _TOKENS)
     subject = f"{stream.lower()}.{token}"
-    return drawn(rng, Publish, scope, client=name, stream=stream, subject=subject, ids=ids, **given)
+    return generate_instance(rng, Publish, scope, client=name, stream=stream, subject=subject, ids=ids, **given)
 
 
 def _clients(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
     """Draw streams, consumers and clients for them, and a few things more that clients do."""
-    special = {0: _two_paces, 1: _too_slow, 2: _brim}.get(rng.below(12))
+    special = {0: _two_paces, 1: _too_slow, 2: _full_stream}.get(rng.below(12))
     actions = _mixture(rng, setup, heal_ms) if special is None else special(rng, setup.servers)
     plan = Plan(heal_ms, heal_ms + 1, (), actions, setup)
     for _ in range(rng.below(5)):
@@ -423,7 +423,7 @@ def _too_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
     )
 
 
-def _brim(rng: Rng, servers: int) -> tuple[Action, ...]:
+def _full_stream(rng: Rng, servers: int) -> tuple[Action, ...]:
     """Draw a stream that is full again and again, for a client or the age of its messages makes room."""
     stream, consumer, age = _STREAMS[0], _CONSUMERS[0], one(rng, (100, 300)) * MILLISECOND
     most = rng.between(4, 20)
@@ -460,23 +460,23 @@ def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
         publisher = publish(rng, scope, next(names), stream.stream, at_ms=0, count=one(rng, (50, 200, 400)))
         actions = (*actions, _again_later(rng, publisher, stream.config))
         if "allow_atomic" in stream.config and rng.below(2):
-            burst = drawn(rng, Burst, scope, client=next(names), stream=stream.stream, atomic=True, at_ms=0)
+            burst = generate_instance(rng, Burst, scope, client=next(names), stream=stream.stream, atomic=True, at_ms=0)
             actions = (*actions, burst)
         elif rng.below(3) == 0:
             given = {"client": next(names), "stream": stream.stream, "count": one(rng, (5, 30)), "at_ms": 0}
-            actions = (*actions, drawn(rng, Burst, scope, **given, atomic=False, together=True))
+            actions = (*actions, generate_instance(rng, Burst, scope, **given, atomic=False, together=True))
     for consumer in consumers:
         where = {"stream": consumer.stream, "consumer": consumer.consumer, "client": next(names)}
         if consumer.consumer == _PUSHED or rng.below(2):
             ignored = one(rng, (0, 3, 7)) if "max_deliver" in consumer.config else 0
-            actions = (*actions, _quick(drawn(rng, Work, scope, **where, at_ms=0, ignore_one_in=ignored)))
+            actions = (*actions, _quick(generate_instance(rng, Work, scope, **where, at_ms=0, ignore_one_in=ignored)))
         else:
-            actions = (*actions, drawn(rng, Pull, scope, **where, at_ms=0))
+            actions = (*actions, generate_instance(rng, Pull, scope, **where, at_ms=0))
         if rng.below(4) == 0:
             at = rng.between(BEGIN_MS, heal_ms)
             actions = (*actions, UpdateConsumer(at, {"description": "changed"}, consumer.stream, consumer.consumer))
         if "priority_groups" in consumer.config:
-            actions = (*actions, drawn(rng, Pull, scope, **where | {"client": next(names)}, at_ms=0))
+            actions = (*actions, generate_instance(rng, Pull, scope, **where | {"client": next(names)}, at_ms=0))
     if rng.below(2):
         actions = (*actions, Inspect(0, "i1", 200, streams[0].stream))
     own = (one(rng, (_own, _own, _erasing))(rng, setup.servers),) if rng.below(3) else ()
@@ -668,7 +668,7 @@ def _rare(rng: Rng, plan: Plan) -> tuple[Action, ...]:
         return (Scale(at, replicas, stream),)
     if kind is Update:
         config = {"max_msgs": any_size(rng, 100)} | stream_config(rng)
-        return (Update(at, {name: value for name, value in config.items() if name not in _LASTING}, stream),)
+        return (Update(at, {name: value for name, value in config.items() if name not in _DURATIONS}, stream),)
     return (_lowered(rng, late, stream),) if kind is _lowered else _deleted(rng, plan, late)
 
 

@@ -34,11 +34,11 @@ class Scope:
     """As ``stream/consumer``."""
     from_ms: int
     until_ms: int
-    newcomers: tuple[str, ...] = ()
+    joining: tuple[str, ...] = ()
     """The servers that may join later."""
 
 
-Draw: TypeAlias = Callable[[Rng, Scope], object]
+FieldGenerator: TypeAlias = Callable[[Rng, Scope], object]
 
 
 def one(rng: Rng, choices: Sequence[T]) -> T:
@@ -95,31 +95,31 @@ def vectors(rng: Rng, most: int) -> tuple[str, ...]:
     return tuple(dict.fromkeys(f"{area}/{one(rng, _THEMES[area])}*" for area in areas))
 
 
-def _of(*choices: object) -> Draw:
+def _of(*choices: object) -> FieldGenerator:
     return lambda rng, _scope: one(rng, choices)
 
 
-def _upto(most: int, least: int = 0) -> Draw:
+def _upto(most: int, least: int = 0) -> FieldGenerator:
     return lambda rng, _scope: least + any_size(rng, most - least)
 
 
 def _target(rng: Rng, scope: Scope) -> str:
-    return one(rng, (LEADER, *scope.servers, *scope.newcomers))
+    return one(rng, (LEADER, *scope.servers, *scope.joining))
 
 
 def _targets(rng: Rng, scope: Scope) -> tuple[str, ...]:
-    servers = scope.servers + scope.newcomers
+    servers = scope.servers + scope.joining
     return one(rng, ((LEADER,), servers, some(rng, servers)))
 
 
-_KNOWN: Final[Mapping[str, Draw]] = {
+_KNOWN: Final[Mapping[str, FieldGenerator]] = {
     "at_ms": lambda rng, scope: rng.between(scope.from_ms, scope.until_ms),
     "lasting_ms": lambda rng, _scope: one(rng, (50 + any_size(rng, 4_000), rng.between(*ELECTION_MS))),
     "target": _target,
     "targets": _targets,
     "isolated": _targets,
-    "server": lambda rng, scope: one(rng, scope.servers + scope.newcomers),
-    "to": lambda rng, scope: one(rng, ("", one(rng, scope.servers + scope.newcomers))),
+    "server": lambda rng, scope: one(rng, scope.servers + scope.joining),
+    "to": lambda rng, scope: one(rng, ("", one(rng, scope.servers + scope.joining))),
     "members": lambda rng, scope: some(rng, scope.servers),
     "order": lambda rng, scope: shuffled(rng, scope.servers),
     "back": lambda rng, scope: shuffled(rng, scope.servers),
@@ -173,12 +173,12 @@ _KNOWN: Final[Mapping[str, Draw]] = {
 }
 
 
-class NotDrawnError(Exception):
+class CannotGenerateError(Exception):
     """A field is needed of which nothing is known but that it must be there."""
 
 
-def drawn(rng: Rng, kind: type[S], scope: Scope, **given: object) -> S:
-    """Return a fault or an action of a kind; raise ``NotDrawnError`` where some field has no value to be drawn."""
+def generate_instance(rng: Rng, kind: type[S], scope: Scope, **given: object) -> S:
+    """Return a random fault or action of a kind; raise ``CannotGenerateError`` if a field has no generator."""
     values = dict(given)
     if kind is HandOver:
         led = one(rng, ("", one(rng, scope.streams), one(rng, scope.consumers or ("",))))
@@ -186,14 +186,14 @@ def drawn(rng: Rng, kind: type[S], scope: Scope, **given: object) -> S:
     elif "consumer" in kind.__struct_fields__ and "consumer" not in given:
         values["stream"], _, values["consumer"] = one(rng, scope.consumers or ("/",)).partition("/")
         if not values["consumer"]:
-            raise NotDrawnError(kind.__name__)
+            raise CannotGenerateError(kind.__name__)
     for field in msgspec.structs.fields(kind):
         if field.name not in values:
             values[field.name] = _value(rng, field, scope)
     return msgspec.convert(values, kind, str_keys=True, strict=False)
 
 
-def redrawn(rng: Rng, step: S, scope: Scope) -> S:
+def regenerated(rng: Rng, step: S, scope: Scope) -> S:
     """Return a fault or an action with another value in one of its fields."""
     field = one(rng, msgspec.structs.fields(type(step)))
     if field.name in {"client", "consumer", "consumers", "stream", "subject", "ids"}:
@@ -211,7 +211,7 @@ def _value(rng: Rng, field: msgspec.structs.FieldInfo, scope: Scope) -> object:
         return rng.below(2) == 0
     if field.required:
         if kind is not int:
-            raise NotDrawnError(field.name)
+            raise CannotGenerateError(field.name)
         return any_size(rng, 1_000 if field.name.endswith("_ms") else 20)
     default: object = field.default if field.default is not msgspec.NODEFAULT else field.default_factory()
     return any_size(rng, 2 * default + 2) if kind is int and isinstance(default, int) and rng.below(2) else default

@@ -42,7 +42,7 @@ _HEAL_MS: Final = 60_000
 _END_MS: Final = 90_000
 _SPECIAL_ONE_IN: Final = 10
 
-Draw: TypeAlias = Callable[[Rng, tuple[str, ...], str, int, int], Fault]
+FaultGenerator: TypeAlias = Callable[[Rng, tuple[str, ...], str, int, int], Fault]
 """Draws one kind of fault: from the servers, one of them or the leader, and when it begins and how long it lasts."""
 
 
@@ -57,7 +57,7 @@ def chaos(rng: Rng, servers: tuple[str, ...]) -> Plan:
     reshaped = rng.below(2) == 0
     while at < _HEAL_MS:
         if rng.below(_SPECIAL_ONE_IN):
-            faults.append(_trouble(rng, servers, at))
+            faults.append(_generate_fault(rng, servers, at))
         elif reshaped:
             faults.append(Reshape(at, rng.between(200, 12_000), _some(rng, servers)))
         else:
@@ -66,10 +66,10 @@ def chaos(rng: Rng, servers: tuple[str, ...]) -> Plan:
     return Plan(_HEAL_MS, _END_MS, tuple(faults))
 
 
-def _trouble(rng: Rng, servers: tuple[str, ...], at: int) -> Fault:
+def _generate_fault(rng: Rng, servers: tuple[str, ...], at: int) -> Fault:
     target = (LEADER, *servers)[rng.below(len(servers) + 1)]
-    draw = _TROUBLES[rng.below(len(_TROUBLES))]
-    return draw(rng, servers, target, at, rng.between(200, 12_000))
+    generator = _FAULT_GENERATORS[rng.below(len(_FAULT_GENERATORS))]
+    return generator(rng, servers, target, at, rng.between(200, 12_000))
 
 
 def _damage(rng: Rng, victim: str, at: int) -> Fault:
@@ -101,7 +101,7 @@ def _some(rng: Rng, servers: tuple[str, ...]) -> tuple[str, ...]:
     return chosen or (servers[0],)
 
 
-_TROUBLES: Final[tuple[Draw, ...]] = (
+_FAULT_GENERATORS: Final[tuple[FaultGenerator, ...]] = (
     lambda _rng, _all, one, at, ms: Kill(at, ms, one),
     lambda rng, some, _one, at, ms: PowerFailure(at, ms, _some(rng, some), list(Fate)[rng.below(len(Fate))]),
     lambda _rng, _all, one, at, ms: Pause(at, ms, one),

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Final, final
 
 from refjs.types.units import SECOND
-from sim.cluster.profiles import NATS_2_10_21, NATS_2_10_22, NATS_2_12_1, NATS_2_15, Lapse, Profile
+from sim.cluster.profiles import NATS_2_10_21, NATS_2_10_22, NATS_2_12_1, NATS_2_15, KnownBug, Profile
 from sim.faults import (
     LEADER,
     BadWeather,
@@ -61,7 +61,7 @@ class Finding:
     """What clients do with a consumer, where the report is about one."""
     room: int = 0
     """How many values a server may hold before it has reached its limits; 0 for any number."""
-    lapse: Lapse | None = None
+    known_bug: KnownBug | None = None
     """Without which the release would not have failed here, where it is not a matter of its rules of Raft."""
 
     @property
@@ -169,7 +169,7 @@ FINDINGS: Final = (
         publishes=_publishing(15_000, every_ms=500, count=9),
         heal_ms=27_000,
         seed=4,
-        lapse=Lapse.GLOSS_OVER_HOLES,
+        known_bug=KnownBug.SKIP_HOLES,
     ),
     Finding(
         name="loss_by_one_bit",
@@ -202,7 +202,7 @@ FINDINGS: Final = (
         publishes=_publishing(15_000, every_ms=300, count=10),
         heal_ms=46_000,
         seed=2,
-        lapse=Lapse.GLOSS_OVER_HOLES,
+        known_bug=KnownBug.SKIP_HOLES,
     ),
     Finding(
         name="corrupt_metadata",
@@ -218,7 +218,7 @@ FINDINGS: Final = (
         servers=5,
         seed=23,
         compact_every=2,
-        lapse=Lapse.FORGET_SNAPSHOTS,
+        known_bug=KnownBug.FORGET_SNAPSHOTS,
     ),
     Finding(
         name="no_quorum_after_damage",
@@ -234,7 +234,7 @@ FINDINGS: Final = (
         servers=5,
         seed=23,
         compact_every=2,
-        lapse=Lapse.FORGET_SNAPSHOTS,
+        known_bug=KnownBug.FORGET_SNAPSHOTS,
     ),
     Finding(
         name="processes_only",
@@ -247,7 +247,7 @@ FINDINGS: Final = (
         publishes=_publishing(12_000, every_ms=500, count=8),
         streams=(AddStream(0),),
         heal_ms=22_000,
-        lapse=Lapse.SNAPSHOT_UNAPPLIED,
+        known_bug=KnownBug.SNAPSHOT_UNAPPLIED,
     ),
     Finding(
         name="late_metadata",
@@ -262,7 +262,7 @@ FINDINGS: Final = (
         heal_ms=30_000,
         servers=5,
         seed=1,
-        lapse=Lapse.PUSH_STATE,
+        known_bug=KnownBug.PUSH_STATE,
     ),
     Finding(
         name="stopped_early",
@@ -280,7 +280,7 @@ FINDINGS: Final = (
         publishes=_publishing(15_000, every_ms=500, count=6),
         heal_ms=41_000,
         compact_every=4,
-        lapse=Lapse.DELETE_WHEN_STOPPED,
+        known_bug=KnownBug.DELETE_WHEN_STOPPED,
     ),
     Finding(
         name="abandoned_catch_up",
@@ -299,7 +299,7 @@ FINDINGS: Final = (
         heal_ms=62_000,
         seed=2,
         compact_every=4,
-        lapse=Lapse.ABANDON_CATCH_UP,
+        known_bug=KnownBug.ABANDON_CATCH_UP,
     ),
     Finding(
         name="empty_voter",
@@ -351,7 +351,7 @@ FINDINGS: Final = (
         heal_ms=45_000,
         seed=5,
         compact_every=4,
-        lapse=Lapse.SKIP_BEHIND_SNAPSHOT,
+        known_bug=KnownBug.SKIP_AFTER_SNAPSHOT,
     ),
     Finding(
         name="late_farewell",
@@ -363,7 +363,7 @@ FINDINGS: Final = (
         faults=(StepDown(20_000, 10), LameDuck(20_050, 2_000, "n1", 500)),
         publishes=_publishing(15_000, every_ms=500, count=6),
         heal_ms=24_000,
-        lapse=Lapse.SPEAK_WHEN_DEPOSED,
+        known_bug=KnownBug.SPEAK_WHEN_DEPOSED,
     ),
     Finding(
         name="term_moves_back",
@@ -376,7 +376,7 @@ FINDINGS: Final = (
         publishes=_publishing(15_000, every_ms=500, count=6),
         heal_ms=36_000,
         compact_every=4,
-        lapse=Lapse.REVERT_TERM,
+        known_bug=KnownBug.REVERT_TERM,
     ),
     Finding(
         name="deposed_catch_up",
@@ -394,7 +394,7 @@ FINDINGS: Final = (
         heal_ms=42_000,
         seed=26,
         compact_every=4,
-        lapse=Lapse.KEEP_OLD_CATCH_UP,
+        known_bug=KnownBug.KEEP_OLD_CATCH_UP,
     ),
     Finding(
         name="committed_cut_off",
@@ -418,7 +418,7 @@ FINDINGS: Final = (
         faults=(Pause(15_020, 12_000, "n3"),),
         publishes=_publishing(15_000, count=10),
         heal_ms=29_000,
-        lapse=Lapse.SYNC_DROPS_WRITES,
+        known_bug=KnownBug.SYNC_DROPS_WRITES,
     ),
     Finding(
         name="no_room_to_catch_up",
@@ -432,7 +432,7 @@ FINDINGS: Final = (
         heal_ms=45_000,
         compact_every=4,
         room=3,
-        lapse=Lapse.SKIP_CATCH_UP,
+        known_bug=KnownBug.SKIP_CATCH_UP,
     ),
     Finding(
         name="repeated_proposals",
@@ -444,7 +444,7 @@ FINDINGS: Final = (
         faults=(StepDown(15_010, 20_000, 3_000),),
         publishes=_publishing(15_000, count=10),
         heal_ms=38_000,
-        lapse=Lapse.REPEAT_OLD_PROPOSALS,
+        known_bug=KnownBug.REPEAT_OLD_PROPOSALS,
     ),
     Finding(
         name="entry_without_quorum",
@@ -460,7 +460,7 @@ FINDINGS: Final = (
         ),
         heal_ms=33_000,
         compact_every=4,
-        lapse=Lapse.KEEP_LAST_ENTRY,
+        known_bug=KnownBug.KEEP_LAST_ENTRY,
     ),
     Finding(
         name="restart_in_a_catch_up",
@@ -477,7 +477,7 @@ FINDINGS: Final = (
         publishes=_publishing(15_000, every_ms=1_000, count=9),
         heal_ms=38_000,
         compact_every=4,
-        lapse=Lapse.QUIT_CATCH_UP,
+        known_bug=KnownBug.QUIT_CATCH_UP,
     ),
     Finding(
         name="resurrected_members",
@@ -495,7 +495,7 @@ FINDINGS: Final = (
         heal_ms=60_000,
         servers=5,
         seed=3,
-        lapse=Lapse.RECALL_MEMBERS,
+        known_bug=KnownBug.RECALL_MEMBERS,
     ),
     Finding(
         name="forgotten_deliveries",
@@ -513,7 +513,7 @@ FINDINGS: Final = (
             Crash(15_500, "c1", 500),
         ),
         heal_ms=22_000,
-        lapse=Lapse.FORGET_DELIVERIES,
+        known_bug=KnownBug.FORGET_DELIVERIES,
     ),
 )
 """Every finding, in the order of the list."""

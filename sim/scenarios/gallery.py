@@ -28,7 +28,7 @@ _PROPERTIES: Final = ("P1", "P2", "P3", "P4", "C4", "R1", "R5", "R6", "R7", "R11
 
 @final
 @dataclass(frozen=True, slots=True)
-class Exhibit:
+class Reproduction:
     """A finding, and what came of its plan under the release that it was found in, the newest one, and refjs."""
 
     finding: Finding
@@ -49,13 +49,13 @@ class Exhibit:
     @property
     def as_expected(self) -> bool:
         """Whether it was reproduced, and refjs is safe from it."""
-        return bool(self.evidence) and self.safe.judgement.kind is Kind.OK
+        return bool(self.evidence) and self.safe.result.kind is Kind.OK
 
 
-def show(finding: Finding) -> Exhibit:
+def show(finding: Finding) -> Reproduction:
     """Run a finding's plan under its release, under the newest one with the same ``sync_interval``, and under refjs."""
-    newest = NATS_2_15.syncing(finding.profile.habits.sync_every_ns)
-    return Exhibit(finding, play(finding, finding.profile), play(finding, newest), play(finding, SAFE))
+    newest = NATS_2_15.syncing(finding.profile.disk_behaviour.sync_every_ns)
+    return Reproduction(finding, play(finding, finding.profile), play(finding, newest), play(finding, SAFE))
 
 
 def evidence(finding: Finding, played: Run) -> str:
@@ -63,7 +63,7 @@ def evidence(finding: Finding, played: Run) -> str:
     return next(
         (
             said
-            for verdict in played.judgement.verdicts
+            for verdict in played.result.verdicts
             if verdict.property_id == finding.property_id
             for said in verdict.findings
             if re.search(finding.says, said)

@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from sim.checkers.catalogue import PROPERTY_IDS, judge
+from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.lost_messages import ELSEWHERE
-from sim.checkers.verdict import Judgement, Kind, Verdict, conclude
+from sim.checkers.verdict import CheckResult, Kind, Verdict, conclude
 from sim.clients.administrator import FLOOR_EVERY_NS
 from sim.clients.puller import LATE_NS
 from sim.faults import MisdirectedWrites
@@ -41,25 +41,25 @@ _RUNS: Final = {
 """What a run itself must come up to, by the names in ``Failed``."""
 
 
-OwnChecker: TypeAlias = Callable[[Evidence], Verdict | Iterable[str]]
+CustomChecker: TypeAlias = Callable[[Evidence], Verdict | Iterable[str]]
 """Judges a property of one's own, named after the function, its docstring says what must hold.
 
 It returns its findings, none where the property holds, or a whole verdict.
 """
 
 
-def judge_run(
-    history: History, properties: Iterable[str] = PROPERTY_IDS, checkers: Iterable[OwnChecker] = ()
-) -> Judgement:
+def check_run(
+    history: History, properties: Iterable[str] = PROPERTY_IDS, checkers: Iterable[CustomChecker] = ()
+) -> CheckResult:
     """Judge a history, and the run itself; of one that broke off there is nothing else to say."""
     failed = tuple(_failure(failure) for failure in history.of(Failed))
     if failed and next(history.of(Ended), None) is None:
-        return Judgement(failed)
-    own = [_judge_own(history, checker) for checker in checkers]
-    return Judgement((*_judge(history, properties).verdicts, *own, *failed))
+        return CheckResult(failed)
+    own = [_check_custom(history, checker) for checker in checkers]
+    return CheckResult((*_check_with_plan(history, properties).verdicts, *own, *failed))
 
 
-def _judge_own(history: History, checker: OwnChecker) -> Verdict:
+def _check_custom(history: History, checker: CustomChecker) -> Verdict:
     """Judge a property that the catalogue does not have."""
     found = checker(collect(history, without_deleted=True))
     if isinstance(found, Verdict):
@@ -74,17 +74,17 @@ def _failure(failure: Failed) -> Verdict:
     return conclude(failure.what, title, list(failure.findings), examined=1, kind=kind)
 
 
-def _judge(history: History, properties: Iterable[str]) -> Judgement:
+def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult:
     """Judge a history; where its plan cannot be survived, losses are allowed, and the note says why."""
-    judgement = judge(history, properties=properties, bounds=_bounds(history))
-    plan = None if judgement.kind is Kind.OK else plan_of(history)
+    result = check_history(history, properties=properties, bounds=_bounds(history))
+    plan = None if result.kind is Kind.OK else plan_of(history)
     if plan is None:
-        return judgement
+        return result
     cover = survivable(plan, plan.setup or Setup())
-    if cover.survivable or not any(_is_a_loss(verdict, plan) for verdict in judgement.verdicts):
-        return judgement
+    if cover.survivable or not any(_is_a_loss(verdict, plan) for verdict in result.verdicts):
+        return result
     why = "; ".join(cover.reasons)
-    return Judgement(tuple(_excused(verdict, why, plan) for verdict in judgement.verdicts))
+    return CheckResult(tuple(_excused(verdict, why, plan) for verdict in result.verdicts))
 
 
 def _bounds(history: History) -> Bounds:

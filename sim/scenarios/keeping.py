@@ -43,7 +43,7 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 )
 
 
-def keeping() -> Scenario:
+def retention() -> Scenario:
     """Return the scenario."""
     question = "Do work queues, interest and limits let go what they may, on every replica, and nothing else?"
     return Scenario("keeping", question, JetStreamCluster, _plan, _CLIENTS)

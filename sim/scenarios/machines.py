@@ -25,7 +25,7 @@ from sim.faults import (
     Swizzle,
     Truncation,
 )
-from sim.scenarios.cluster import struck
+from sim.scenarios.cluster import with_recurring_faults
 from sim.scenarios.raft_group import raft_group
 from sim.scenarios.scenario import Scenario
 from sim.world.setup import Setup
@@ -38,7 +38,7 @@ _WRONG_MS: Final = 40_000
 def damaged_disk() -> Scenario:
     """Return the scenario of one server whose disk is lost or damaged, while another one lags or ends."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         victim, lagging, other = servers[0], *_two(rng, servers[1:])
         files = (FileClass.LOGS, FileClass.META, FileClass.STREAMS)[rng.below(3)]
         damage = (LostDisk(at + 3_000, 500, victim), BitFlips(at + 3_000, 500, victim, files, 1 + rng.below(4)))
@@ -46,61 +46,61 @@ def damaged_disk() -> Scenario:
         return (away, damage[rng.below(2)], Kill(at + 3_500 + rng.below(1_000), rng.between(500, 6_000), other))
 
     question = "One server's disk is lost or damaged while another lags: does it heal, and undo nothing?"
-    return struck("damaged_disk", question, strike)
+    return with_recurring_faults("damaged_disk", question, generate_faults)
 
 
-def silent_damage() -> Scenario:
+def silent_corruption() -> Scenario:
     """Return the scenario of a log that has lost its end without a trace: losses are allowed, and told."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         victim, lagging, other = servers[0], *_two(rng, servers[1:])
         cut = Truncation(at + 3_000, 500, victim, FileClass.LOGS, 1 + rng.below(2_000))
         return (Partition(at, 3_500, (lagging,)), cut, Kill(at + 3_500, 11_000, other))
 
-    drawn = struck("silent_damage", "", strike)
+    generated = with_recurring_faults("silent_damage", "", generate_faults)
     question = "A log loses its end, and nothing shows it: is a loss told as what no server could have known?"
-    return replace(raft_group(name="silent_damage"), question=question, plan=drawn.plan)
+    return replace(raft_group(name="silent_damage"), question=question, plan=generated.plan)
 
 
-def wrong_clocks() -> Scenario:
+def clock_skew() -> Scenario:
     """Return the scenario of clocks that are set and that run wrong."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         target = (LEADER, *servers)[rng.below(len(servers) + 1)]
         jump = ClockJump(at, rng.between(1_000, 9_000), target, rng.between(-_WRONG_MS, _WRONG_MS))
         return (jump,) if rng.below(2) else (ClockDrift(at, 9_000, target, rng.between(-300_000, 300_000)),)
 
     question = "Clocks are set, and run wrong by up to a third: do leaders, deadlines and duplicates bear it?"
-    return struck("wrong_clocks", question, strike)
+    return with_recurring_faults("wrong_clocks", question, generate_faults)
 
 
-def held_up() -> Scenario:
+def delayed_messages() -> Scenario:
     """Return the scenario of servers whose links are clogged one by one, and freed in another order."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         first, second, third = servers[0], *_two(rng, servers[1:])
         return (Swizzle(at, rng.between(3_000, 12_000), (first, second, third), (second, third, first)),)
 
     question = "What goes from and to one server after the other arrives late, all at once: is it taken for new?"
-    return struck("held_up", question, strike)
+    return with_recurring_faults("held_up", question, generate_faults)
 
 
-def poor_disks() -> Scenario:
+def degraded_disks() -> Scenario:
     """Return the scenario of disks that are full or slow."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         target = (LEADER, *servers)[rng.below(len(servers) + 1)]
         lasting = rng.between(1_000, 9_000)
         return (DiskFull(at, lasting, target),) if rng.below(2) else (SlowDisk(at, lasting, target, rng.below(4_000)),)
 
     question = "Disks are full, or take seconds to sync: is anything acknowledged that is not there afterwards?"
-    return struck("poor_disks", question, strike)
+    return with_recurring_faults("poor_disks", question, generate_faults)
 
 
-def operators() -> Scenario:
+def admin_operations() -> Scenario:
     """Return the scenario of operators that change the cluster all the time."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         lasting = rng.between(4_000, 9_000)
         orders: tuple[Fault, ...] = (
             StepDown(at, lasting, 2_000),
@@ -111,17 +111,17 @@ def operators() -> Scenario:
         return (orders[rng.below(len(orders))],)
 
     question = "Leaders step down, streams are scaled, servers retire and restart: do clients see more than a pause?"
-    return struck("operators", question, strike)
+    return with_recurring_faults("operators", question, generate_faults)
 
 
-def far_apart() -> Scenario:
+def multi_region() -> Scenario:
     """Return the scenario of three servers on three continents, each cut off now and then."""
 
-    def strike(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
+    def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         return (Partition(at, rng.between(1_000, 9_000), (servers[rng.below(len(servers))],), clients=True),)
 
     question = "Servers and clients are on three continents, and lines between them break: is there one truth?"
-    return replace(struck("far_apart", question, strike), setup=Setup(shape=Shape.REGIONS))
+    return replace(with_recurring_faults("far_apart", question, generate_faults), setup=Setup(shape=Shape.REGIONS))
 
 
 def _two(rng: Rng, servers: tuple[str, ...]) -> tuple[str, str]:

@@ -19,7 +19,7 @@ from sim.bad_input import BadInputError
 from sim.checkers.evidence import Evidence
 from sim.checkers.verdict import Verdict
 from sim.plans.plan import Plan
-from sim.scenarios.judgement import OwnChecker
+from sim.scenarios.judgement import CustomChecker
 from sim.scenarios.scenario import Scenario
 from sim.wording import listed
 
@@ -52,8 +52,8 @@ def load_scenario(name: str) -> Scenario:
         raise BadScenarioError(f"cannot read the scenario file {path}: {error.strerror}") from error
     scenario = vars(module).get(found["name"] or "")
     if isinstance(scenario, Scenario):
-        checkers = tuple(_guarded(_eager(checker), path, _is_judgement, _FINDINGS) for checker in scenario.checkers)
-        plan = _guarded(scenario.plan, path, lambda drawn: isinstance(drawn, Plan), "a sim.Plan")
+        checkers = tuple(_guarded(_eager(checker), path, _is_verdict_like, _FINDINGS) for checker in scenario.checkers)
+        plan = _guarded(scenario.plan, path, lambda generated: isinstance(generated, Plan), "a sim.Plan")
         return replace(scenario, name=name, plan=plan, checkers=checkers)
     there = [f"{path}:{key}" for key, value in vars(module).items() if isinstance(value, Scenario)]
     if not there:
@@ -78,20 +78,20 @@ def _load(path: Path, source: bytes) -> ModuleType:
     return module
 
 
-def _eager(checker: OwnChecker) -> OwnChecker:
+def _eager(checker: CustomChecker) -> CustomChecker:
     """Return a property that has said all when it returns, also where it yields its findings."""
 
     @wraps(checker)
-    def judged(evidence: Evidence) -> Verdict | Iterable[str]:
+    def checked(evidence: Evidence) -> Verdict | Iterable[str]:
         found = checker(evidence)
         if isinstance(found, Verdict | str) or not isinstance(found, Iterable):
             return found
         return [str(finding) for finding in found]
 
-    return judged
+    return checked
 
 
-def _is_judgement(found: object) -> bool:
+def _is_verdict_like(found: object) -> bool:
     return isinstance(found, Verdict | list)
 
 

@@ -11,7 +11,7 @@ from typing import Final
 from refjs.types.rng import Rng
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.lone_server import LoneServer
+from sim.cluster.lone_server import StandaloneServer
 from sim.faults import LEADER, Fault, PowerFailure
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Publish, Pull
 from sim.plans.plan import Plan
@@ -36,13 +36,13 @@ FORGOTTEN: Final = frozenset({"C1", "C2"})
 """Deliveries are no promise, and wait for no sync: what was delivered last may come again as if for the first time."""
 
 
-def lone_server() -> Scenario:
+def standalone() -> Scenario:
     """Return the scenario of a lone server that syncs always."""
     question = "A lone server syncs always, and its power fails in the middle of any write: is anything taken back?"
     return Scenario(
         "lone_server",
         question,
-        LoneServer,
+        StandaloneServer,
         partial(_plan, 0),
         clients=_clients(1, 0),
         setup=Setup(servers=1),

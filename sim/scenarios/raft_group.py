@@ -41,7 +41,7 @@ from sim.histories.history import History
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
 from sim.scenarios.drawing import is_covered, with_ambush, with_loose_contact
-from sim.scenarios.drawn_fields import Scope, any_size, drawn, once_more, one, soon_after
+from sim.scenarios.drawn_fields import Scope, any_size, generate_instance, once_more, one, soon_after
 from sim.scenarios.everything import chaos
 from sim.scenarios.scenario import Scenario
 from sim.world.network import Network
@@ -94,7 +94,7 @@ def raft_steps() -> Scenario:
     )
 
 
-def raft_anything() -> Scenario:
+def raft_fuzz() -> Scenario:
     """Return the scenario in which all is drawn, and so small that a few entries make a snapshot of many parts."""
     usual = raft_group()
     return dataclasses.replace(
@@ -102,7 +102,7 @@ def raft_anything() -> Scenario:
         name="raft_anything",
         question="Does Raft alone hold with any timers, windows and sizes, where each fault strikes as another ends?",
         deploy=_tuned,
-        plan=_draw,
+        plan=_generate,
         properties=tuple(name for name in usual.properties if name not in {"L1", "L4"}),  # they need a longer calm
     )
 
@@ -133,7 +133,7 @@ def _tuned(world: World, network: Network, history: History, setup: Setup, actio
     return RaftGroup(world, network, history, setup, actions, profile=profile, tuning=tuning)
 
 
-def _draw(rng: Rng, servers: tuple[str, ...]) -> Plan:
+def _generate(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Draw faults of a few kinds, of which most begin just behind the beginning or the end of an earlier one."""
     del servers
     latency = one(rng, (1, 5, 15)) * MILLISECOND
@@ -147,18 +147,18 @@ def _draw(rng: Rng, servers: tuple[str, ...]) -> Plan:
         plan = with_ambush(rng, plan, _BEGIN_MS)
     for _ in range(any_size(rng, _FAULTS_MAX) if ambushes else rng.between(4, _FAULTS_MAX)):
         kind = one(rng, kinds)
-        fault: Fault = drawn(rng, kind, scope, **_timing(rng, plan.faults), **_slowness(rng, kind))
+        fault: Fault = generate_instance(rng, kind, scope, **_timing(rng, plan.faults), **_slowness(rng, kind))
         if plan.faults and rng.below(4) == 0:
             fault = once_more(rng, plan.faults)
         more = replace(plan, faults=(*plan.faults, fault))
         if fault.at_ms < _HEAL_MS and is_covered(more):
             plan = more
     if rng.below(8) == 0:
-        plan = replace(plan, faults=(*plan.faults, _short_reigns(rng)))
+        plan = replace(plan, faults=(*plan.faults, _short_leader_terms(rng)))
     return with_loose_contact(rng, plan, _BEGIN_MS) if rng.below(4) == 0 else plan
 
 
-def _short_reigns(rng: Rng) -> Ambush:
+def _short_leader_terms(rng: Rng) -> Ambush:
     """Draw the end of one leader after the other, with entries that it alone has: logs are cut again and again."""
     away, reign = rng.between(2 * _ELECTION_MS, 3 * _ELECTION_MS), rng.between(20, _ELECTION_MS)
     return Ambush(0, _HEAL_MS, Cue.WINS, Blow.PARTITION, down_ms=away, times=_FAULTS_MAX, late_ms=reign)

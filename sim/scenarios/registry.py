@@ -6,37 +6,37 @@ from collections.abc import Mapping
 from typing import Final
 
 from sim.bad_input import BadInputError
-from sim.scenarios.anything import anything, conversations, damage, meddling, scripts, small
+from sim.scenarios.anything import concurrent_admin, conformance_traces, conformance_vectors, corruption, fuzz, small
 from sim.scenarios.cluster import (
     chaos,
     chaos_of_five,
-    copies,
     leader_crash,
     lossy_network,
+    mirrors,
     partition_leader,
     power_failure,
     rolling_restart,
     upgrade,
 )
-from sim.scenarios.daily_work import daily_work
+from sim.scenarios.daily_work import mixed_workload
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.gallery import scenario_of
-from sim.scenarios.keeping import keeping
+from sim.scenarios.keeping import retention
 from sim.scenarios.machines import (
+    admin_operations,
+    clock_skew,
     damaged_disk,
-    far_apart,
-    held_up,
-    operators,
-    poor_disks,
-    silent_damage,
-    wrong_clocks,
+    degraded_disks,
+    delayed_messages,
+    multi_region,
+    silent_corruption,
 )
 from sim.scenarios.maintenance import maintenance, replacement
 from sim.scenarios.own import file_of, load_scenario
-from sim.scenarios.power_cuts import lone_server, power_cuts
-from sim.scenarios.raft_group import raft_anything, raft_group, raft_steps
+from sim.scenarios.power_cuts import power_cuts, standalone
+from sim.scenarios.raft_group import raft_fuzz, raft_group, raft_steps
 from sim.scenarios.scenario import Scenario
-from sim.scenarios.writing import writing
+from sim.scenarios.writing import concurrent_writes
 
 _ALL: Final = (
     leader_crash(),
@@ -45,33 +45,33 @@ _ALL: Final = (
     rolling_restart(),
     upgrade(),
     power_failure(),
-    lone_server(),
+    standalone(),
     power_cuts(),
     damaged_disk(),
-    poor_disks(),
-    wrong_clocks(),
-    held_up(),
-    far_apart(),
-    operators(),
-    copies(),
-    keeping(),
-    writing(),
-    daily_work(),
+    degraded_disks(),
+    clock_skew(),
+    delayed_messages(),
+    multi_region(),
+    admin_operations(),
+    mirrors(),
+    retention(),
+    concurrent_writes(),
+    mixed_workload(),
     maintenance(),
     replacement(),
     chaos(),
     chaos_of_five(),
-    anything(),
-    conversations(),
-    scripts(),
-    meddling(),
-    damage(),
-    small(anything()),
-    small(scripts()),
-    small(damage()),
+    fuzz(),
+    conformance_vectors(),
+    conformance_traces(),
+    concurrent_admin(),
+    corruption(),
+    small(fuzz()),
+    small(conformance_traces()),
+    small(corruption()),
     raft_group(),
-    raft_anything(),
-    silent_damage(),
+    raft_fuzz(),
+    silent_corruption(),
 )
 
 SCENARIOS: Final[Mapping[str, Scenario]] = {scenario.name: scenario for scenario in _ALL}

@@ -16,7 +16,7 @@ import msgspec
 from refjs.types.rng import Rng
 from refjs.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
 from sim.checkers.catalogue import PROPERTY_IDS
-from sim.checkers.verdict import Judgement
+from sim.checkers.verdict import CheckResult
 from sim.cluster.profiles import PROFILES
 from sim.faults import Upgrade
 from sim.histories.history import History
@@ -24,15 +24,15 @@ from sim.histories.records import Began, Ended, Failed
 from sim.plans.actions import ADMINISTRATOR, Action, clients_of, usual
 from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check
-from sim.scenarios.judgement import OwnChecker, judge_run
-from sim.world.footage import Footage
+from sim.scenarios.judgement import CustomChecker, check_run
+from sim.world.footage import Capture
 from sim.world.network import Network
 from sim.world.releases import Release
 from sim.world.setup import Setup
 from sim.world.topology import build
 from sim.world.world import StuckError, World
 
-SETTLE_NS: Final[Nanos] = 5 * SECOND
+DRAIN_NS: Final[Nanos] = 5 * SECOND
 """How long before the end the clients stop, so that what is under way can arrive."""
 
 COLLECTIONS: Final = (200_000, 20, 100)
@@ -78,7 +78,7 @@ class Scenario:
     clients: tuple[Action, ...] = usual()
     setup: Setup = field(default_factory=Setup)
     properties: tuple[str, ...] = tuple(name for name in PROPERTY_IDS if name != "P12")  # which is about copies
-    checkers: tuple[OwnChecker, ...] = ()
+    checkers: tuple[CustomChecker, ...] = ()
     """Properties of the scenario alone, behind those of the catalogue."""
     only_of_groups: frozenset[str] = frozenset()
     """Properties that one server does not promise that is alone."""
@@ -95,9 +95,14 @@ class Run:
     seed: int
     plan: Plan
     history: History
-    judgement: Judgement
+    result: CheckResult
     simulated_ns: Nanos
     cpu_seconds: float
+
+    @property
+    def judgement(self) -> CheckResult:
+        """The name of ``result`` up to version 0.2.0."""
+        return self.result
 
     @property
     def speed(self) -> float:
@@ -105,10 +110,14 @@ class Run:
         return self.simulated_ns / SECOND / self.cpu_seconds
 
 
-def draw_plan(scenario: Scenario, seed: int, profile: Release | None = None) -> Plan:
+def generate_plan(scenario: Scenario, seed: int, profile: Release | None = None) -> Plan:
     """Return the plan that the seed draws; only the seed and the scenario decide it, but for the servers' profile."""
     plan = complete(scenario, seed, scenario.plan(World(seed).stream("plan"), scenario.setup.server_names))
     return with_profile(plan, profile)
+
+
+draw_plan: Final = generate_plan
+"""The name of ``generate_plan`` up to version 0.2.0."""
 
 
 def with_profile(plan: Plan, profile: Release | None) -> Plan:
@@ -131,18 +140,19 @@ def complete(scenario: Scenario, seed: int, plan: Plan) -> Plan:
     )
 
 
-def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, film: bool = False) -> Run:
+def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: bool = False, film: bool = False) -> Run:
     """Run a scenario with a given plan, or with the one the seed draws; raise ``BadPlanError`` if it does not fit.
 
-    ``film`` keeps what pictures need beside the history, which stays the same.
+    ``capture`` also records the messages and log positions that pictures need, without changing the history.
+    ``film`` is its name up to version 0.2.0.
     """
-    plan = draw_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
+    plan = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     check(plan)
     started = process_time()
     world = World(seed)
-    history = History(world, footage=Footage(world) if film else None)
+    history = History(world, capture=Capture(world) if capture or film else None)
     try:
-        with seldom_collected(), scenario.within():
+        with infrequent_gc(), scenario.within():
             _play(scenario, world, history, plan)
     except (BadPlanError, BdbQuit):  # the second is how a debugger ends what it stopped
         raise
@@ -150,10 +160,10 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, film: bool =
         history.add(Failed(world.now, "time", (str(error),)))
     except Exception as error:  # noqa: BLE001 - whatever the core raises is a finding, and ends this run only
         history.add(Failed(world.now, "core", (_where(error),)))
-    history = history.for_keeps()
+    history = history.detached()
     spent = process_time() - started
-    judgement = judge_run(history, promised(scenario, plan), scenario.checkers)
-    return Run(scenario.name, seed, plan, history, judgement, world.now, spent)
+    result = check_run(history, promised(scenario, plan), scenario.checkers)
+    return Run(scenario.name, seed, plan, history, result, world.now, spent)
 
 
 def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
@@ -168,7 +178,7 @@ def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
 
 
 @contextmanager
-def seldom_collected() -> Iterator[None]:
+def infrequent_gc() -> Iterator[None]:
     """Look for garbage seldom, which else takes a fifth of the time: little of it is for the collector alone.
 
     A campaign does it around all of its runs: the end of this looks through everything that is left of the last.
@@ -181,7 +191,7 @@ def seldom_collected() -> Iterator[None]:
         gc.set_threshold(*usual)
 
 
-def clear_away() -> None:
+def collect_garbage() -> None:
     """Free what a run has left; a campaign calls it between its runs, when the last one is not used any more.
 
     The servers of a run hold one another, and the collector finds them at half the cost while nothing else is new.
@@ -213,7 +223,7 @@ def _play(scenario: Scenario, world: World, history: History, plan: Plan) -> Non
     Nemesis(world, network, history, cluster).follow(plan)
     cluster.start()
     end = plan.end_ms * MILLISECOND
-    world.run_until(max(end - SETTLE_NS, plan.heal_ms * MILLISECOND + 1))
+    world.run_until(max(end - DRAIN_NS, plan.heal_ms * MILLISECOND + 1))
     cluster.finish()
     world.run_until(end)
     cluster.observe()

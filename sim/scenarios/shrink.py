@@ -17,9 +17,9 @@ import msgspec
 from msgspec.structs import replace
 
 from sim.bad_input import BadInputError
-from sim.checkers.verdict import Judgement, Kind
+from sim.checkers.verdict import CheckResult, Kind
 from sim.faults import Ambush
-from sim.histories.records import Conversed, Invoked
+from sim.histories.records import Invoked, VectorPlayed
 from sim.plans.actions import (
     Action,
     AddConsumer,
@@ -63,10 +63,10 @@ class Failure:
     kind: Kind
     property_id: str
 
-    def seen_in(self, judgement: Judgement) -> bool:
+    def seen_in(self, result: CheckResult) -> bool:
         """Tell whether a run failed in this way."""
-        violated = {verdict.property_id for verdict in judgement.verdicts if verdict.kind is self.kind}
-        return judgement.kind is self.kind and self.property_id in violated
+        violated = {verdict.property_id for verdict in result.verdicts if verdict.kind is self.kind}
+        return result.kind is self.kind and self.property_id in violated
 
     @property
     def quiet_ms(self) -> int:
@@ -87,12 +87,12 @@ class NothingToShrinkError(BadInputError):
     """The plan does not fail; ``str(error)`` is one sentence."""
 
 
-def failure_of(judgement: Judgement, prefer: str = "P3") -> Failure:
+def failure_of(result: CheckResult, prefer: str = "P3") -> Failure:
     """Return how a run failed; of several violated properties ``prefer``, for what is lost is what people ask about."""
-    kind = judgement.kind
+    kind = result.kind
     if kind is Kind.OK:
         raise NothingToShrinkError("every property that was judged holds in this run, so there is nothing to shrink")
-    violated = [verdict.property_id for verdict in judgement.verdicts if verdict.kind is kind]
+    violated = [verdict.property_id for verdict in result.verdicts if verdict.kind is kind]
     return Failure(kind, prefer if prefer in violated else violated[0])
 
 
@@ -139,7 +139,7 @@ def shrink(
     Once the time ``is_over`` nothing smaller is tried.
     Raises ``NothingToShrinkError`` where every property holds.
     """
-    search = _Search(failing, run, failure or failure_of(failing.judgement), is_over)
+    search = _Search(failing, run, failure or failure_of(failing.result), is_over)
     yield search.progress
     whole_ms = min(QUIET_MS, failing.plan.end_ms - failing.plan.heal_ms)
     quiet_ms = min(search.failure.quiet_ms, whole_ms)
@@ -149,7 +149,7 @@ def shrink(
             before = search.best.plan
             for smaller in steps:
                 yield from search.follow(smaller(search.best, quiet_ms), seeds)
-    yield search.settled(whole_ms)
+    yield search.with_recovery_time(whole_ms)
 
 
 @final
@@ -183,12 +183,12 @@ class _Search:
             except StopIteration:
                 return
 
-    def settled(self, quiet_ms: int) -> Progress:
+    def with_recovery_time(self, quiet_ms: int) -> Progress:
         """Give the run its time after the heal again, or it is blamed for more, and a mended core is, too."""
         plan = self.best.plan
         if plan.end_ms < plan.heal_ms + quiet_ms:
             outcome = self._run(replace(plan, end_ms=plan.heal_ms + quiet_ms))
-            self.best = outcome if self.failure.seen_in(outcome.judgement) else self.best
+            self.best = outcome if self.failure.seen_in(outcome.result) else self.best
         return self.progress
 
     def _attempt(self, plan: Plan) -> Run | None:
@@ -201,7 +201,7 @@ class _Search:
             outcome = self._run(plan)
         except BadPlanError:  # what was left out is needed by what is left
             return None
-        if not self.failure.seen_in(outcome.judgement):
+        if not self.failure.seen_in(outcome.result):
             return None
         self.best = outcome
         return outcome
@@ -268,7 +268,7 @@ def _fewer_faults(best: Run, quiet_ms: int) -> Steps:
 def _fewer_talks(best: Run, quiet_ms: int) -> Steps:
     """Leave only the script or conversation that went wrong; else the first half of them, or the second."""
     del quiet_ms
-    wrong = [(talk.vector,) for talk in best.history.of(Conversed) if talk.place][:1]
+    wrong = [(talk.vector,) for talk in best.history.of(VectorPlayed) if talk.place][:1]
     for index, action in enumerate(best.plan.clients or ()):
         names = _talks(action)
         for fewer in (*wrong, names[: len(names) // 2], names[len(names) // 2 :]) if len(names) > 1 else ():

@@ -25,7 +25,7 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 )
 
 
-def writing() -> Scenario:
+def concurrent_writes() -> Scenario:
     """Return the scenario."""
     question = "Does one of several writers win each key, and is a batch stored whole, while leaders come and go?"
     return Scenario("writing", question, JetStreamCluster, _plan, _CLIENTS)

@@ -8,7 +8,7 @@ from typing import Protocol
 from refjs.types.units import Nanos
 
 
-class Agenda(Protocol):
+class Scheduler(Protocol):
     """Time, and what is to happen later."""
 
     @property

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 @final
-class Dice:
+class BatchedRng:
     """Draws what ``rng`` would have drawn, which is not to be used beside them."""
 
     __slots__ = ("_at", "_below", "_bound", "_end", "_known", "_mixed", "_state")

@@ -3,9 +3,9 @@
 A write is visible at once and becomes durable when a sync that was asked for after it has completed.  Only ``replace``
 is durable on return, as that of real files is, and overtakes what was written before it; a file in a new directory
 waits for a sync all the same.  A killed process loses what it still had in a buffer of its own: nothing, as refjs
-writes, or with ``Habits`` the last writes.  A power failure loses what was not synced, and its ``Fate`` says how much
-of that had reached the platter by accident: nothing, some of the writes in their order, or also a part of the next one
-(a torn write), behind which the file may have zeros.
+writes, or with ``DiskBehaviour`` the last writes.  A power failure loses what was not synced, and its ``Fate`` says how
+much of that had reached the platter by accident: nothing, some of the writes in their order, or also a part of the next
+one (a torn write), behind which the file may have zeros.
 
 The disk can also be full, slow, lost, or damaged behind the server's back (``sim.world.disk_corruption``).
 """
@@ -21,7 +21,7 @@ from refjs.storage.disk import DiskError
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos
 from sim.world.cues import Cue
-from sim.world.dice import Dice
+from sim.world.dice import BatchedRng
 from sim.world.world import World
 
 
@@ -40,7 +40,7 @@ class PowerCut(Exception):  # noqa: N818 - the name says what happened
 
 @final
 @dataclass(frozen=True, slots=True)
-class Habits:
+class DiskBehaviour:
     """How a server's software treats its disk; refjs keeps nothing back and syncs whenever it asks for it."""
 
     sync_every_ns: Nanos = 0
@@ -204,17 +204,17 @@ class SimDisk:
     """The disk of one server; implements ``refjs.storage.disk.Disk``."""
 
     __slots__ = (
-        "_dice",
+        "_batched_rng",
+        "_disk_behaviour",
         "_durable",
         "_flushed",
-        "_habits",
         "_strays",
         "_unsynced",
         "_visible",
         "_world",
         "full",
         "generation",
-        "is_sound",
+        "is_healthy",
         "jitter_ns",
         "left",
         "server",
@@ -229,14 +229,14 @@ class SimDisk:
         *,
         sync_ns: Nanos = MILLISECOND,
         jitter_ns: Nanos = MILLISECOND,
-        habits: Habits | None = None,
+        disk_behaviour: DiskBehaviour | None = None,
     ) -> None:
         self.sync_ns = sync_ns
         self.jitter_ns = jitter_ns
         self.full = False
         """Whether everything that needs room is refused."""
         self.generation = 0
-        self.is_sound = True
+        self.is_healthy = True
         """Whether the drive has kept all that it was given where it belongs."""
         self.left = -1
         """After how many more writes and syncs the power fails, with a ``PowerCut``; below 0: never."""
@@ -244,22 +244,22 @@ class SimDisk:
         """Whose disk it is."""
         self.written = 0
         self._world = world
-        self._dice = Dice(rng)
+        self._batched_rng = BatchedRng(rng)
         self._visible: _Files = {}
         self._durable: _Files = {}
         self._unsynced: list[_Write] = []
         self._strays = 0
         self._flushed = 0
-        self._habits = Habits()
-        self.adopt(habits or self._habits)
+        self._disk_behaviour = DiskBehaviour()
+        self.adopt(disk_behaviour or self._disk_behaviour)
 
-    def adopt(self, habits: Habits) -> None:
-        """Be treated from now on as ``habits`` say: another release uses the disk."""
-        before, self._habits = self._habits, habits
-        if habits.sync_every_ns and not before.sync_every_ns:
-            self._world.after(habits.sync_every_ns, self._sync_lazily)
-        if habits.flush_every_ns and not before.flush_every_ns:
-            self._world.after(habits.flush_every_ns, self._flush)
+    def adopt(self, disk_behaviour: DiskBehaviour) -> None:
+        """Be treated from now on as ``disk_behaviour`` say: another release uses the disk."""
+        before, self._disk_behaviour = self._disk_behaviour, disk_behaviour
+        if disk_behaviour.sync_every_ns and not before.sync_every_ns:
+            self._world.after(disk_behaviour.sync_every_ns, self._sync_lazily)
+        if disk_behaviour.flush_every_ns and not before.flush_every_ns:
+            self._world.after(disk_behaviour.flush_every_ns, self._flush)
 
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to ``name``, creating it first where it does not exist."""
@@ -282,7 +282,7 @@ class SimDisk:
     def sync_now(self) -> None:
         """Make durable all that was written so far, in no simulated time."""
         self._count()
-        self._settle(self.written)
+        self._make_durable(self.written)
 
     def truncate(self, name: str, size: int) -> None:
         """Cut ``name`` to ``size`` bytes."""
@@ -294,7 +294,7 @@ class SimDisk:
         before = self.read(name)
         self._cue(Cue.REPLACES_A_FILE)
         self._write(_Replace(name, data))
-        if self._habits == Habits() and self._has_directory_of(name):
+        if self._disk_behaviour == DiskBehaviour() and self._has_directory_of(name):
             self._overtake(name, before)
             self._durable[name] = _File(data)
 
@@ -312,14 +312,14 @@ class SimDisk:
         return sorted(name for name in self._visible if name.startswith(prefix))
 
     @property
-    def settled(self) -> int:
+    def durable_writes(self) -> int:
         """So many of all that was ``written`` no power failure would take."""
         return self.written - len(self._unsynced)
 
     @property
     def is_lax(self) -> bool:
         """Whether the software lets a sync return before the writes are durable."""
-        return self._habits.sync_every_ns > 0
+        return self._disk_behaviour.sync_every_ns > 0
 
     def files(self, prefix: str, *, durable: bool = False) -> dict[str, bytes]:
         """Return the files whose names start with ``prefix``, or what a power failure would leave of them at worst."""
@@ -329,21 +329,21 @@ class SimDisk:
     def sync(self, done: Callable[[], None]) -> None:
         """Make durable all that was written so far, then call ``done``, unless the power fails first."""
         self._cue(Cue.SYNCS)
-        delay = self.sync_ns + self._dice.below(self.jitter_ns + 1)
+        delay = self.sync_ns + self._batched_rng.below(self.jitter_ns + 1)
         self._world.after(delay, _Sync(self, done))
 
     def complete(self, upto: int) -> None:
         """Make durable the first ``upto`` of all writes, as far as the habits of the software let them be."""
-        if self._habits.sync_every_ns:
-            self._settle_votes()
+        if self._disk_behaviour.sync_every_ns:
+            self._make_votes_durable()
         else:
-            self._settle(upto)
+            self._make_durable(upto)
 
     def end_process(self) -> None:
         """Forget what the process that was killed had not handed to the system."""
-        if not self._habits.flush_every_ns:
+        if not self._disk_behaviour.flush_every_ns:
             return
-        kept = max(0, self._flushed - self.settled)
+        kept = max(0, self._flushed - self.durable_writes)
         self._unsynced[kept:] = [_Done()] * (len(self._unsynced) - kept)
         self._visible = _copy(self._durable)
         for write in self._unsynced:
@@ -354,7 +354,7 @@ class SimDisk:
         self.generation += 1
         self.left = -1
         pending = self._unsynced
-        kept = 0 if fate is Fate.LOST else self._dice.below(len(pending) + 1)
+        kept = 0 if fate is Fate.LOST else self._batched_rng.below(len(pending) + 1)
         for write in pending[:kept]:
             _perform(self._durable, write)
         if fate is Fate.TORN and kept < len(pending):
@@ -368,15 +368,15 @@ class SimDisk:
         self.generation += 1
         self._unsynced, self._visible, self._durable = [], {}, {}
 
-    def lead_astray(self, count: int) -> None:
+    def misdirect_appends(self, count: int) -> None:
         """Let the drive put the next ``count`` appends in a wrong place, which shows when the files are read."""
         self._strays = count
-        self.is_sound = self.is_sound and not count
+        self.is_healthy = self.is_healthy and not count
 
     def tamper(self, name: str, data: bytes) -> None:
         """Change what the platter holds of ``name``, after the system has written everything that it had to write."""
-        self.is_sound = False
-        self._settle(self.written)
+        self.is_healthy = False
+        self._make_durable(self.written)
         self._durable[name], self._visible[name] = _File(data), _File(data)
 
     def _cue(self, cue: Cue) -> None:
@@ -404,7 +404,7 @@ class SimDisk:
         """
         bound = [at for at, write in enumerate(self._unsynced, 1) if _is_bound(write, _directory(name))]
         if bound:
-            self._settle(self.settled + bound[-1])
+            self._make_durable(self.durable_writes + bound[-1])
         for at, write in enumerate(self._unsynced):
             if isinstance(write, _Link) and write.name == name:
                 self._unsynced[at] = _Replace(write.other, before)
@@ -420,10 +420,10 @@ class SimDisk:
 
     def _stray(self, write: _Append) -> _Stray:
         names = sorted(self._durable)
-        victim = names[self._dice.below(len(names))]
-        return _Stray(write.name, write.data, victim, self._dice.below(len(self._durable[victim].data()) + 1))
+        victim = names[self._batched_rng.below(len(names))]
+        return _Stray(write.name, write.data, victim, self._batched_rng.below(len(self._durable[victim].data()) + 1))
 
-    def _settle_votes(self) -> None:
+    def _make_votes_durable(self) -> None:
         """Make durable what is written of terms and votes, and nothing else."""
         for at, write in enumerate(self._unsynced):
             if isinstance(write, _Replace) and write.name.endswith(VOTES):
@@ -431,18 +431,18 @@ class SimDisk:
                 self._unsynced[at] = _Done()
 
     def _sync_lazily(self) -> None:
-        if self._habits.sync_every_ns:
-            self._settle(self.written)
-            self._world.after(self._habits.sync_every_ns, self._sync_lazily)
+        if self._disk_behaviour.sync_every_ns:
+            self._make_durable(self.written)
+            self._world.after(self._disk_behaviour.sync_every_ns, self._sync_lazily)
 
     def _flush(self) -> None:
-        if self._habits.flush_every_ns:
+        if self._disk_behaviour.flush_every_ns:
             self._flushed = self.written
-            self._world.after(self._habits.flush_every_ns, self._flush)
+            self._world.after(self._disk_behaviour.flush_every_ns, self._flush)
 
-    def _settle(self, upto: int) -> None:
+    def _make_durable(self, upto: int) -> None:
         """Move to the durable tier every write up to the count ``upto``."""
-        settled = max(0, upto - self.settled)
+        settled = max(0, upto - self.durable_writes)
         for write in self._unsynced[:settled]:
             _perform(self._durable, write)
         del self._unsynced[:settled]
@@ -454,10 +454,10 @@ class SimDisk:
         """
         if isinstance(write, _Append) and write.data:
             size = len(write.data)
-            few = self._dice.below(min(size, _EDGE))
-            some = self._dice.below(size)
+            few = self._batched_rng.below(min(size, _EDGE))
+            some = self._batched_rng.below(size)
             ways = (some, 0), (few, 0), (size - 1 - few, 0), (0, size), (some, size), (size - 1 - few, size)
-            kept, length = ways[self._dice.below(len(ways))]
+            kept, length = ways[self._batched_rng.below(len(ways))]
             _perform(self._durable, _Append(write.name, write.data[:kept].ljust(length, b"\0")))
 
 

@@ -23,8 +23,8 @@ _META: Final = "_meta_/"
 _BODIES: Final = "/shelf/"
 _KEY: Final = re.compile(r"~\w+")
 """What says in a file's name which key it is encrypted with."""
-_LONE_META: Final = "meta.log"
-_LONE_STREAMS: Final = "streams/"
+_STANDALONE_META: Final = "meta.log"
+_STANDALONE_STREAMS: Final = "streams/"
 
 
 @unique
@@ -123,9 +123,9 @@ def _belongs(name: str, kind: FileClass) -> bool:
         case FileClass.VOTES:
             return name.endswith(VOTES)
         case FileClass.META:
-            return name in {f"{_META}log", _LONE_META}
+            return name in {f"{_META}log", _STANDALONE_META}
         case FileClass.STREAMS:
             in_group = name.endswith(_LOG) and not name.startswith(_META)
-            return in_group or _BODIES in name or name.startswith(_LONE_STREAMS)
+            return in_group or _BODIES in name or name.startswith(_STANDALONE_STREAMS)
         case _:
             assert_never(kind)

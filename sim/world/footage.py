@@ -17,7 +17,7 @@ from sim.world.world import World
 
 @final
 @dataclass(slots=True)
-class Carried:
+class CapturedMessage:
     """One message between two endpoints; ``arrivals`` has a time for each copy that came through, in order."""
 
     sent: Nanos
@@ -29,7 +29,7 @@ class Carried:
 
 @final
 @dataclass(frozen=True, slots=True)
-class Reached:
+class LogPosition:
     """From ``at`` on a server's log of one group ended at ``last``, and was committed and applied so far."""
 
     at: Nanos
@@ -42,7 +42,7 @@ class Reached:
 
 @final
 @dataclass(frozen=True, slots=True)
-class Holding:
+class MessageCount:
     """From ``at`` on a server held so many messages of a stream."""
 
     at: Nanos
@@ -52,22 +52,22 @@ class Holding:
 
 
 @final
-class Footage:
+class Capture:
     """Everything that was filmed of one run, in the order of time."""
 
     __slots__ = ("_held", "_latest", "_world", "holdings", "messages", "positions")
 
     def __init__(self, world: World) -> None:
-        self.messages: list[Carried] = []
-        self.positions: list[Reached] = []
-        self.holdings: list[Holding] = []
+        self.messages: list[CapturedMessage] = []
+        self.positions: list[LogPosition] = []
+        self.holdings: list[MessageCount] = []
         self._world = world
         self._latest: dict[tuple[str, str], tuple[int, int, int]] = {}
         self._held: dict[tuple[str, str], int] = {}
 
     def follow(self, source: str, target: str, frame: Frame, deliver: Callable[[], None]) -> Callable[[], None]:
         """Note a message that is sent now; return what is to be called in the place of ``deliver``."""
-        carried = Carried(self._world.now, source, target, frame)
+        carried = CapturedMessage(self._world.now, source, target, frame)
         self.messages.append(carried)
 
         def arrive() -> None:
@@ -81,10 +81,10 @@ class Footage:
         position = last, commit, applied
         if self._latest.get((server, group)) != position:
             self._latest[server, group] = position
-            self.positions.append(Reached(self._world.now, server, group, *position))
+            self.positions.append(LogPosition(self._world.now, server, group, *position))
 
     def hold(self, server: str, stream: str, messages: int) -> None:
         """Note how many messages a server holds, where that is news."""
         if self._held.get((server, stream)) != messages:
             self._held[server, stream] = messages
-            self.holdings.append(Holding(self._world.now, server, stream, messages))
+            self.holdings.append(MessageCount(self._world.now, server, stream, messages))

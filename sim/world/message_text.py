@@ -8,9 +8,9 @@ from typing import Final, assert_never, final
 
 from refjs.cluster.messages import (
     GroupAbandoned,
+    GroupMembersFinal,
     GroupMessage,
-    GroupSettled,
-    InterestBeacon,
+    InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
     InterestUpdate,
@@ -61,13 +61,13 @@ def of_peer(message: PeerMessage) -> Frame:
             return Frame("routed", _readable(b"%b reply %b: %b" % (sent.subject, sent.reply, sent.body)))
         case (
             InterestUpdate()
-            | InterestBeacon()
+            | InterestHeartbeat()
             | InterestRequest()
             | InterestSnapshot()
             | ServerStatus()
             | LeaderQuery()
             | LeaderReply()
-            | GroupSettled()
+            | GroupMembersFinal()
             | GroupAbandoned()
         ):
             return Frame("gossip", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", type(message).__name__).lower())

@@ -17,9 +17,9 @@ from typing import Final, TypeAlias, final
 import msgspec
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos
-from sim.world.dice import Dice
+from sim.world.dice import BatchedRng
 from sim.world.setup import Weather
-from sim.world.topology import MILLION, Graph, Path, all_paths, draw_spread, full_mesh
+from sim.world.topology import MILLION, Graph, Path, all_paths, full_mesh, generate_spread
 from sim.world.world import World
 
 __all__ = ["MILLION", "Network", "Pair", "Pipe", "between", "both_ways", "full_mesh"]
@@ -72,7 +72,7 @@ class Network:
     """Carries packets and pipes between the endpoints of a topology."""
 
     __slots__ = (
-        "_dice",
+        "_batched_rng",
         "_duplicate_ppm",
         "_is_fifo",
         "_jitter_ns",
@@ -81,8 +81,8 @@ class Network:
         "_weather",
         "_world",
         "carried",
+        "counts_bytes",
         "lost",
-        "weighs",
     )
 
     def __init__(self, world: World, topology: Graph, weather: Weather) -> None:
@@ -90,9 +90,9 @@ class Network:
         self.carried = 0
         self.lost = 0
         self._world = world
-        self._dice = Dice(world.stream("network"))
+        self._batched_rng = BatchedRng(world.stream("network"))
         self._links = {pair: Link(path) for pair, path in all_paths(topology).items()}
-        self.weighs = any(link.bytes_per_second for link in self._links.values())
+        self.counts_bytes = any(link.bytes_per_second for link in self._links.values())
         """Whether it matters how large something is that is sent."""
 
     @property
@@ -124,7 +124,7 @@ class Network:
         for pair in pairs:
             link = self._links[pair]
             link.cuts = max(0, link.cuts - 1)
-            self._let_go(link, RETRANSMIT_NS)
+            self._release_held(link, RETRANSMIT_NS)
 
     def clog(self, pairs: Iterable[Pair]) -> None:
         """Let directed links keep what is sent, to deliver it when they are free again."""
@@ -136,7 +136,7 @@ class Network:
         for pair in pairs:
             link = self._links[pair]
             link.clogs = max(0, link.clogs - 1)
-            self._let_go(link, 0)
+            self._release_held(link, 0)
 
     def slow(self, pairs: Iterable[Pair], by_ns: Nanos) -> None:
         """Let directed links take ``by_ns`` longer, or with a negative number less."""
@@ -175,9 +175,9 @@ class Network:
 
     def flight_ns(self, link: Link, size: int) -> Nanos:
         """Draw how long ``size`` bytes take over the link, waiting for those before them where it has a width."""
-        delay = link.latency_ns + link.slow_ns + self._dice.below(self._jitter_ns + 1)
+        delay = link.latency_ns + link.slow_ns + self._batched_rng.below(self._jitter_ns + 1)
         if link.spread_ns or link.bytes_per_second:
-            delay += draw_spread(self._dice, link.spread_ns)
+            delay += generate_spread(self._batched_rng, link.spread_ns)
         if link.bytes_per_second:
             now = self._world.now
             link.free_at = max(now, link.free_at) + size * SECOND // link.bytes_per_second
@@ -199,7 +199,7 @@ class Network:
             delay = link.last_arrival - self._world.now
         self._world.after(delay, deliver)
 
-    def _let_go(self, link: Link, delay: Nanos) -> None:
+    def _release_held(self, link: Link, delay: Nanos) -> None:
         """Go on with what a link held, where nothing is in its way any more."""
         if link.cuts or link.clogs:
             return
@@ -208,7 +208,7 @@ class Network:
             self._world.after(delay, resume)
 
     def _falls(self, ppm: int) -> bool:
-        return ppm > 0 and self._dice.below(MILLION) < ppm
+        return ppm > 0 and self._batched_rng.below(MILLION) < ppm
 
 
 @final

@@ -31,8 +31,8 @@ class Environment(simpy.Environment):
 
     def schedule(self, event: simpy.Event, priority: EventPriority = NORMAL, delay: float = 0) -> None:
         """Let ``event`` come true in ``delay`` ns, before all that is no event, and after those asked for sooner."""
-        self._world.after(int(delay), partial(self._come_true, event, priority), first=True)
+        self._world.after(int(delay), partial(self._succeed, event, priority), first=True)
 
-    def _come_true(self, event: simpy.Event, priority: EventPriority) -> None:
+    def _succeed(self, event: simpy.Event, priority: EventPriority) -> None:
         super().schedule(event, priority)
         self.step()

@@ -64,7 +64,7 @@ class Ordered:
 
 @final
 @dataclass(slots=True)
-class Tell:
+class SendMessage:
     """Send a message to another replica."""
 
     message: Message
@@ -96,7 +96,7 @@ class Forget:
 
 Answer: TypeAlias = Callable[[int, str], None]
 Event: TypeAlias = Heard | Asked | Synced | Due | Ordered
-Effect: TypeAlias = Tell | Sync | Reply | Forget
+Effect: TypeAlias = SendMessage | Sync | Reply | Forget
 
 
 class Replica:
@@ -136,17 +136,17 @@ class Replica:
                 else:
                     refused.append(Reply(event.answer, 0, self.raft.leader))
             case Ordered():
-                self._obey(event, now)
+                self._apply_change(event, now)
             case _:
                 assert_never(event)
-        if self.wanted and self.raft.leads() and not self._hasty:
+        if self.wanted and self.raft.leads() and not self._unsafe_changes:
             reshape(self.raft, self.wanted, now)
         return refused + self.drain()
 
     def drain(self) -> list[Effect]:
         """Apply what was committed and return what is to be sent, synced and answered."""
         ready = self.raft.ready()
-        effects: list[Effect] = [Tell(message) for message in ready.messages]
+        effects: list[Effect] = [SendMessage(message) for message in ready.messages]
         if ready.sync:
             effects.append(Sync(ready.sync))
         if ready.snapshot is not None:
@@ -176,15 +176,15 @@ class Replica:
         return self.raft.next_deadline()
 
     @property
-    def _hasty(self) -> bool:
+    def _unsafe_changes(self) -> bool:
         """Whether members change when they are told to, and not step by step."""
         return self.raft.state.config.rules.hasty_changes
 
-    def _obey(self, order: Ordered, now: Nanos) -> None:
+    def _apply_change(self, order: Ordered, now: Nanos) -> None:
         """Remember the members that are wanted; or hand over to the next leader."""
         self.wanted = order.members or self.wanted
         peers = self.raft.peers
-        if order.members and self._hasty:
+        if order.members and self._unsafe_changes:
             self.raft.change_peers(order.members)
         if not order.members and self.raft.leads() and len(peers) > 1:
             self.raft.transfer(peers[(peers.index(self.raft.me) + 1) % len(peers)], now)

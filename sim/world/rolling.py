@@ -1,4 +1,4 @@
-"""Rolls of ``Dice``: many numbers of SplitMix64 side by side, mixed by NumPy.
+"""Rolls of ``BatchedRng``: many numbers of SplitMix64 side by side, mixed by NumPy.
 
 A number depends on one state alone, and the states follow one another in equal steps; NumPy's unsigned integers wrap
 around as the generator's do.  It stands apart, since what draws nothing, such as a list of scenarios, need not load it.

@@ -55,7 +55,7 @@ class Machine(ABC, Generic[E]):
 
 
 @unique
-class Life(StrEnum):
+class ProcessState(StrEnum):
     """What a server is doing."""
 
     RUNNING = "running"
@@ -90,7 +90,7 @@ class Server(Generic[E]):
         self.clock = clock
         self.disk = disk
         disk.server = name
-        self.life = Life.DOWN
+        self.life = ProcessState.DOWN
         self.steps = 0
         self.step_ns: Nanos = 0
         """What a step costs; while one is under way, further events wait."""
@@ -120,10 +120,10 @@ class Server(Generic[E]):
 
     def start(self) -> None:
         """Boot the node from the disk; nothing happens to a server that is up."""
-        if self.life is not Life.DOWN:
+        if self.life is not ProcessState.DOWN:
             return
         assert self._machine is not None, "a server needs its software before it starts"
-        self.life = Life.RUNNING
+        self.life = ProcessState.RUNNING
         self._world.cues.give(Cue.STARTS, self.name)
         try:
             self._machine.boot(self.now())
@@ -139,9 +139,9 @@ class Server(Generic[E]):
 
     def receive(self, event: E) -> None:
         """Hand the node an event: at once, after the pause, or never, as the server's life is."""
-        if self.life is Life.RUNNING and not self.step_ns and not self._busy:
+        if self.life is ProcessState.RUNNING and not self.step_ns and not self._busy:
             self._step(event)
-        elif self.life is not Life.DOWN:
+        elif self.life is not ProcessState.DOWN:
             self._waiting.append(event)
             self._work()
 
@@ -156,7 +156,7 @@ class Server(Generic[E]):
 
     def kill(self) -> None:
         """End the process; what it wrote stays, for the operating system holds it."""
-        if self.life is not Life.DOWN:
+        if self.life is not ProcessState.DOWN:
             self._stop(power=False)
             self.disk.end_process()
 
@@ -176,15 +176,15 @@ class Server(Generic[E]):
 
     def pause(self) -> None:
         """Stop the process as SIGSTOP does: what arrives waits."""
-        if self.life is Life.RUNNING:
-            self.life = Life.PAUSED
+        if self.life is ProcessState.RUNNING:
+            self.life = ProcessState.PAUSED
 
     def resume(self) -> None:
         """Let a paused process go on, with all that waited, in order."""
-        if self.life is not Life.PAUSED:
+        if self.life is not ProcessState.PAUSED:
             return
-        self.life = Life.RUNNING
-        while self._waiting and self.life is Life.RUNNING and not self.step_ns:
+        self.life = ProcessState.RUNNING
+        while self._waiting and self.life is ProcessState.RUNNING and not self.step_ns:
             self._catch_up()
         self._work()
         self._arm()
@@ -203,7 +203,7 @@ class Server(Generic[E]):
 
     def _work(self) -> None:
         """Begin with what waits, where nothing is under way."""
-        if self._waiting and not self._busy and self.life is Life.RUNNING:
+        if self._waiting and not self._busy and self.life is ProcessState.RUNNING:
             self._busy = True
             generation = self._generation
             self._world.after(self.step_ns, lambda: self._finish(generation))
@@ -212,7 +212,7 @@ class Server(Generic[E]):
         if generation != self._generation:
             return
         self._busy = False
-        if self._waiting and self.life is Life.RUNNING:
+        if self._waiting and self.life is ProcessState.RUNNING:
             self._catch_up()
         self._work()
 
@@ -221,9 +221,9 @@ class Server(Generic[E]):
         self._step(self._machine.take(self._waiting))
 
     def _stop(self, *, power: bool) -> None:
-        if self.life is Life.DOWN:
+        if self.life is ProcessState.DOWN:
             return
-        self.life = Life.DOWN
+        self.life = ProcessState.DOWN
         self._generation += 1
         self._armed_at = self._due = NEVER
         self._busy = False
@@ -245,7 +245,7 @@ class Server(Generic[E]):
 
     def _arm(self) -> None:
         """See to it that the node is woken at its deadline; an earlier wakeup that is under way will do."""
-        if self.life is Life.DOWN:
+        if self.life is ProcessState.DOWN:
             return
         assert self._machine is not None
         deadline = self._machine.next_deadline()
@@ -257,16 +257,16 @@ class Server(Generic[E]):
             return
         self._armed_at = when
         self._wakeup += 1
-        self._set_alarm(when, self._wakeup, self._generation)
+        self._set_timer(when, self._wakeup, self._generation)
 
-    def _set_alarm(self, when: Nanos, wakeup: int, generation: int) -> None:
+    def _set_timer(self, when: Nanos, wakeup: int, generation: int) -> None:
         self._world.at(when, lambda: self._wake(wakeup, generation))
 
     def _wake(self, wakeup: int, generation: int) -> None:
         if generation != self._generation or wakeup != self._wakeup:
             return
         self._armed_at = self._due = NEVER
-        if self.life is not Life.RUNNING:
+        if self.life is not ProcessState.RUNNING:
             return
         assert self._machine is not None
         if self._machine.next_deadline() <= self.now():

@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Protocol, final
 
-from sim.world.footage import Footage
+from sim.world.footage import Capture
 from sim.world.message_text import of_client
 from sim.world.network import Deliver, Network
 
@@ -47,10 +47,10 @@ class Listener(Protocol):
 class TcpConnection:
     """One connection, from its first packet to its end; each side sends and closes for itself."""
 
-    __slots__ = ("_caller", "_down", "_listener", "_up", "accepted", "client", "dead", "footage", "over", "server")
+    __slots__ = ("_caller", "_down", "_listener", "_up", "accepted", "capture", "client", "dead", "over", "server")
 
     def __init__(self, network: Network, caller: Caller, listener: Listener, client: str, server: str) -> None:
-        self.footage: Footage | None = None
+        self.capture: Capture | None = None
         self.client = client
         self.server = server
         self.accepted = False
@@ -68,8 +68,8 @@ class TcpConnection:
         """Send ``data`` to the server."""
         if not self.over:
             deliver: Deliver = partial(self._at_server, data)
-            if self.footage is not None:
-                deliver = self.footage.follow(self.client, self.server, of_client(data), deliver)
+            if self.capture is not None:
+                deliver = self.capture.follow(self.client, self.server, of_client(data), deliver)
             self._up.send(deliver, len(data))
 
     def hang_up(self) -> None:
@@ -85,8 +85,8 @@ class TcpConnection:
         """Send ``data`` to the client."""
         if not self.dead:
             deliver: Deliver = partial(self._at_client, data)
-            if self.footage is not None:
-                deliver = self.footage.follow(self.server, self.client, of_client(data), deliver)
+            if self.capture is not None:
+                deliver = self.capture.follow(self.server, self.client, of_client(data), deliver)
             self._down.send(deliver, len(data))
 
     def close(self) -> None:

@@ -16,7 +16,7 @@ from math import log
 from typing import TYPE_CHECKING, Final, TypeAlias, assert_never, final
 
 from refjs.types.units import MILLISECOND, Nanos
-from sim.world.dice import Dice
+from sim.world.dice import BatchedRng
 
 if TYPE_CHECKING:
     import networkx as nx  # which takes as long to load as all the rest of the simulator: only a run does
@@ -70,9 +70,9 @@ class Path:
         )  # fmt: skip
 
 
-def draw_spread(dice: Dice, spread_ns: Nanos) -> Nanos:
+def generate_spread(batched_rng: BatchedRng, spread_ns: Nanos) -> Nanos:
     """Draw what comes on top of a latency: little as a rule, now and then several times the mean."""
-    return spread_ns * _TAIL[dice.below(_STEPS)] // 1000
+    return spread_ns * _TAIL[batched_rng.below(_STEPS)] // 1000
 
 
 @lru_cache(_REMEMBERED)

@@ -57,7 +57,7 @@ class World:
     moves to make room for it.
     """
 
-    __slots__ = ("_agenda", "_at_once", "_until", "actions", "cues", "now", "seed")
+    __slots__ = ("_at_once", "_queue", "_until", "actions", "cues", "now", "seed")
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
@@ -66,7 +66,7 @@ class World:
         self.actions = 0
         self.cues = Cues()
         self._at_once = 0
-        self._agenda: list[_Due] = []
+        self._queue: list[_Due] = []
         self._until: Nanos = 0
 
     def stream(self, name: str) -> Rng:
@@ -88,15 +88,17 @@ class World:
         turn = (self.now + delay) << 1  # no product: compiled code has to allocate for large ones
         if first:
             turn -= 1
-        agenda = self._agenda
-        place = len(agenda)
-        near = place - _NEAR
-        while place > 0 and agenda[place - 1].turn <= turn:  # before its equals, which were asked for and come sooner
-            place -= 1
-            if place == near:
-                place = _place_below(agenda, turn, place)
+        queue = self._queue
+        position = len(queue)
+        near = position - _NEAR
+        while (
+            position > 0 and queue[position - 1].turn <= turn
+        ):  # before its equals, which were asked for and come sooner
+            position -= 1
+            if position == near:
+                position = _index_below(queue, turn, position)
                 break
-        agenda.insert(place, _Due(turn, action))
+        queue.insert(position, _Due(turn, action))
 
     def at(self, when: Nanos, action: Action) -> None:
         """Run ``action`` at ``when``, or at once where ``when`` is past."""
@@ -105,9 +107,9 @@ class World:
     def run_until(self, when: Nanos) -> None:
         """Let time pass until ``when``; what is due exactly then has not happened yet."""
         self._until = when
-        agenda, end = self._agenda, (when << 1) - 1
-        while agenda and agenda[-1].turn < end:
-            due = agenda.pop()
+        queue, end = self._queue, (when << 1) - 1
+        while queue and queue[-1].turn < end:
+            due = queue.pop()
             self.now = (due.turn + 1) >> 1
             due.action()
         self.now = max(self.now, when)
@@ -117,23 +119,23 @@ class World:
 
         It does not where ``run_until`` ends.  Of two actions that wait, the first goes on only when the second is over.
         """
-        agenda, end = self._agenda, (min(until, self._until) << 1) - 1
+        queue, end = self._queue, (min(until, self._until) << 1) - 1
         while not unless():
-            if not agenda or agenda[-1].turn >= end:
+            if not queue or queue[-1].turn >= end:
                 self.now = max(self.now, min(until, self._until))
                 break
-            due = agenda.pop()
+            due = queue.pop()
             self.now = (due.turn + 1) >> 1
             due.action()
         return self.now < self._until
 
 
-def _place_below(agenda: list[_Due], turn: int, end: int) -> int:
+def _index_below(queue: list[_Due], turn: int, end: int) -> int:
     """Return where ``turn`` belongs among the first ``end`` of an agenda."""
     low = 0
     while low < end:
         middle = (low + end) >> 1
-        if agenda[middle].turn > turn:
+        if queue[middle].turn > turn:
             low = middle + 1
         else:
             end = middle

@@ -139,11 +139,11 @@ def test_importing_costs_little() -> None:
 def test_a_missing_extra_is_named(name: str, extra: str) -> None:
     """What needs an extra says so in a sentence; a virtual server needs none."""
     package, _, last = name.rpartition(".")
-    told = run(
+    reported = run(
         f"from refjs.testing import VirtualServer; VirtualServer()\n"
         f"try:\n    from {package} import {last}\nexcept ModuleNotFoundError as error: print(error)"
     )
-    assert told.startswith(
+    assert reported.startswith(
         f'{name} needs the [{extra}] extra: run pip install ".[{extra}]" in a clone of the repository'
     )
 

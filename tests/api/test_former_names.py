@@ -40,11 +40,11 @@ if __name__ == "__main__":
 def test_the_same_module(former: str) -> None:
     """An old name gives the module that has a new one, unchanged, and says from where to import."""
     sys.modules.pop(former, None)
-    with pytest.warns(DeprecationWarning, match=f"{former} has moved: import from sim") as told:
+    with pytest.warns(DeprecationWarning, match=f"{former} has moved: import from sim") as reported:
         module = importlib.import_module(former)
     assert module is importlib.import_module(MOVED[former].module)
     assert (module.__name__, module.__spec__ and module.__spec__.name) == (MOVED[former].module, MOVED[former].module)
-    assert len(told) == 1
+    assert len(reported) == 1
     assert importlib.import_module(former) is module, "the second import says nothing"
 
 

@@ -79,8 +79,8 @@ def test_arguments(page: str) -> None:
 
 def with_names_of_today(code: str) -> str:
     """Return a program that imports modules from where they are: mypy knows no others."""
-    for former, place in MOVED.items():
-        code = code.replace(f"from {former} import", f"from {place.module} import")
+    for former, position in MOVED.items():
+        code = code.replace(f"from {former} import", f"from {position.module} import")
     return code
 
 

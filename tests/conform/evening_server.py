@@ -71,10 +71,10 @@ class Stream:
 def matches(pattern: str, subject: str) -> bool:
     """Tell whether a subject matches, wildcards included."""
     wanted, given = pattern.split("."), subject.split(".")
-    for place, token in enumerate(wanted):
+    for position, token in enumerate(wanted):
         if token == ">":
             return True
-        if place >= len(given) or token not in ("*", given[place]):
+        if position >= len(given) or token not in ("*", given[position]):
             return False
     return len(wanted) == len(given)
 

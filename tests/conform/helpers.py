@@ -9,7 +9,7 @@ from refjs.conform.run import Report, Verdict
 def complaints(report: Report) -> list[str]:
     """Return what each vector says that is not met and not excused, for a readable assertion."""
     return [
-        f"{each.entry.path} {each.failure.place} ({each.failure.step}): wanted {each.failure.expected}, "
+        f"{each.entry.path} {each.failure.location} ({each.failure.step}): wanted {each.failure.expected}, "
         f"got {each.failure.actual}"
         for each in report.outcomes
         if each.failure is not None and each.verdict is not Verdict.EXPECTED

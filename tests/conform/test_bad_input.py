@@ -24,7 +24,7 @@ from refjs.conform import OwnedServer, TargetError, VectorError, run_vectors
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.matching import assign
-from refjs.conform.owned.bench import Bench
+from refjs.conform.owned.bench import ServerPool
 from refjs.conform.redaction import Secrets, public_command
 
 SECRET: Final = "hunter2"
@@ -135,7 +135,7 @@ def test_a_hunt_reports_neither_secrets_nor_control_characters(
 
     def find(hunt: Hunt, _seconds: float) -> None:
         hunt.deviations.append(Deviation(rules=[], title="", lane="-ERR", came=f"{SECRET} {ODD}"))
-        hunt.tell(hunt.deviations[0])
+        hunt.report(hunt.deviations[0])
 
     monkeypatch.setattr(Hunt, "run", find)
     assert main(["conform", "hunt", "--start", f"server --auth {SECRET} -p {{port}}", *_report_flags(tmp_path)]) == 1
@@ -194,7 +194,7 @@ def test_a_short_password_does_not_garble_other_words() -> None:
 
 def test_a_started_server_gets_the_login_of_the_url() -> None:
     """With a start command, connections still log in as the URL says."""
-    bench = Bench("server", f"nats://u:{SECRET}@127.0.0.1:1")
+    bench = ServerPool("server", f"nats://u:{SECRET}@127.0.0.1:1")
     bench.close()
     assert SECRET in bench.url
 

@@ -119,7 +119,7 @@ def test_a_property_is_read_from_its_row(repository: Path) -> None:
     """A property has its ID, when it is judged, its words and the requirements that stand on it, and stands once."""
     known = catalogue.load_properties(repository / "docs/spec")
     assert list(known) == ["P6", "P7"]
-    assert (known["P7"].judged, known["P7"].text) == ("end", "One wins.")
+    assert (known["P7"].checked_by, known["P7"].text) == ("end", "One wins.")
     assert known["P7"].requirements == ("STR-DUP-002", "STR-FST-001")
     (repository / "docs/spec/properties.md").write_text(PROPERTIES_TEXT.replace("P7", "P6"))
     with pytest.raises(CatalogueError, match="P6 is defined twice"):

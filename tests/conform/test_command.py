@@ -70,10 +70,10 @@ def test_a_terminal_without_the_letters(tmp_path: Path) -> None:
 
 def test_verdicts_are_written_as_json_and_junit(failing: Path, tmp_path: Path) -> None:
     """JSON and JUnit carry the verdict, the difference and the conversation."""
-    told, suites = tmp_path / "v.json", tmp_path / "v.xml"
-    arguments = ["--file", str(failing), "--json", str(told), "--junit", str(suites)]
+    reported, suites = tmp_path / "v.json", tmp_path / "v.xml"
+    arguments = ["--file", str(failing), "--json", str(reported), "--junit", str(suites)]
     assert main(["conform", "run", "in-process", *arguments]) == NOT_MET
-    [vector] = json.loads(told.read_text())["vectors"]
+    [vector] = json.loads(reported.read_text())["vectors"]
     assert vector["verdict"] == "failed"
     assert vector["failure"]["place"] == "steps[2]"
     assert vector["transcript"][-1] == "c > PONG\\r\\n"
@@ -138,8 +138,10 @@ def test_wrong_usage_ends_with_two(arguments: list[str], capsys: pytest.CaptureF
 def test_an_unknown_option_is_told_with_its_command(capsys: pytest.CaptureFixture[str]) -> None:
     """An option that a command does not have is named beside that command, not beside ``refjs`` alone."""
     assert main(["conform", "run", "in-process", "--verctor", "x"]) == WRONG_USAGE
-    told = "refjs conform run: unrecognized arguments: --verctor x; run refjs conform run --help to list the options\n"
-    assert capsys.readouterr().err == told
+    reported = (
+        "refjs conform run: unrecognized arguments: --verctor x; run refjs conform run --help to list the options\n"
+    )
+    assert capsys.readouterr().err == reported
 
 
 def test_a_release_may_be_chosen_in_process(capsys: pytest.CaptureFixture[str]) -> None:

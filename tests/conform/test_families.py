@@ -67,4 +67,4 @@ def test_every_three_changes_follow_each_other() -> None:
     """The histories of streams leave no row of three out."""
     rows = list(every_row(4, 3))
     around = [*rows, *rows[:2]]
-    assert len({tuple(around[place : place + 3]) for place in range(len(rows))}) == len(rows) == 4**3
+    assert len({tuple(around[position : position + 3]) for position in range(len(rows))}) == len(rows) == 4**3

@@ -56,15 +56,15 @@ class BetweenReleases(Comparison):
 
 def _hunt(other: Profile, traces: int) -> list[Cause]:
     """Return the causes that come out of so many random traces."""
-    causes, told = Causes(), list[Cause]()
+    causes, reported = Causes(), list[Cause]()
     written = (stream_trace(3, number) for number in count())
     timeless = (Case("", "", (), trace) for trace in written if not depends_on_time(trace))
     scheduler = Scheduler(BetweenReleases(other))
-    triage = Triage(scheduler, causes, lambda cause, _: told.append(cause))
+    triage = Triage(scheduler, causes, lambda cause, _: reported.append(cause))
     scheduler.run(map(triage.investigate, islice(timeless, traces)))
     triage.finish()
-    assert told == list(causes)
-    return told
+    assert reported == list(causes)
+    return reported
 
 
 def test_nothing_is_found_where_nothing_differs() -> None:

@@ -95,54 +95,56 @@ def test_a_run_in_process_repeats_itself() -> None:
         assert one.transcript == other.transcript, one.entry.path
 
 
-def expectations(steps: list[Any], place: list[Any]) -> Iterator[list[Any]]:
+def expectations(steps: list[Any], position: list[Any]) -> Iterator[list[Any]]:
     """Yield the place of every literal that a step expects."""
     for number, step in enumerate(steps):
-        here = [*place, number]
+        here = [*position, number]
         if step["op"] == "repeat":
             yield from expectations(step["steps"], [*here, "steps"])
         for name in _WHERE & set(step):
             yield from literals(step[name], [*here, name])
 
 
-def literals(value: Any, place: list[Any]) -> Iterator[list[Any]]:  # noqa: ANN401 (any JSON)
+def literals(value: Any, position: list[Any]) -> Iterator[list[Any]]:  # noqa: ANN401 (any JSON)
     """Yield the place of every scalar in ``value``."""
     if isinstance(value, dict):
         for key, inner in value.items():
             if key not in _LOOSE:
-                yield from literals(inner, [*place, key])
+                yield from literals(inner, [*position, key])
     elif isinstance(value, list):
         for number, inner in enumerate(value):
-            yield from literals(inner, [*place, number])
+            yield from literals(inner, [*position, number])
     elif value is not None:
-        yield place
+        yield position
 
 
-def spoiled(vector: Any, place: list[Any]) -> Any:  # noqa: ANN401 (any JSON)
-    """Return the vector with another literal at ``place``: one that no server answers."""
+def spoiled(vector: Any, position: list[Any]) -> Any:  # noqa: ANN401 (any JSON)
+    """Return the vector with another literal at ``position``: one that no server answers."""
     changed = copy.deepcopy(vector)
     holder = changed["steps"]
-    for key in place[:-2]:
+    for key in position[:-2]:
         holder = holder[key]
-    if place[-1] == "$absent":
-        holder[place[-2]] = {"$type": "nonempty"}
+    if position[-1] == "$absent":
+        holder[position[-2]] = {"$type": "nonempty"}
         return changed
-    holder = holder[place[-2]]
-    value = holder[place[-1]]
-    holder[place[-1]] = not value if isinstance(value, bool) else value + 1000 if isinstance(value, int) else "spoiled"
+    holder = holder[position[-2]]
+    value = holder[position[-1]]
+    holder[position[-1]] = (
+        not value if isinstance(value, bool) else value + 1000 if isinstance(value, int) else "spoiled"
+    )
     return changed
 
 
 @pytest.mark.parametrize("area", sorted({entry.area for entry in ENTRIES}))
 def test_every_literal_of_an_expectation_matters(area: str) -> None:
     """A vector in which any expected value is replaced by another one fails: nothing is written for show."""
-    entries, places = [], []
+    entries, positions = [], []
     for entry in (each for each in ENTRIES if each.area == area):
         original = json.loads((corpus.VECTORS / f"{entry.path}.json").read_text())
-        for place in expectations(original["steps"], []):
-            vector = build(spoiled(original, place))
+        for position in expectations(original["steps"], []):
+            vector = build(spoiled(original, position))
             entries.append(Entry(entry.area, entry.name, vector))
-            places.append(f"{entry.path}: {place}")
+            positions.append(f"{entry.path}: {position}")
     report = run("in-process", in_process(), entries, salt="spoiled")
     verdicts = [outcome.verdict for outcome in report.outcomes]
-    assert [place for place, verdict in zip(places, verdicts, strict=True) if verdict is Verdict.PASSED] == []
+    assert [position for position, verdict in zip(positions, verdicts, strict=True) if verdict is Verdict.PASSED] == []

@@ -80,7 +80,7 @@ def test_a_pattern_refuses_and_tells_where(pattern: Any, value: Any, place: str)
     """A pattern refuses what it does not describe and names the place of the difference."""
     difference = match(pattern, value, {})
     assert difference is not None
-    assert difference.place == place
+    assert difference.location == place
 
 
 @given(JSON)

@@ -17,7 +17,7 @@ from refjs.conform.judge import run_vectors
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned import server as owned
-from refjs.conform.owned.bench import Rack
+from refjs.conform.owned.bench import ServerGroup
 from refjs.conform.run import Verdict
 from tests.conform.helpers import complaints
 
@@ -140,7 +140,7 @@ def test_a_running_server_reads_other_settings(command: str) -> None:
 def test_a_server_that_ended_by_itself_is_started_for_the_next_vector(command: str) -> None:
     """A vector finds a running server, also where the one before it made the server end."""
     server = OwnedServer(command)
-    rack = Rack({"": server})
+    rack = ServerGroup({"": server})
     try:
         for _ in range(2):
             rack.prepare()
@@ -168,6 +168,6 @@ def test_a_port_that_is_taken_meanwhile_is_exchanged(command: str) -> None:
     server = OwnedServer(command)
     with socket.create_server(server._address), server:
         assert server.running
-        place = server.url
+        position = server.url
         server.restart()
-        assert server.url == place
+        assert server.url == position

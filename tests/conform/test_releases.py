@@ -45,9 +45,9 @@ def test_a_line_stands_for_its_newest_release() -> None:
 def test_an_unknown_release_is_refused(text: str, capsys: pytest.CaptureFixture[str]) -> None:
     """What names no release gets one sentence that says which there are."""
     assert main(["conform", "run", "in-process", "--vector", "api/level", "--as", text]) == WRONG_USAGE
-    told = capsys.readouterr().err
-    assert ": use one from 2.10.25 to" in told
-    assert told.count("\n") == 1
+    reported = capsys.readouterr().err
+    assert ": use one from 2.10.25 to" in reported
+    assert reported.count("\n") == 1
 
 
 def test_any_server_can_be_judged_as_another_release(capsys: pytest.CaptureFixture[str]) -> None:
@@ -67,8 +67,8 @@ def test_the_record_is_about_vectors_that_there_are() -> None:
     vectors = {entry.vector.id: entry.vector for entry in corpus.read()}
     assert set(record["released"]) <= set(RELEASES)
     assert sorted(set(record["failed"]) - set(vectors)) == []
-    for name, told in record["failed"].items():
-        first = told["by"][0].split(" to ")[0]
+    for name, reported in record["failed"].items():
+        first = reported["by"][0].split(" to ")[0]
         since = vectors[name].since
         assert since is None or corpus.release_of(since) <= corpus.release_of(first), name
 

@@ -36,7 +36,7 @@ from tests.support.stream_scenario import Scenario
 REFUSED: Final = {"type": "t", "error": {"err_code": 10059, "description": "no"}}
 
 
-def _purged(place: str, expected: Json, came: Json) -> Deviation:
+def _purged(position: str, expected: Json, actual: Json) -> Deviation:
     script = Scenario()
     script.publish(3)
     script.api("STREAM.PURGE.%S", {"keep": 1})
@@ -48,10 +48,10 @@ def _purged(place: str, expected: Json, came: Json) -> Deviation:
         title="",
         trace=trace,
         lane=lane,
-        place=place,
+        place=position,
         expected=expected,
-        came=came,
-        answer=[came],
+        came=actual,
+        answer=[actual],
     )
 
 
@@ -89,9 +89,9 @@ def test_scripts_keep_what_users_wrote() -> None:
     script.publish(text=text)
     script.api("STREAM.MSG.GET.%S", {"seq": 1})
     lane = str(getattr(script.trace().steps[-1], "lane", ""))
-    program = program_of(as_vector(script.trace(), judged={lane}))
-    told = [node.value for node in ast.walk(ast.parse(program)) if isinstance(node, ast.Constant)]
-    assert text in told or text.encode() in told
+    program = program_of(as_vector(script.trace(), checked={lane}))
+    reported = [node.value for node in ast.walk(ast.parse(program)) if isinstance(node, ast.Constant)]
+    assert text in reported or text.encode() in reported
     assert "<- MSG _INBOX." in wire_of(as_vector(script.trace()))
 
 
@@ -102,7 +102,7 @@ def test_a_program_says_what_a_server_does_otherwise(tmp_path: Path) -> None:
     script.api("STREAM.INFO.%S")
     lane = str(getattr(script.trace().steps[-1], "lane", ""))
     file = tmp_path / "shown.py"
-    file.write_text(program_of(as_vector(script.trace(), judged={lane})))
+    file.write_text(program_of(as_vector(script.trace(), checked={lane})))
     with evening_server.running() as server:
         ran = subprocess.run([sys.executable, str(file), server.url], capture_output=True, timeout=60, check=True)
     assert "state.messages\n    got:      2\n    expected: 1" in ran.stdout.decode()
@@ -114,9 +114,9 @@ def test_the_author_of_a_server_reads_what_to_do(tmp_path: Path, capsys: pytest.
     chosen = [word for rule in ("STR-LIM-001", "STR-PRG-004", "STR-INF-006") for word in ("--vector", f"{rule}/[0-9]")]
     with evening_server.running() as server:
         assert main(["conform", "run", server.url, *chosen, "--html", str(page)]) == 1
-    told = capsys.readouterr().out
-    assert "STREAM.INFO fails with 404 stream not found, but the error should be 10059 stream not found." in told
-    assert ", `purged` is" in told
+    reported = capsys.readouterr().out
+    assert "STREAM.INFO fails with 404 stream not found, but the error should be 10059 stream not found." in reported
+    assert ", `purged` is" in reported
     assert "<script" not in page.read_text()
     assert "<b>STR-LIM-001</b>" in page.read_text()
 
@@ -146,10 +146,10 @@ def test_only_what_is_new_fails(tmp_path: Path) -> None:
     kept = str(tmp_path / "known.json")
     print_deviation(console, PURGE)
     assert write_reports(parser.parse_args(["--write-baseline", kept]), [PURGE], target="it", console=console) == 1
-    told = str(tmp_path / "told.json")
-    args = parser.parse_args(["--baseline", kept, "--json", told])
+    reported = str(tmp_path / "told.json")
+    args = parser.parse_args(["--baseline", kept, "--json", reported])
     assert write_reports(args, [PURGE], target="it", console=console) == 0
-    [deviation] = json.loads(Path(told).read_text())["deviations"]
+    [deviation] = json.loads(Path(reported).read_text())["deviations"]
     assert deviation["excused"] == deviation["sentence"] == sentence(PURGE)
 
 

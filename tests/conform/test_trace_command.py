@@ -13,7 +13,7 @@ from refjs.cli.main import main
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scheduler import SLOWEST, Comparison
-from refjs.conform.hunting.symptoms import ingredients
+from refjs.conform.hunting.symptoms import features
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch
@@ -115,11 +115,11 @@ def test_a_state_file_of_version_0_2_resumes(monkeypatch: pytest.MonkeyPatch, tm
 
 def test_only_a_stable_difference_is_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:
     """A difference that vanishes at a lower speed is none.  One that keeps changing is inconclusive."""
-    places = iter("abcd")
+    positions = iter("abcd")
 
     def behaviour(played: Trace, speed: int) -> Finding | None:
         name = str(getattr(played.steps[0], "subject", ""))
-        mismatch = Mismatch("ask0", next(places) if name == "changing" else "", 1, 2)
+        mismatch = Mismatch("ask0", next(positions) if name == "changing" else "", 1, 2)
         return None if name == "vanishing" and speed == SLOWEST else Finding(played, mismatch, {}, {}, name == "late")
 
     _serve(monkeypatch, behaviour)
@@ -143,6 +143,6 @@ def test_a_saved_restart_needs_a_command(tmp_path: Path, capsys: pytest.CaptureF
 
 def test_mixed_traces_combine_streams_and_consumers() -> None:
     """They contain the requests and fields that neither of the other generators sends alongside consumers."""
-    seen = ingredients([step for number in range(300) for step in mixed_trace(1, number).steps])
+    seen = features([step for number in range(300) for step in mixed_trace(1, number).steps])
     assert {"CONSUMER.NAMES", "CONSUMER.LIST", "INFO", "STREAM.UPDATE", "DIRECT.GET", "STREAM.PURGE filter"} <= seen
     assert {"STREAM.CREATE max_age", "STREAM.CREATE max_bytes", "publish Nats-Rollup", "ack -NAK"} <= seen

@@ -93,8 +93,12 @@ def test_nothing_is_refused_behind_a_reset() -> None:
     """No trace refuses what may have been delivered before a reset: nats-server counts that again after a restart."""
     refusals = 0
     for steps in (restart_trace(1, number).steps for number in range(300)):
-        resets = [place for place, step in enumerate(steps) if isinstance(step, Request) and ".RESET." in step.subject]
-        naks = [place for place, step in enumerate(steps) if isinstance(step, Ack) and step.text.startswith("-NAK")]
+        resets = [
+            position for position, step in enumerate(steps) if isinstance(step, Request) and ".RESET." in step.subject
+        ]
+        naks = [
+            position for position, step in enumerate(steps) if isinstance(step, Ack) and step.text.startswith("-NAK")
+        ]
         refusals += len(naks)
         assert not resets or not naks or max(naks) < min(resets)
     assert refusals
@@ -104,14 +108,18 @@ def test_no_ack_is_confirmed_behind_a_reset_and_a_restart() -> None:
     """There nats-server has forgotten which removed messages it had looked past."""
     confirmed = 0
     for steps in (restart_trace(1, number).steps for number in range(300)):
-        resets = [place for place, step in enumerate(steps) if isinstance(step, Request) and ".RESET." in step.subject]
-        restarts = [place for place, step in enumerate(steps) if isinstance(step, Restart)]
-        behind = [place for place in restarts if resets and place > resets[0]]
+        resets = [
+            position for position, step in enumerate(steps) if isinstance(step, Request) and ".RESET." in step.subject
+        ]
+        restarts = [position for position, step in enumerate(steps) if isinstance(step, Restart)]
+        after = [position for position in restarts if resets and position > resets[0]]
         acks = [
-            place for place, step in enumerate(steps) if isinstance(step, Ack) and step.lane and "+NXT" not in step.text
+            position
+            for position, step in enumerate(steps)
+            if isinstance(step, Ack) and step.lane and "+NXT" not in step.text
         ]
         confirmed += len(acks)
-        assert not behind or max(acks, default=0) < behind[0]
+        assert not after or max(acks, default=0) < after[0]
     assert confirmed
 
 

@@ -10,7 +10,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import Recording, play
-from refjs.conform.traces.replay import find, hastened
+from refjs.conform.traces.replay import find, shifted_earlier
 from refjs.conform.traces.trace import Trace
 from refjs.engine.options import BrokerOptions
 from refjs.types.profile import DEFAULT, Profile, profile
@@ -57,7 +57,7 @@ def beating(count: int, gap: int) -> Trace:
 
 def is_same_where_timers_are_late(trace: Trace, late: int) -> bool:
     """Tell whether no difference is found to a server whose timers lose a ms in ``late``."""
-    recording = played(hastened(trace, late))
+    recording = played(shifted_earlier(trace, late))
     recording.times[:] = [step.at for step in trace.steps]
     recording.ended = trace.end
     return find(trace, recording, FACTOR, jitter=True) is None

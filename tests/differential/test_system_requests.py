@@ -292,7 +292,7 @@ API_REQUESTS: Final = [
 @pytest.mark.req("EVT-ADV-001", "EVT-GEN-002", "EVT-GEN-006")
 def test_api_audit(pair: Pair) -> None:
     """Every API request is told of with who asked and what the answer was, but for messages that were found."""
-    told: list[list[dict[str, Json]]] = []
+    reported: list[list[dict[str, Json]]] = []
     for port, *_ in pair:
         client = SystemClient(port, "a", name="auditor")
         client.subscribe("$JS.EVENT.ADVISORY.API")
@@ -300,14 +300,14 @@ def test_api_audit(pair: Pair) -> None:
             client.ask(f"$JS.API.{subject}", body)
             client.publish("s.1", "1")
         client.await_message("ADVISORY.API", len(API_REQUESTS) - 2)
-        told.append(
+        reported.append(
             [value for subject, value in client.messages if subject.endswith(".API") and isinstance(value, dict)]
         )
         client.close()
-    for events in told:
+    for events in reported:
         for event in events:
             event["response"] = json.loads(str(event["response"])).get("error", "an answer")
-    real, ours = ([comparable(event) for event in events] for events in told)
+    real, ours = ([comparable(event) for event in events] for events in reported)
     assert ours == real
     assert [keys(event) for event in ours] == [keys(event) for event in real]
 
@@ -367,11 +367,11 @@ def told_of_strangers(server: ServerProcess) -> list[tuple[str, Json, Json]]:
     watcher.subscribe("$SYS.SERVER.*.CLIENT.AUTH.ERR")
     watcher.messages.clear()
     for number, sent in enumerate(STRANGERS):
-        with socket.create_connection((server.host, server.port)) as stranger:
-            stranger.recv(1 << 16)
+        with socket.create_connection((server.host, server.port)) as unknown:
+            unknown.recv(1 << 16)
             if sent:
-                stranger.sendall(sent)
-                stranger.recv(1 << 16)
+                unknown.sendall(sent)
+                unknown.recv(1 << 16)
         watcher.await_message("DISCONNECT", number + 1)
     events: list[tuple[str, Json, Json]] = []
     for subject, event in watcher.messages:

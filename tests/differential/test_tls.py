@@ -18,7 +18,7 @@ from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
 from tests.support.certificates import Authority, Pair
 
-PATIENCE_SECONDS: Final = 30.0
+TIMEOUT_SECONDS: Final = 30.0
 HELLO: Final = b'CONNECT {"verbose":false}\r\nPING\r\n'
 VERSION_1_2: Final = ssl.TLSVersion.TLSv1_2
 
@@ -61,7 +61,7 @@ class Client:
     def __init__(self, site: Site, server: ServerProcess) -> None:
         self.site = site
         self.seen: list[object] = []
-        self._socket: socket.socket = socket.create_connection((server.host, server.port), PATIENCE_SECONDS)
+        self._socket: socket.socket = socket.create_connection((server.host, server.port), TIMEOUT_SECONDS)
 
     def info(self) -> None:
         """Read INFO and note its flags."""
@@ -163,13 +163,13 @@ def outcome(server: ServerProcess, site: Site, scripts: tuple[Script, ...]) -> t
             script(client)
             client.close()
             seen.append(client.seen)
-            deadline = time.monotonic() + PATIENCE_SECONDS
+            deadline = time.monotonic() + TIMEOUT_SECONDS
             while server.log.count("Client connection closed") <= number:
                 assert time.monotonic() < deadline, server.log
                 time.sleep(0.002)
         lines = [_NOISE.sub("", line) for line in server.log.splitlines() if _WANTED.search(line)]
-    told = [_CIPHER.sub("TLS_AES", line) for line in lines if "[TRC]" not in line]
-    return seen, sorted(line.replace("Read Error", "Client Closed") for line in told)  # as the network has it
+    reported = [_CIPHER.sub("TLS_AES", line) for line in lines if "[TRC]" not in line]
+    return seen, sorted(line.replace("Read Error", "Client Closed") for line in reported)  # as the network has it
 
 
 @pytest.mark.parametrize(

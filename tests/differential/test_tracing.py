@@ -40,7 +40,7 @@ accounts {
 """
 _PARENT: Final = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-0"
 UNTRACED: Final = ({"traceparent": _PARENT + "0"}, {"Nats-Trace-Dest": "trace disabled"})
-PATIENCE: Final = 60.0
+TIMEOUT: Final = 60.0
 
 
 async def _quiet(_: Exception) -> None:
@@ -51,11 +51,11 @@ async def _connect(server: ServerProcess, user: str) -> Client:
     return await nats.connect(server.url, user=user, password="p", name=user, error_cb=_quiet, allow_reconnect=False)
 
 
-async def _traces(told: asyncio.Queue[Msg], reached: list[Subscription], *, traced: bool) -> list[object]:
+async def _traces(reported: asyncio.Queue[Msg], reached: list[Subscription], *, traced: bool) -> list[object]:
     """Return the traces told meanwhile, without what differs between two servers, and how many messages arrived."""
     found: list[object] = []
-    while (traced and not found) or not told.empty():
-        message = await asyncio.wait_for(told.get(), PATIENCE)
+    while (traced and not found) or not reported.empty():
+        message = await asyncio.wait_for(reported.get(), TIMEOUT)
         trace = json.loads(message.data)
         for event in trace["events"]:
             event.pop("ts")
@@ -76,9 +76,9 @@ async def _drain(subscription: Subscription) -> int:
 
 async def _play(server: ServerProcess) -> Seen:
     publisher, receiver, other, shy = [await _connect(server, user) for user in ("a", "a", "b", "shy")]
-    told: asyncio.Queue[Msg] = asyncio.Queue()
+    reported: asyncio.Queue[Msg] = asyncio.Queue()
     for client in (publisher, other):
-        await client.subscribe("trace.>", cb=told.put)
+        await client.subscribe("trace.>", cb=reported.put)
     patterns = ("x.*", "n.>", "svc", "open", "st")
     reached = [await receiver.subscribe(pattern) for pattern in patterns]
     reached += [await receiver.subscribe("x.q", queue="q"), await other.subscribe("st")]
@@ -105,7 +105,7 @@ async def _play(server: ServerProcess) -> Seen:
             await each.flush()
         await js.account_info()  # the stream has answered what came before
         traced = headers not in UNTRACED  # nats-server tells of a trace in its own time
-        seen.append((subject, await _traces(told, reached, traced=traced)))
+        seen.append((subject, await _traces(reported, reached, traced=traced)))
     seen.append(("stored", (await js.stream_info("S")).state.messages))
     seen.append(("kept", (await js.get_msg("S", 1)).headers))
     for client in (publisher, receiver, other, shy):

@@ -37,7 +37,7 @@ from tests.support.websocket_bytes import (
 
 T = TypeVar("T")
 
-PATIENCE_SECONDS: Final = 0.2
+TIMEOUT_SECONDS: Final = 0.2
 QUIET_SECONDS: Final = 0.03
 _PATIENCES: Final = (1, 1, 3, 10)
 """How much longer both are listened to at each try: a server that differs may have been kept from answering in time."""
@@ -130,8 +130,8 @@ class Pair:
     def hear(self, sent: Sequence[bytes], shown: Callable[[list[bytes]], T]) -> tuple[T, T]:
         """Return what is ``shown`` of the answers of nats-server and of refjs, heard until they agree, or for long."""
         real = ours = None
-        for patience in _PATIENCES:
-            real, ours = (shown(_converse(port, sent, patience)) for port in self.ports)
+        for timeout in _PATIENCES:
+            real, ours = (shown(_converse(port, sent, timeout)) for port in self.ports)
             if ours == real:
                 break
         assert real is not None
@@ -148,13 +148,13 @@ class Pair:
         return answers
 
 
-def _converse(port: int, sent: Sequence[bytes], patience: int) -> list[bytes]:
+def _converse(port: int, sent: Sequence[bytes], timeout: int) -> list[bytes]:
     """Send one after the other, each when the answer to the one before is complete, as far as silence tells."""
     answers: list[bytes] = []
     with socket.create_connection((HOST, port)) as connection:
         for each in sent:
             connection.sendall(each)
-            data, ended = read(connection, patience * PATIENCE_SECONDS, patience * QUIET_SECONDS)
+            data, ended = read(connection, timeout * TIMEOUT_SECONDS, timeout * QUIET_SECONDS)
             answers.append(comparable(data) + (b"<END>" if ended else b""))
             if ended:
                 break
@@ -168,8 +168,8 @@ def _head(answers: list[bytes]) -> bytes:
 def _last(port: int, sent: Sequence[bytes]) -> bytes:
     """Return the last answer in a conversation that should end."""
     answer = b""
-    for patience in _PATIENCES:
-        answer = _converse(port, sent, patience)[-1]
+    for timeout in _PATIENCES:
+        answer = _converse(port, sent, timeout)[-1]
         if answer.endswith(b"<END>"):
             break
     return answer

@@ -173,8 +173,8 @@ def test_all_at_once(kind: Kind, tmp_path: Path) -> None:
 def test_what_is_only_warned_of(kind: Kind, text: str, warning: str, interval: int) -> None:
     """A number where a duration belongs counts as seconds, an empty file as no file; both get one warning."""
     with kind("-m", "-1", config=text) as server:
-        told = [line for line in server.log.splitlines() if warning in line]
-        assert len(told) == 1
-        assert "nats-server: " not in told[0]
+        reported = [line for line in server.log.splitlines() if warning in line]
+        assert len(reported) == 1
+        assert "nats-server: " not in reported[0]
         with urllib.request.urlopen(f"{server.monitor_url}/varz", timeout=30) as answer:
             assert json.load(answer)["ping_interval"] == interval * 1_000_000_000

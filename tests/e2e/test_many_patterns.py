@@ -24,10 +24,10 @@ async def publish_all(js: JetStreamContext) -> list[str]:
     """Publish in turns on every subject, and return what was published."""
     texts: list[str] = []
     for number in range(ROUNDS):
-        for place in PLACES:
+        for position in PLACES:
             for kind in KINDS:
-                texts.append(f"{place}.{kind} {number}")
-                await js.publish(f"orders.{place}.{kind}", texts[-1].encode(), timeout=WAIT)
+                texts.append(f"{position}.{kind} {number}")
+                await js.publish(f"orders.{position}.{kind}", texts[-1].encode(), timeout=WAIT)
     return texts
 
 
@@ -41,9 +41,9 @@ async def drain(pull: JetStreamContext.PullSubscription, count: int) -> list[str
     return taken
 
 
-def chosen(texts: Sequence[str], *, place: str = "", kind: str = "") -> list[str]:
+def chosen(texts: Sequence[str], *, position: str = "", kind: str = "") -> list[str]:
     """Return those of a place or of a kind, in their order."""
-    return [text for text in texts if text.startswith(place) and kind in text]
+    return [text for text in texts if text.startswith(position) and kind in text]
 
 
 async def until(reached: asyncio.Event) -> None:
@@ -87,7 +87,7 @@ def test_push_pull_and_ordered_consumers_side_by_side(stage: Stage) -> None:
         await until(all_pushed)
         await until(all_watched)
 
-        assert in_berlin == chosen(texts, place="berlin")
+        assert in_berlin == chosen(texts, position="berlin")
         assert either_way == [text for text in texts if text.startswith("london") or "sent" in text]
         assert pushed == chosen(texts, kind="paid")
         assert watched == texts
@@ -121,9 +121,9 @@ def test_a_work_queue_is_shared_by_filters_that_do_not_overlap(stage: Stage) -> 
 
         await js.subscribe("orders.london.>", "london", cb=take, manual_ack=True)
         texts = await publish_all(js)
-        assert await drain(berlin, len(KINDS) * ROUNDS) == chosen(texts, place="berlin")
+        assert await drain(berlin, len(KINDS) * ROUNDS) == chosen(texts, position="berlin")
         await until(done)
-        assert taken == chosen(texts, place="london")
+        assert taken == chosen(texts, position="london")
         assert (await js.stream_info("WORK")).state.messages == 0
 
     stage.play(scenario)

@@ -18,7 +18,7 @@ from refjs.testing.peer import ServerProcess
 pytestmark = pytest.mark.needs("prlimit")
 
 OPEN_FILES = 280
-PATIENCE_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 STREAM = b'{"name":"S%d","subjects":["s%d.*"],"storage":"file"}'
 
 
@@ -47,7 +47,7 @@ def busy_seconds(server: ServerProcess) -> float:
 
 
 def dial(server: ServerProcess) -> socket.socket:
-    return socket.create_connection((server.host, server.port), PATIENCE_SECONDS)
+    return socket.create_connection((server.host, server.port), TIMEOUT_SECONDS)
 
 
 def store(connection: socket.socket, number: int) -> None:
@@ -76,7 +76,7 @@ def test_more_connections_than_files() -> None:
             time.sleep(0.2)
             assert busy_seconds(server) - before < 0.15
             assert "[ERR] Temporary Client Accept Error(accept tcp: too many open files)" in server.log
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while True:
             with dial(server) as late:
                 if line(late):

@@ -9,7 +9,7 @@ import pytest
 
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
-from sim.checkers.catalogue import judge
+from sim.checkers.catalogue import check_history
 from sim.clients.recorder import Servers, record
 from sim.histories.history import load
 from sim.histories.records import Completed, Delivered, Mark, Marked, Observed
@@ -29,10 +29,10 @@ def test_a_real_cluster_keeps_its_promises(kind: Callable[..., ServerProcess], t
         )
     history.save(tmp_path / "history.jsonl")
 
-    judgement = judge(load(tmp_path / "history.jsonl"))
+    result = check_history(load(tmp_path / "history.jsonl"))
 
-    assert [f"{v.property_id}: {v.findings}" for v in judgement.verdicts if not v.ok] == []
-    assert {v.property_id for v in judgement.verdicts if v.examined} >= JUDGED
+    assert [f"{v.property_id}: {v.findings}" for v in result.verdicts if not v.ok] == []
+    assert {v.property_id for v in result.verdicts if v.examined} >= JUDGED
     assert [mark.mark for mark in history.of(Marked)] == [Mark.KILLED, Mark.STARTED]
     assert len(list(history.of(Observed))) == len(ports)
     assert sum(1 for _ in history.of(Completed)) > 100

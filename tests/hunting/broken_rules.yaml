@@ -43,7 +43,7 @@
 
 - name: rule 8
   module: refjs.stream.stream
-  sound: "self._remember(conditions, self.store.last_seq + 1, entry.stamp)\n            return self.skip"
+  sound: "self._remember(conditions, self.store.last_seq + 1, entry.timestamp)\n            return self.skip"
   faulty: return self.skip
 
 - name: rule 9
@@ -103,8 +103,8 @@
 
 - name: rule 20
   module: refjs.stream.stream
-  sound: self.window.remember(self.last_msg_id, seq, stamp)
-  faulty: self.window.remember(self.last_msg_id, seq - 1, stamp)
+  sound: self.window.remember(self.last_msg_id, seq, timestamp)
+  faulty: self.window.remember(self.last_msg_id, seq - 1, timestamp)
 
 - name: rule 21
   module: refjs.stream.duplicate_window
@@ -123,13 +123,13 @@
 
 - name: rule 24
   module: refjs.stream.stream
-  sound: doomed = self._matching(entry.subject, seq)
-  faulty: doomed = self._matching(entry.subject, seq and seq + 1)
+  sound: to_remove = self._matching(entry.subject, seq)
+  faulty: to_remove = self._matching(entry.subject, seq and seq + 1)
 
 - name: rule 25
   module: refjs.stream.stream
-  sound: 'return self._remove_all(doomed[: max(len(doomed) - entry.keep, 0)])'
-  faulty: 'return self._remove_all(doomed[: max(len(doomed) - entry.keep - 1, 0)] if entry.keep else doomed)'
+  sound: 'return self._remove_all(to_remove[: max(len(to_remove) - entry.keep, 0)])'
+  faulty: 'return self._remove_all(to_remove[: max(len(to_remove) - entry.keep - 1, 0)] if entry.keep else to_remove)'
 
 - name: rule 26
   module: refjs.stream.stream
@@ -303,7 +303,7 @@
 
 - name: rule 60
   module: refjs.stream.atomic_batch
-  sound: 'if conditions.msg_id in self._ids or self._stream.window.find(conditions.msg_id, message.stamp):'
+  sound: 'if conditions.msg_id in self._ids or self._stream.window.find(conditions.msg_id, message.timestamp):'
   faulty: 'if conditions.msg_id in self._ids:'
 
 - name: rule 61
@@ -413,8 +413,8 @@
 
 - name: rule 82
   module: refjs.consumer.consumer
-  sound: settled = self.pending.through(seq) if seq <= self.delivered.stream_seq else []
-  faulty: settled = [seq] if seq in self.pending else []
+  sound: acked = self.pending.through(seq) if seq <= self.delivered.stream_seq else []
+  faulty: acked = [seq] if seq in self.pending else []
 
 - name: rule 83
   module: refjs.consumer.consumer
@@ -423,7 +423,7 @@
 
 - name: rule 84
   module: refjs.consumer.consumer
-  sound: self.pending.extend(entry.seq, entry.stamp + self.ack_wait(self.deliveries.get(entry.seq, 1)))
+  sound: self.pending.extend(entry.seq, entry.timestamp + self.ack_wait(self.deliveries.get(entry.seq, 1)))
   faulty: pass
 
 - name: rule 85
@@ -438,13 +438,13 @@
 
 - name: rule 87
   module: refjs.consumer.ack_floor
-  sound: 'elif settled == floor.consumer_seq + 1:'
+  sound: 'elif acked == floor.consumer_seq + 1:'
   faulty: 'else:'
 
 - name: rule 88
   module: refjs.consumer.ack_floor
   sound: floor.consumer_seq, floor.stream_seq = delivered.consumer_seq, delivered.stream_seq
-  faulty: floor.consumer_seq, floor.stream_seq = settled, delivered.stream_seq
+  faulty: floor.consumer_seq, floor.stream_seq = acked, delivered.stream_seq
 
 - name: rule 89
   module: refjs.jetstream.consumers.acks

@@ -148,6 +148,6 @@ def _hunt(mutants: Sequence[Mutant], args: Namespace, report: Callable[[Deviatio
         file.write_bytes(pickle.dumps(mutants))
         server = shlex.join([sys.executable, "-m", "tests.hunting.broken_server", str(file)])
         command = server + " serve -js -a 127.0.0.1 -p {port} -sd {store}"
-        hunt = Hunt(url="", command=command, release="", seed=args.seed, tell=report)
+        hunt = Hunt(url="", command=command, release="", seed=args.seed, report=report)
         hunt.run(args.seconds)
     return hunt.deviations

@@ -61,7 +61,7 @@ def _users(directory: Path) -> tuple[str, dict[str, dict[str, str]]]:
 def _operator(directory: Path) -> tuple[str, dict[str, dict[str, str]]]:
     """Return the configuration of an operator with one account, a good user and one of an account it does not know."""
     operator, system = identities.operator_key(), identities.account_key()
-    account, stranger = identities.account_key(), identities.account_key()
+    account, unknown = identities.account_key(), identities.account_key()
     limits = {**identities.UNLIMITED, **identities.JETSTREAM}
     config = f"""
     operator: {identities.operator_token(operator, system_account=system.public)}
@@ -78,7 +78,7 @@ def _operator(directory: Path) -> tuple[str, dict[str, dict[str, str]]]:
         credentials = identities.credentials(identities.user_token(key, of, name=name), key)
         return {"NATS_CREDS": _secret(directory, f"{name}.creds", credentials)}
 
-    return config, {"good": holder("ann", account), "bad": holder("eve", stranger)}
+    return config, {"good": holder("ann", account), "bad": holder("eve", unknown)}
 
 
 def _old_operator(directory: Path) -> tuple[str, dict[str, str]]:

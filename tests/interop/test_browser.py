@@ -17,14 +17,14 @@ from tests.support.toolchains import build_page, chromium
 pytestmark = [pytest.mark.interop, pytest.mark.peer]
 
 _WEBSOCKET_PORT: Final = re.compile(r"Listening for websocket clients on wss?://\S*:(\d+)")
-_PATIENCE_SECONDS: Final = 60
+_TIMEOUT_SECONDS: Final = 60
 
 
 def _visit(server: ServerProcess, page: Path, home: Path) -> list[str]:
     """Return the lines that the page reports."""
     port = _WEBSOCKET_PORT.search(server.log)
     assert port is not None, server.log
-    with socket.create_connection((server.host, server.port), timeout=_PATIENCE_SECONDS) as listener:
+    with socket.create_connection((server.host, server.port), timeout=_TIMEOUT_SECONDS) as listener:
         stream = listener.makefile("rb")
         stream.readline()
         listener.sendall(wire.connect(b'{"verbose":false}') + wire.sub(b"report", b"1") + b"PING\r\n")

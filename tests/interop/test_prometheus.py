@@ -22,7 +22,7 @@ PAGES: Final = (
     "-varz", "-connz_detailed", "-healthz", "-subz", "-routez", "-gatewayz", "-leafz", "-accstatz", "-accountz",
     "-jsz=all",
 )  # fmt: skip
-_PATIENCE_SECONDS: Final = 60.0
+_TIMEOUT_SECONDS: Final = 60.0
 _OWN: Final = re.compile(r'(server_id|server_name|value|cid|port|meta_leader)="[^"]*"')
 _COUNTS: Final = re.compile(r"^(jetstream_(stream|consumer|account)_|gnatsd_varz_(in|out)_msgs|gnatsd_healthz)")
 """Metrics whose values the history decides, and not the server or the moment."""
@@ -46,9 +46,9 @@ def _metrics(server: ServerProcess) -> dict[str, str]:
 
 
 def _fetch(url: str) -> str:
-    deadline = time.monotonic() + _PATIENCE_SECONDS
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
     while time.monotonic() < deadline:
-        with suppress(OSError), urllib.request.urlopen(url, timeout=_PATIENCE_SECONDS) as answer:
+        with suppress(OSError), urllib.request.urlopen(url, timeout=_TIMEOUT_SECONDS) as answer:
             text: str = answer.read().decode()
             return text
         time.sleep(0.05)

@@ -57,9 +57,9 @@ def test_no_spoiled_vector_is_met(tmp_path: Path) -> None:
     count = 0
     for path in sorted(corpus.VECTORS.glob("*/*.json")):
         vector = json.loads(path.read_text())
-        places = list(expectations(vector["steps"], []))
-        if places:
-            (tmp_path / f"{path.parent.name}-{path.name}").write_text(json.dumps(spoiled(vector, places[-1])))
+        positions = list(expectations(vector["steps"], []))
+        if positions:
+            (tmp_path / f"{path.parent.name}-{path.name}").write_text(json.dumps(spoiled(vector, positions[-1])))
             count += 1
     with RefjsServer() as target:
         code, lines = run(target.url, str(tmp_path))

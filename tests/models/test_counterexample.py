@@ -27,7 +27,7 @@ def found(scope: Scope) -> Violation:
 def broken(plan: str) -> set[str]:
     """Return the properties that do not hold when simulated servers follow a plan."""
     outcome = run(scenario_named("raft_steps"), 1, parse_plan(plan))
-    return {verdict.property_id for verdict in outcome.judgement.verdicts if not verdict.ok}
+    return {verdict.property_id for verdict in outcome.result.verdicts if not verdict.ok}
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.scope.name)

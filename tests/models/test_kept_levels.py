@@ -8,17 +8,17 @@ from pathlib import Path
 import pytest
 
 from refjs.models.explorer import Exploration, explore
-from refjs.models.kept_levels import KeptLevels
+from refjs.models.kept_levels import SavedLevels
 from refjs.models.raft_small import RaftModel, Scope
 
 SCOPE = Scope("small", terms_max=1, log_max=1, crash=False)
 
 
-def explored(path: Path, states_max: int, told: list[str], scope: Scope = SCOPE) -> Exploration:
+def explored(path: Path, states_max: int, reported: list[str], scope: Scope = SCOPE) -> Exploration:
     """Explore with another process's eyes: nothing but the file is left of earlier explorations."""
     model = RaftModel(scope)
-    keeper = KeptLevels(path, model, told.append)
-    seen = explore(model, states_max=states_max, keeper=keeper)
+    keeper = SavedLevels(path, model, reported.append)
+    seen = explore(model, states_max=states_max, store=keeper)
     keeper.close(done=seen.complete)
     return seen
 
@@ -26,44 +26,44 @@ def explored(path: Path, states_max: int, told: list[str], scope: Scope = SCOPE)
 @pytest.mark.parametrize("scope", [SCOPE, replace(SCOPE, eager=True), replace(SCOPE, damage=True)])
 def test_an_exploration_in_pieces_comes_to_the_same(tmp_path: Path, scope: Scope) -> None:
     """States, transitions and depth are those of one that was never interrupted, and then the file is gone."""
-    path, told = tmp_path / "kept" / "small.levels", list[str]()
+    path, reported = tmp_path / "kept" / "small.levels", list[str]()
     whole = explore(RaftModel(scope), states_max=1_000_000)
     for part in (3, 5, 8):
-        assert not explored(path, whole.states * part // 10, told, scope).complete
+        assert not explored(path, whole.states * part // 10, reported, scope).complete
         assert path.exists()
 
-    assert explored(path, 1_000_000, told, scope) == whole
+    assert explored(path, 1_000_000, reported, scope) == whole
     assert not path.exists()
-    assert told == []
+    assert reported == []
 
 
 def test_what_was_torn_is_explored_again(tmp_path: Path) -> None:
     """A process that ended while it wrote costs one level; so does a flipped bit, and all that follows it."""
-    path, told = tmp_path / "small.levels", list[str]()
-    whole = explored(path, 1_000_000, told)
-    explored(path, whole.states // 2, told)
+    path, reported = tmp_path / "small.levels", list[str]()
+    whole = explored(path, 1_000_000, reported)
+    explored(path, whole.states // 2, reported)
     data = path.read_bytes()
     path.write_bytes(data[:-5])
-    assert explored(path, 1_000_000, told) == whole
+    assert explored(path, 1_000_000, reported) == whole
 
     path.write_bytes(data[: len(data) // 2] + bytes([data[len(data) // 2] ^ 1]) + data[len(data) // 2 + 1 :])
-    assert explored(path, 1_000_000, told) == whole
+    assert explored(path, 1_000_000, reported) == whole
 
 
 def test_the_file_of_another_scope_is_begun_anew(tmp_path: Path) -> None:
     """One sentence says so."""
-    path, told = tmp_path / "small.levels", list[str]()
-    explored(path, 50, told)
+    path, reported = tmp_path / "small.levels", list[str]()
+    explored(path, 50, reported)
     other = replace(SCOPE, log_max=2)
 
-    assert explored(path, 1_000_000, told, other) == explore(RaftModel(other), states_max=1_000_000)
-    assert told == [f"{path} was saved for another scope or by different code, so the exploration restarts"]
+    assert explored(path, 1_000_000, reported, other) == explore(RaftModel(other), states_max=1_000_000)
+    assert reported == [f"{path} was saved for another scope or by different code, so the exploration restarts"]
 
 
 def test_two_explorations_do_not_share_a_file(tmp_path: Path) -> None:
     """The second is told that the file is in use."""
     path = tmp_path / "small.levels"
-    first = KeptLevels(path, RaftModel(SCOPE), lambda _: None)
+    first = SavedLevels(path, RaftModel(SCOPE), lambda _: None)
     with pytest.raises(BlockingIOError):
-        KeptLevels(path, RaftModel(SCOPE), lambda _: None)
+        SavedLevels(path, RaftModel(SCOPE), lambda _: None)
     first.close(done=True)

@@ -44,7 +44,7 @@ def _started(name: ServerId) -> Server:
 def test_a_server_that_takes_its_youth_for_a_loss_keeps_the_group_from_coming_back() -> None:
     """One log is damaged, another server has heard of nothing yet and believes it lost its disk: neither votes."""
     loss = next(scope for scope in RECOVERIES if scope.damage)
-    violation = explore(RaftModel(replace(loss, newborn=False)), states_max=1_000_000).violation
+    violation = explore(RaftModel(replace(loss, is_new_group=False)), states_max=1_000_000).violation
     assert violation is not None
     assert violation.property_id == "L1"
     assert "a finds its log damaged" in violation.steps

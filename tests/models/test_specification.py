@@ -23,7 +23,7 @@ from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
 from sim.scenarios.raft_group import raft_group
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import Cluster, Scenario, draw_plan, run
+from sim.scenarios.scenario import Cluster, Scenario, generate_plan, run
 from sim.world.network import Network
 from sim.world.replica import GROUP
 from sim.world.setup import Setup
@@ -65,8 +65,8 @@ def listening(scenario: Scenario, profile: Profile = SAFE) -> tuple[Scenario, li
 
     def deploy(world: World, network: Network, history: History, setup: Setup, do: tuple[Action, ...]) -> RaftGroup:
         group = RaftGroup(world, network, history, setup, do, profile=profile)
-        group.witness.listener = Transitions(group.peers, GROUP)
-        listeners.append(group.witness.listener)
+        group.observer.listener = Transitions(group.peers, GROUP)
+        listeners.append(group.observer.listener)
         return group
 
     return replace(scenario, deploy=deploy), listeners
@@ -74,7 +74,7 @@ def listening(scenario: Scenario, profile: Profile = SAFE) -> tuple[Scenario, li
 
 def unbroken(scenario: Scenario, seed: int) -> Plan:
     """The plan of a seed without lost and damaged disks, of which the specification is silent."""
-    plan = draw_plan(scenario, seed)
+    plan = generate_plan(scenario, seed)
     faults = tuple(fault for fault in plan.faults if not isinstance(fault, LostDisk | BitFlips))
     return replace_struct(plan, faults=faults)
 
@@ -117,8 +117,8 @@ def test_what_whole_clusters_do_is_possible(seed: int) -> None:
     def deploy(world: World, network: Network, history: History, setup: Setup, do: tuple[Action, ...]) -> Cluster:
         cluster = scenario.deploy(world, network, history, setup, do)
         assert isinstance(cluster, JetStreamCluster)
-        cluster.witness.listener = Transitions(tuple(cluster.names), META)
-        listeners.append(cluster.witness.listener)
+        cluster.observer.listener = Transitions(tuple(cluster.names), META)
+        listeners.append(cluster.observer.listener)
         return cluster
 
     run(replace(scenario, deploy=deploy), seed, unbroken(scenario, seed))
@@ -132,14 +132,14 @@ def test_what_a_faulty_core_does_is_refused(name: str) -> None:
     """A run with a seeded fault is no path of the specification, and the same plan without the fault is one."""
     mutant = next(each for each in load() if name in {each.patch.name, each.patch.alias})
     fault = mutant.patch
-    sound = replace(SAFE, cautious=fault.prevotes or not fault.contested, contested=fault.contested)
-    faulty = replace(sound, rules=raft_rules(fault)) if fault.switch else sound
+    intact = replace(SAFE, cautious=fault.prevotes or not fault.contested, contested=fault.contested)
+    faulty = replace(intact, rules=raft_rules(fault)) if fault.switch else intact
     scenario = replace(CHAOS, plan=TRIGGERS.get(fault.trigger, CHAOS.plan), clients=fault.clients or CHAOS.clients)
     with applied(mutant):
         refused = spin.why_refused(3, recorded(scenario, 0, faulty))
 
     assert FAULTS[name] in refused
-    assert spin.why_refused(3, recorded(scenario, 0, sound)) == ""
+    assert spin.why_refused(3, recorded(scenario, 0, intact)) == ""
 
 
 def test_listening_changes_no_history() -> None:

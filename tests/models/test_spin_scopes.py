@@ -11,10 +11,10 @@ import pytest
 from refjs.models.__main__ import main
 from refjs.models.specification import spin, spin_report, spin_scopes
 from refjs.models.specification.spin_scopes import (
-    ALONE,
     LARGE,
     MUTANTS,
     SHARED,
+    SPECIFICATION_ONLY,
     Edit,
     SharedScope,
     SpinMutant,
@@ -49,17 +49,19 @@ def test_specification_and_code_reach_the_same_views(scope: SharedScope) -> None
 
 
 @pytest.mark.parametrize(
-    "scope", [*ALONE, *(pytest.param(scope, marks=pytest.mark.slow) for scope in LARGE)], ids=lambda scope: scope.name
+    "scope",
+    [*SPECIFICATION_ONLY, *(pytest.param(scope, marks=pytest.mark.slow) for scope in LARGE)],
+    ids=lambda scope: scope.name,
 )
 def test_the_specification_keeps_its_promises(scope: SpinScope) -> None:
     """No state of a scope breaks a property, and there are exactly so many of them."""
-    assert spin_report.alone_row(scope).verdict == "holds"
+    assert spin_report.specification_row(scope).verdict == "holds"
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 def test_a_broken_rule_is_refused(mutant: SpinMutant) -> None:
     """Without one of its rules the specification breaks a property, in a scope that holds with it."""
-    assert mutant.scope in {*ALONE, *(shared.specification for shared in SHARED)}
+    assert mutant.scope in {*SPECIFICATION_ONLY, *(shared.specification for shared in SHARED)}
     assert spin_report.mutant_row(mutant).verdict == f"breaks {mutant.property_id}"
 
 
@@ -99,7 +101,7 @@ def test_the_command_tells_another_count(monkeypatch: pytest.MonkeyPatch, capsys
     """A scope with other states than it should have fails the command, and ``--json`` has its row."""
     monkeypatch.setattr(spin_report, "SHARED", ())
     monkeypatch.setattr(spin_report, "MUTANTS", ())
-    monkeypatch.setattr(spin_report, "ALONE", [replace(SMALL, states=700)])
+    monkeypatch.setattr(spin_report, "SPECIFICATION_ONLY", [replace(SMALL, states=700)])
 
     assert main(["--json", "spin"]) == 1
     [row] = json.loads(capsys.readouterr().out)

@@ -73,10 +73,10 @@ USERS: Final = {
 class Environment:
     """A new virtual environment and the folder of a project beside it, in the place of the last ones."""
 
-    def __init__(self, place: Path) -> None:
-        self.project = place / "project"
-        self._home = place / "environment"
-        self._compiled = place / "compiled"
+    def __init__(self, position: Path) -> None:
+        self.project = position / "project"
+        self._home = position / "environment"
+        self._compiled = position / "compiled"
         for folder in (self.project, self._home):
             shutil.rmtree(folder, ignore_errors=True)
         self.project.mkdir()
@@ -277,9 +277,9 @@ def test_an_environment(extra: str, wheel: Path, place: Path) -> None:
 
     environment.succeed("pytest", "-q", *users)
     environment.succeed("mypy", "--strict", *users)
-    told = environment.succeed("refjs", "--version")
-    assert told.startswith(f"refjs {PROJECT['version']} ")
-    assert told.endswith("\ncore compiled\n")
+    reported = environment.succeed("refjs", "--version")
+    assert reported.startswith(f"refjs {PROJECT['version']} ")
+    assert reported.endswith("\ncore compiled\n")
     for name in COMMANDS:
         check_command(environment, name, extra)
     if extra == "sim":  # scripts are loaded only when one is played

@@ -7,14 +7,14 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from refjs.consumer.priority_order import Overflow, Pinned, Prioritized
-from refjs.consumer.request_queue import PullRequest, RequestOrder, WaitQueue, Wish
+from refjs.consumer.request_queue import PriorityOptions, PullRequest, RequestOrder, WaitQueue
 
 few = st.integers(0, 3)
 pytestmark = pytest.mark.req("CON-PRI-002", "CON-PRI-003", "CON-PRI-007", "CON-PRI-008", "CON-PRI-009")
 
 
-def _request(batch: int, wish: Wish) -> PullRequest:
-    return PullRequest(b"r", batch, expires=0, no_wait=False, bytes_left=-1, heartbeat=0, now=0, wish=wish)
+def _request(batch: int, wish: PriorityOptions) -> PullRequest:
+    return PullRequest(b"r", batch, expires=0, no_wait=False, bytes_left=-1, heartbeat=0, now=0, priority_options=wish)
 
 
 class _Line(RuleBasedStateMachine):
@@ -49,16 +49,16 @@ class _Line(RuleBasedStateMachine):
         self.served(head)
         self.queue.serve(head, 1)
         if len(self.line) > 1 or head.batch <= 0:
-            place = self.line.index(head)
-            self.line = self.go_on(self.line[:place], self.line[place + 1 :])
+            position = self.line.index(head)
+            self.line = self.go_on(self.line[:position], self.line[position + 1 :])
             self.line += [head] if head.batch > 0 else []
 
     def served(self, request: PullRequest) -> None:
         """Note that ``request`` gets a message."""
 
-    def go_on(self, passed: list[PullRequest], behind: list[PullRequest]) -> list[PullRequest]:
-        """Return the line where somebody between ``passed`` and ``behind`` was served."""
-        return behind + passed
+    def go_on(self, passed: list[PullRequest], after: list[PullRequest]) -> list[PullRequest]:
+        """Return the line where somebody between ``passed`` and ``after`` was served."""
+        return after + passed
 
     @rule()
     def refuse(self) -> None:
@@ -67,12 +67,12 @@ class _Line(RuleBasedStateMachine):
         assert head is request
         if head is not None:
             self.queue.refuse(head)
-            place = self.line.index(head)
-            self.line = self.go_without(self.line[:place], self.line[place + 1 :])
+            position = self.line.index(head)
+            self.line = self.go_without(self.line[:position], self.line[position + 1 :])
 
-    def go_without(self, passed: list[PullRequest], behind: list[PullRequest]) -> list[PullRequest]:
-        """Return the line where somebody between ``passed`` and ``behind`` was refused."""
-        return passed + behind if behind else passed[1:] + passed[:1]
+    def go_without(self, passed: list[PullRequest], after: list[PullRequest]) -> list[PullRequest]:
+        """Return the line where somebody between ``passed`` and ``after`` was refused."""
+        return passed + after if after else passed[1:] + passed[:1]
 
     @precondition(lambda self: self.line)
     @rule(choice=st.integers(0, 20))
@@ -97,7 +97,7 @@ class OverflowTurns(_Line):
     @rule(batch=st.integers(1, 3), pending=few, acks=few)
     def ask(self, batch: int, pending: int, acks: int) -> None:
         """Ask, with a condition or without."""
-        self.add(_request(batch, Wish(min_pending=pending, min_ack_pending=acks)))
+        self.add(_request(batch, PriorityOptions(min_pending=pending, min_ack_pending=acks)))
 
     @rule(pending=st.integers(1, 4), acks=few)
     def change(self, pending: int, acks: int) -> None:
@@ -106,7 +106,7 @@ class OverflowTurns(_Line):
 
     def next(self) -> PullRequest | None:
         for request in self.line:
-            wish = request.wish
+            wish = request.priority_options
             enough = 0 < wish.min_pending <= self.overflow.pending
             if enough or 0 < wish.min_ack_pending <= self.overflow.ack_pending:
                 return request
@@ -129,16 +129,16 @@ class PrioritizedTurns(_Line):
     @rule(batch=st.integers(1, 3), priority=few)
     def ask(self, batch: int, priority: int) -> None:
         """Ask with a priority."""
-        self.add(_request(batch, Wish(priority=priority)))
+        self.add(_request(batch, PriorityOptions(priority=priority)))
 
     def next(self) -> PullRequest | None:
-        return min(self.line, key=lambda request: request.wish.priority, default=None)
+        return min(self.line, key=lambda request: request.priority_options.priority, default=None)
 
-    def go_on(self, passed: list[PullRequest], behind: list[PullRequest]) -> list[PullRequest]:
-        return passed + behind
+    def go_on(self, passed: list[PullRequest], after: list[PullRequest]) -> list[PullRequest]:
+        return passed + after
 
-    def go_without(self, passed: list[PullRequest], behind: list[PullRequest]) -> list[PullRequest]:
-        return passed + behind
+    def go_without(self, passed: list[PullRequest], after: list[PullRequest]) -> list[PullRequest]:
+        return passed + after
 
 
 class PinnedTurns(_Line):
@@ -153,7 +153,7 @@ class PinnedTurns(_Line):
     def ask(self, batch: int, back: int, group: str) -> None:
         """Ask without a name, or under that of the client that is pinned or was."""
         name = str(self.names - back) if 0 <= back < self.names else ""
-        self.add(_request(batch, Wish(group, pin=name)))
+        self.add(_request(batch, PriorityOptions(group, pin=name)))
 
     @precondition(lambda self: self.pinned.pin)
     @rule()
@@ -165,24 +165,24 @@ class PinnedTurns(_Line):
         """Walk from the first on, and send strangers away."""
         found, strangers = None, []
         for request in self.line:
-            if request.wish.pin == self.pinned.pin:
+            if request.priority_options.pin == self.pinned.pin:
                 found = request
                 break
-            if request.wish.pin:
+            if request.priority_options.pin:
                 strangers.append(request)
         assert self.queue.head() is found
-        assert self.pinned.strangers == strangers
-        for stranger in strangers:
-            self.line.remove(stranger)
-            self.queue.drop(stranger)
-        self.pinned.strangers = []
+        assert self.pinned.unpinned_requests == strangers
+        for unknown in strangers:
+            self.line.remove(unknown)
+            self.queue.drop(unknown)
+        self.pinned.unpinned_requests = []
         return found
 
     def served(self, request: PullRequest) -> None:
-        if not self.pinned.pin and request.wish.group:
+        if not self.pinned.pin and request.priority_options.group:
             self.names += 1
             self.pinned.choose(str(self.names))
-        assert request.wish.pin == self.pinned.pin
+        assert request.priority_options.pin == self.pinned.pin
 
 
 TestOverflowTurns = OverflowTurns.TestCase
@@ -194,14 +194,14 @@ def test_a_request_of_a_client_that_is_pinned_no_more_is_met_in_its_turn() -> No
     """It is sent away before one that came later is served."""
     queue, pinned = WaitQueue(), Pinned()
     queue.order(pinned)
-    former, later = _request(2, Wish("g")), _request(1, Wish("g"))
+    former, later = _request(2, PriorityOptions("g")), _request(1, PriorityOptions("g"))
     queue.add(former)
     assert queue.head() is former
     pinned.choose("a")
     queue.serve(former, 1)
     queue.add(later)
     pinned.release()
-    assert (queue.head(), pinned.strangers) == (later, [former])
+    assert (queue.head(), pinned.unpinned_requests) == (later, [former])
 
 
 @pytest.mark.parametrize("turns", [Pinned("a"), Overflow()], ids=["pinned", "overflow"])
@@ -209,8 +209,8 @@ def test_the_first_goes_last_where_the_last_is_refused(turns: RequestOrder) -> N
     """The requests before it may not be served now, and the first of them loses its place."""
     queue = WaitQueue()
     queue.order(turns)
-    wish = Wish("g", min_pending=2)
-    first, second, last = _request(1, wish), _request(1, wish), _request(1, Wish("g", pin="a"))
+    wish = PriorityOptions("g", min_pending=2)
+    first, second, last = _request(1, wish), _request(1, wish), _request(1, PriorityOptions("g", pin="a"))
     for request in (first, second, last):
         queue.add(request)
     assert queue.head() is last

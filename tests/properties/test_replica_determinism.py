@@ -13,12 +13,12 @@ from hypothesis import strategies as st
 from refjs.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
+    AdvanceTime,
     ConsumerEntry,
     Deliver,
-    Extend,
-    GiveUp,
-    PassTime,
-    Refuse,
+    ExhaustDeliveries,
+    InProgress,
+    Nak,
     Skip,
     Terminate,
 )
@@ -117,10 +117,10 @@ def consumer_entries(draw: st.DrawFn, now: int) -> ConsumerEntry:
         Acknowledge(seq, other, now),
         AcknowledgeEach([seq, other], now),
         Terminate(seq, other, now),
-        Refuse(seq, draw(ticks), now),
-        Extend(seq, now),
-        PassTime(now),
-        GiveUp(seq, now),
+        Nak(seq, draw(ticks), now),
+        InProgress(seq, now),
+        AdvanceTime(now),
+        ExhaustDeliveries(seq, now),
         Skip(seq, now, 0),
     ]
     return draw(st.sampled_from(choices))

@@ -15,12 +15,12 @@ from refjs import reference
 from refjs.consumer.consumer import Applied, Consumer
 from refjs.consumer.entries import (
     Acknowledge,
+    AdvanceTime,
     ConsumerEntry,
     Deliver,
-    Extend,
-    GiveUp,
-    PassTime,
-    Refuse,
+    ExhaustDeliveries,
+    InProgress,
+    Nak,
     Reset,
     Skip,
     Terminate,
@@ -32,7 +32,7 @@ from refjs.reference.config import Retention
 from refjs.reference.consumer import Consumer as ConsumerModel
 from refjs.reference.message import Message
 from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupCodec, GroupEntry
-from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, Judged
+from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, GroupOutcome, PublishOutcomes
 from refjs.replica.replica import Replica
 from refjs.stream.copied import Unexpected
 from refjs.stream.entries import Configure, DeleteMessage, Expire, Purge
@@ -143,7 +143,9 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
     def answer(self, entry: GroupEntry) -> Reply:
         """Apply an entry of the stream, and return what it answered."""
         outcome = self.apply(entry)
-        assert not isinstance(outcome, Applied | BatchStored | ConsumerMade | ConsumerGone | Unexpected | Judged)
+        assert not isinstance(
+            outcome, Applied | BatchStored | ConsumerMade | ConsumerGone | Unexpected | PublishOutcomes
+        )
         return reply_of(outcome)
 
     def apply_to(self, name: str, entry: ConsumerEntry) -> Applied:
@@ -211,8 +213,8 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
     def create(self, name: str, drawn: reference.ConsumerConfig, by: int) -> None:
         """Create a consumer, or update it in what an update may change (CON-CFG-033)."""
         known, now = self.consumers.get(name), self.model.now
-        stamps = [message.timestamp for message in self.model.stream.messages]
-        given = replace(drawn, opt_start_time=[*stamps, now, now + 1][by % (len(stamps) + 2)])
+        timestamps = [message.timestamp for message in self.model.stream.messages]
+        given = replace(drawn, opt_start_time=[*timestamps, now, now + 1][by % (len(timestamps) + 2)])
         if self.model.stream.config.retention == "workqueue":
             filters = ("a",) if name == "c1" else ("b.>",)
             given = replace(given, filter_subjects=filters, deliver_policy="all", ack_policy="explicit")
@@ -277,7 +279,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         if model.config.ack_policy == "none":
             retention.after_ack(self.model.stream, self.model.consumers(), seqs)
         for seq in order.exhausted:
-            assert self.apply_to(name, GiveUp(seq, self.model.now)).exhausted == [seq]
+            assert self.apply_to(name, ExhaustDeliveries(seq, self.model.now)).exhausted == [seq]
         assert self.apply_to(name, Deliver(seqs, self.model.now, consumer.revision + 1)).deliveries == []
         applied = self.apply_to(name, Deliver(seqs, self.model.now, consumer.revision))
         assert [(name, d.seq, d.consumer_seq, d.deliveries, d.pending) for d in applied.deliveries] == deliveries
@@ -321,7 +323,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         """Apply an ack."""
         applied = self.apply_to(name, entry)
         expected = deepcopy(self.consumers[name]).ack(entry.seq, entry.consumer_seq)
-        assert sorted(applied.settled) == expected
+        assert sorted(applied.removed) == expected
         self.model.ack(reference.Delivery(name, entry.seq, entry.consumer_seq, 0, 0))
 
     @rule(name=st.sampled_from(NAMES), by=choices, delay=st.sampled_from([None, 0, 0, 1, 2 * SECOND]))
@@ -332,10 +334,10 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
             return
         model = self.consumers[name]
         if delay is None:
-            self.apply_to(name, Extend(delivered.stream_seq, self.model.now))
+            self.apply_to(name, InProgress(delivered.stream_seq, self.model.now))
             model.in_progress(delivered.stream_seq, self.model.now)
         else:
-            self.apply_to(name, Refuse(delivered.stream_seq, delay, self.model.now))
+            self.apply_to(name, Nak(delivered.stream_seq, delay, self.model.now))
             model.nak(delivered.stream_seq, delay, self.model.now)
 
     # -- time ---------------------------------------------------------------------------------------------------
@@ -366,7 +368,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         before = {name: set(consumer.exhausted) for name, consumer in self.consumers.items()}
         self.model.fire_timers()
         for name, consumer in self.consumers.items():
-            assert self.apply_to(name, PassTime(now)).exhausted == sorted(consumer.exhausted - before[name])
+            assert self.apply_to(name, AdvanceTime(now)).exhausted == sorted(consumer.exhausted - before[name])
 
     @rule(which=st.booleans())
     def restore(self, *, which: bool) -> None:

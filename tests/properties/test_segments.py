@@ -38,26 +38,26 @@ def filled(sizes: list[int], *, roll_after: int) -> tuple[MemoryDisk, Segments, 
 def test_every_piece_is_read_again(sizes: list[int], roll_after: int, data: st.DataObject) -> None:
     """In whatever order somebody asks, each place has what was put there."""
     _, segments, pieces = filled(sizes, roll_after=roll_after)
-    for place in data.draw(st.permutations([*pieces, *pieces])):
-        assert segments.read(place) == (0, pieces[place])
+    for position in data.draw(st.permutations([*pieces, *pieces])):
+        assert segments.read(position) == (0, pieces[position])
 
 
 @given(st.lists(SIZES, min_size=1, max_size=4), st.data())
 def test_a_damaged_piece_is_lost_and_no_other(sizes: list[int], data: st.DataObject) -> None:
     """A piece of which one byte is another one, or which is cut off, is told as lost; the others are there."""
     disk, segments, pieces = filled(sizes, roll_after=len(sizes))
-    place = data.draw(st.sampled_from([*pieces]))
-    name, begin = segments.name(1), place & _OFFSET
-    at = data.draw(st.integers(begin, begin + len(pieces[place]) + OVERHEAD - 1))
+    position = data.draw(st.sampled_from([*pieces]))
+    name, begin = segments.name(1), position & _OFFSET
+    at = data.draw(st.integers(begin, begin + len(pieces[position]) + OVERHEAD - 1))
     content = disk.read(name)
-    is_cut = place == max(pieces) and data.draw(st.booleans())
+    is_cut = position == max(pieces) and data.draw(st.booleans())
     disk.replace(name, content[:at] + (b"" if is_cut else bytes([content[at] ^ 1]) + content[at + 1 :]))
     for each, piece in pieces.items():
         try:
             assert segments.read(each) == (0, piece)
-            assert each != place
+            assert each != position
         except LostBodyError:
-            assert each == place
+            assert each == position
 
 
 @given(st.lists(st.integers(0, 40), min_size=3, max_size=7), st.data())
@@ -68,11 +68,11 @@ def test_a_damaged_file_keeps_its_torn_tail(sizes: list[int], data: st.DataObjec
     segments.open()
     segments.roll(b"")
     entries = {index: bytes([index]) * size for index, size in enumerate(sizes, 1)}
-    places = {index: segments.append(index, entry) & _OFFSET for index, entry in entries.items()}
+    positions = {index: segments.append(index, entry) & _OFFSET for index, entry in entries.items()}
     segments.flush()
     damaged, torn = data.draw(st.integers(1, len(sizes) - 1)), len(sizes)
-    at = data.draw(st.integers(places[damaged], places[damaged + 1] - 1))
-    end = data.draw(st.integers(places[torn] + 1, segments.size - 1))
+    at = data.draw(st.integers(positions[damaged], positions[damaged + 1] - 1))
+    end = data.draw(st.integers(positions[torn] + 1, segments.size - 1))
     content = bytearray(disk.read("s/00000001.seg")[:end]) + bytes(data.draw(st.integers(0, 3)))
     content[at] ^= 1
     disk.replace("s/00000001.seg", bytes(content))
@@ -81,9 +81,9 @@ def test_a_damaged_file_keeps_its_torn_tail(sizes: list[int], data: st.DataObjec
     found = again.open()
     left = {index: entry for index, entry in entries.items() if index not in (damaged, torn)}
     assert {index: entry for index, entry, _ in found.entries} == left
-    assert [again.read(place) for _, _, place in found.entries] == [*left.items()]
+    assert [again.read(position) for _, _, position in found.entries] == [*left.items()]
     (hole,) = found.holes
-    assert (hole.at, hole.first, hole.last) == (places[damaged], damaged, damaged if damaged + 1 < torn else 0)
+    assert (hole.at, hole.first, hole.last) == (positions[damaged], damaged, damaged if damaged + 1 < torn else 0)
     assert found.torn_bytes == 0
     again.roll(b"state")
     new = again.next_index
@@ -92,6 +92,6 @@ def test_a_damaged_file_keeps_its_torn_tail(sizes: list[int], data: st.DataObjec
     assert disk.read("s/00000001.seg") == content
 
     found = Segments(disk, "s").open()
-    assert (found.preface, [(index, entry) for index, entry, _ in found.entries]) == (b"state", [(new, b"new")])
+    assert (found.checkpoint, [(index, entry) for index, entry, _ in found.entries]) == (b"state", [(new, b"new")])
     assert found.holes == []
     assert disk.read("s/00000001.seg") == content

@@ -233,7 +233,7 @@ class StreamIsAList(RuleBasedStateMachine):
         """The twin has the same digest; the same state always has it, and another state never does."""
         found = digest_of(self.stream)
         assert digest_of(self.twin) == found
-        key = (*state_of(self.model), self.last_accepted, self.stream.stamp)
+        key = (*state_of(self.model), self.last_accepted, self.stream.timestamp)
         assert self.digests.setdefault(key, found) == found
         assert len(set(self.digests.values())) == len(self.digests)
 

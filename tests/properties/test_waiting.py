@@ -9,7 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from refjs.consumer.pending import PendingSet
 from refjs.consumer.request_queue import PullRequest, WaitQueue
-from refjs.engine.timers import Alarm, Timers
+from refjs.engine.timers import Timer, Timers
 
 SOON = 8
 times = st.integers(1, SOON)
@@ -103,7 +103,7 @@ class RequestsWaitInLine(RuleBasedStateMachine):
         assert len(self.queue) == len(self.line)
         assert self.queue.wanted == sum(max(request.batch, 0) for request in self.line)
         assert self.queue.head() is (self.line[0] if self.line else None)
-        assert self.queue.impatient() == [request for request in self.line if request.no_wait]
+        assert self.queue.no_wait() == [request for request in self.line if request.no_wait]
         deadlines = [request.next_deadline() for request in self.line if request.next_deadline()]
         assert self.queue.next_deadline() == (min(deadlines) if deadlines else None)
 
@@ -135,7 +135,7 @@ class DeliveriesWaitForAcks(RuleBasedStateMachine):
     def settle(self, choice: int) -> None:
         """Settle a message."""
         seq = self.chosen(choice)
-        self.pending.settle(seq)
+        self.pending.remove(seq)
         del self.deadlines[seq]
         self.due.pop(seq, None)
 
@@ -181,7 +181,7 @@ class DeliveriesWaitForAcks(RuleBasedStateMachine):
         assert self.pending.last_deadline() == max(armed, default=0)
 
 
-class AlarmsRingInOrder(RuleBasedStateMachine):
+class TimersRingInOrder(RuleBasedStateMachine):
     """Alarms ring by deadline, those of one time in the order in which they were set."""
 
     def __init__(self) -> None:
@@ -189,7 +189,7 @@ class AlarmsRingInOrder(RuleBasedStateMachine):
         self.now = 100
         self.timers = Timers()
         self.rung: list[int] = []
-        self.alarms = [Alarm(self.bell(number)) for number in range(4)]
+        self.alarms = [Timer(self.bell(number)) for number in range(4)]
         self.wanted: dict[int, int] = {}  # in the order in which they were set
 
     def bell(self, number: int) -> Callable[[int], None]:
@@ -212,7 +212,7 @@ class AlarmsRingInOrder(RuleBasedStateMachine):
         self.now += duration
         due = sorted((number for number, at in self.wanted.items() if at <= self.now), key=self.wanted.__getitem__)
         self.rung.clear()
-        self.timers.ring(self.now)
+        self.timers.fire_due(self.now)
         assert self.rung == due
         for number in due:
             del self.wanted[number]
@@ -225,4 +225,4 @@ class AlarmsRingInOrder(RuleBasedStateMachine):
 
 TestRequests = RequestsWaitInLine.TestCase
 TestPending = DeliveriesWaitForAcks.TestCase
-TestAlarms = AlarmsRingInOrder.TestCase
+TestTimers = TimersRingInOrder.TestCase

@@ -24,12 +24,12 @@ HEADER: Final = 32
 RECORDS: Final = st.lists(st.binary(max_size=12), min_size=1, max_size=8)
 
 
-def written(records: list[bytes], *, first_index: int = 1, preface: bytes = b"") -> MemoryDisk:
+def written(records: list[bytes], *, first_index: int = 1, checkpoint: bytes = b"") -> MemoryDisk:
     disk = MemoryDisk()
     wal = Wal(disk, NAME)
     wal.recover()
     if first_index > 1:
-        wal.reset(first_index, preface, [])
+        wal.reset(first_index, checkpoint, [])
     for number, data in enumerate(records):
         wal.append(first_index + number, data)
     return disk
@@ -42,7 +42,7 @@ def recovered(disk: Disk) -> Recovery:
 @given(RECORDS, st.integers(1, 1000), st.binary(max_size=5))
 def test_what_was_appended_is_recovered(records: list[bytes], first_index: int, preface: bytes) -> None:
     """A whole file gives back its records, the index of the first and the preface before it."""
-    found = recovered(written(records, first_index=first_index, preface=preface))
+    found = recovered(written(records, first_index=first_index, checkpoint=preface))
     expected = preface if first_index > 1 else b""
     assert found == Recovery(first_index, expected, records, None, 0, missing=False)
 
@@ -81,28 +81,28 @@ def test_a_flipped_bit_is_damage_and_nothing_behind_it_is_read(records: list[byt
 @given(st.integers(1, 600_000), RECORDS, st.data())
 def test_a_preface_outlives_the_loss_of_a_part(size: int, records: list[bytes], data: st.DataObject) -> None:
     """Whatever sector of a preface or of its guard is lost, all is found again, and so it stays."""
-    preface = Random(size).randbytes(size)
-    disk = written(records, first_index=7, preface=preface)
+    checkpoint = Random(size).randbytes(size)
+    disk = written(records, first_index=7, checkpoint=checkpoint)
     whole = disk.read(NAME)
     begin = len(whole) - size - sum(len(record) + OVERHEAD for record in records)
     at = data.draw(st.integers(HEADER, begin + size - 1))
     end = min(at + data.draw(st.integers(1, 4096)), begin + size)
     disk.overwrite(NAME, at, bytes(byte ^ 0x55 for byte in whole[at:end]))
     found = recovered(disk)
-    assert (found.preface, found.records, found.damage) == (preface, records, None)
-    assert ("could be restored" in found.mended) == (end > begin)
+    assert (found.checkpoint, found.records, found.damage) == (checkpoint, records, None)
+    assert ("could be restored" in found.repaired) == (end > begin)
     assert disk.read(NAME)[begin:] == whole[begin:]
 
 
 def test_a_preface_that_lost_more_than_its_guard_knows_is_damaged() -> None:
     """Nothing is made up where a preface cannot be found again; the file stays as it is."""
-    disk = written([b"one"], first_index=7, preface=bytes(range(250)) * 100)
+    disk = written([b"one"], first_index=7, checkpoint=bytes(range(250)) * 100)
     whole = disk.read(NAME)
     disk.replace(NAME, whole[:14_000] + b"?" * 10_000 + whole[24_000:])
     left = disk.read(NAME)
     found = recovered(disk)
     assert found.damage is not None
-    assert (found.damage.reason, found.mended, found.preface) == ("the preface does not check", "", b"")
+    assert (found.damage.reason, found.repaired, found.checkpoint) == ("the preface does not check", "", b"")
     assert disk.read(NAME) == left
 
 

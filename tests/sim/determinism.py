@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from sim.plans.plan import Plan
 from sim.scenarios.raft_group import raft_group
-from sim.scenarios.scenario import Run, draw_plan, run
+from sim.scenarios.scenario import Run, generate_plan, run
 
 DENSER: Final = 5
 END_MS: Final = 20_000
@@ -21,7 +21,7 @@ END_MS: Final = 20_000
 
 def short_plan(seed: int) -> Plan:
     """The seed's plan with all its faults in a fifth of the time, after a first election."""
-    plan = draw_plan(raft_group(), seed)
+    plan = generate_plan(raft_group(), seed)
     faults = tuple(
         replace(fault, at_ms=4_000 + fault.at_ms // DENSER, lasting_ms=fault.lasting_ms // DENSER)
         for fault in plan.faults

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TypeAlias
 
-from sim.checkers.catalogue import judge
+from sim.checkers.catalogue import check_history
 from sim.checkers.verdict import Kind, Verdict
 from sim.histories.history import History
 from sim.histories.records import (
@@ -75,7 +75,7 @@ def history(*records: Record | Iterable[Record]) -> History:
 
 def verdict(property_id: str, *records: Record | Iterable[Record]) -> Verdict:
     """The one verdict on a history of ``records``."""
-    return judge(history(*records), properties=[property_id]).verdicts[0]
+    return check_history(history(*records), properties=[property_id]).verdicts[0]
 
 
 def quiet(at: int, ended: int) -> list[Record]:

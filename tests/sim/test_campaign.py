@@ -32,10 +32,10 @@ def test_a_campaign_is_gone_on_with(tmp_path: Path, capsys: pytest.CaptureFixtur
     out = tmp_path / "runs.jsonl"
     assert main(["sim", "campaign", "raft_group", "--seeds", "2", "--jobs", "1", "--out", str(out)]) == 0
     assert main(["sim", "campaign", "raft_group", "--seeds", "3", "--jobs", "1", "--out", str(out), "--json"]) == 0
-    told = capsys.readouterr()
+    reported = capsys.readouterr()
 
-    assert "2 of 3 runs are already in" in told.err
-    assert [json.loads(line)["seed"] for line in told.out.splitlines()[-3:]] == [0, 1, 2]
+    assert "2 of 3 runs are already in" in reported.err
+    assert [json.loads(line)["seed"] for line in reported.out.splitlines()[-3:]] == [0, 1, 2]
     assert len(out.read_text().splitlines()) == 3
 
 
@@ -116,23 +116,26 @@ def end(out: Path, words: list[str], *signals: signal.Signals) -> tuple[int, str
             for number in signals:
                 run.send_signal(number)
                 sleep(0.1)
-            _, told = run.communicate(timeout=120)  # which all its processes hold open
+            _, reported = run.communicate(timeout=120)  # which all its processes hold open
         finally:
             run.kill()
-    return run.returncode, told
+    return run.returncode, reported
 
 
 def test_an_interrupt_keeps_what_is_done_and_says_how_to_go_on(tmp_path: Path) -> None:
     """After Ctrl-C every finished run is in the file, and the command that does the rest is printed."""
     out = tmp_path / "runs.jsonl"
     words = ["--seeds", "100000", "--jobs", "1", "--profile", "nats-2.15"]
-    code, told = end(out, words, signal.SIGINT)
+    code, reported = end(out, words, signal.SIGINT)
 
     kept = len(out.read_text().splitlines())
     assert code == 130
     assert kept >= 1
-    assert f"Interrupted; {counted(kept, 'run')} saved. To resume: refjs sim campaign raft_group --seeds 100000" in told
-    assert "--profile nats-2.15" in told
+    assert (
+        f"Interrupted; {counted(kept, 'run')} saved. To resume: refjs sim campaign raft_group --seeds 100000"
+        in reported
+    )
+    assert "--profile nats-2.15" in reported
 
 
 def test_workers_leave_interrupts_to_whoever_started_them(capfd: pytest.CaptureFixture[str]) -> None:
@@ -179,10 +182,10 @@ def test_a_campaign_that_is_ended_keeps_what_is_done_and_leaves_nobody_behind(
 ) -> None:
     """SIGTERM is taken for Ctrl-C, and more of them change nothing: all processes end, and every run is kept."""
     out = tmp_path / "runs.jsonl"
-    code, told = end(out, ["--seeds", "1000", "--jobs", "2"], *signals)
+    code, reported = end(out, ["--seeds", "1000", "--jobs", "2"], *signals)
 
     assert code == 130
-    assert f"Interrupted; {counted(len(out.read_text().splitlines()), 'run')} saved" in told
+    assert f"Interrupted; {counted(len(out.read_text().splitlines()), 'run')} saved" in reported
 
 
 @pytest.mark.parametrize("name", ["runs.jsonl", "runs.parquet"])

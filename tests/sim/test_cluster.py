@@ -10,7 +10,7 @@ import pytest
 from refjs.raft.config import RaftRules
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.histories.records import Completed, Delivered, Mark, Marked, Settled
+from sim.histories.records import AckConfirmed, Completed, Delivered, Mark, Marked
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
 from tests.sim.test_raft_group import failed, fingerprints
@@ -39,9 +39,9 @@ def test_a_cluster_comes_through(name: str) -> None:
 def test_every_judge_has_something_to_look_at() -> None:
     """Together the scenarios put every property to the test."""
     names = [*WHOLE, "conversations"]
-    judged = {v.property_id for name in names for v in whole_run(name).judgement.verdicts if v.examined}
+    checked = {v.property_id for name in names for v in whole_run(name).result.verdicts if v.examined}
 
-    assert set(PROPERTY_IDS) - judged == set()
+    assert set(PROPERTY_IDS) - checked == set()
 
 
 def test_the_trouble_happens() -> None:
@@ -54,14 +54,14 @@ def test_the_trouble_happens() -> None:
     assert any(record.delivery > 1 for record in records if isinstance(record, Delivered))
     assert any(record.attempts > 1 for record in completed)
     assert any(record.duplicate and record.attempts > 1 for record in completed)
-    assert any(isinstance(record, Settled) for record in records)
+    assert any(isinstance(record, AckConfirmed) for record in records)
 
 
 def test_acknowledging_before_the_disk_has_it_is_found() -> None:
     """Servers that acknowledge what is not yet durable lose it when the power fails, and the judges say so."""
     hasty = partial(JetStreamCluster, rules=RaftRules(ack_before_sync=True))
     scenario = replace(SCENARIOS["power_failure"], deploy=hasty)
-    violated = {v.property_id for seed in (1, 2, 3) for v in run(scenario, seed).judgement.verdicts if not v.ok}
+    violated = {v.property_id for seed in (1, 2, 3) for v in run(scenario, seed).result.verdicts if not v.ok}
 
     assert "P3" in violated
 

@@ -30,10 +30,10 @@ def quick(tmp_path: Path) -> Path:
 def refusal(capsys: pytest.CaptureFixture[str], *words: str) -> str:
     """The one sentence with which a command line is refused."""
     assert main(["sim", *words]) == 2
-    told = capsys.readouterr().err
-    assert told.startswith("refjs sim: ")
-    assert told.count("\n") == 1
-    return told
+    reported = capsys.readouterr().err
+    assert reported.startswith("refjs sim: ")
+    assert reported.count("\n") == 1
+    return reported
 
 
 def test_the_list_names_every_scenario(capsys: pytest.CaptureFixture[str]) -> None:
@@ -63,14 +63,14 @@ def test_a_run_keeps_its_history_its_plan_and_its_picture(
     options = ["--plan", str(quick), "--history", str(history), "--picture", str(picture), "--save-plan", str(plan)]
 
     assert main(["sim", "run", "raft_group", "--seed", "4", "--json", *options]) == 0
-    told = json.loads(capsys.readouterr().out)
-    assert (told["verdict"], told["seed"], told["history"]) == ("ok", 4, load(history).fingerprint())
+    reported = json.loads(capsys.readouterr().out)
+    assert (reported["verdict"], reported["seed"], reported["history"]) == ("ok", 4, load(history).fingerprint())
     assert parse_plan(plan.read_text()).faults == QUICK.faults
     assert "<svg" in picture.read_text()
 
     assert main(["sim", "judge", str(history), "--json"]) == 0
     again = {verdict["id"]: verdict for verdict in json.loads(capsys.readouterr().out)["properties"]}
-    assert [again[verdict["id"]] for verdict in told["properties"]] == told["properties"]
+    assert [again[verdict["id"]] for verdict in reported["properties"]] == reported["properties"]
 
 
 def test_the_verdict_comes_first_and_the_table_needs_verbose(quick: Path, capsys: pytest.CaptureFixture[str]) -> None:

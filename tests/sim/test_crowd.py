@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from benchmarks.crowd import Row, page
-from sim.cluster.many_servers import Crowd, Spent
+from sim.cluster.many_servers import LargeCluster, StepCost
 
 
 def test_a_crowd_stores_and_fails_over() -> None:
     """Every publish is answered; where the others notice the end of a leader, another leads within moments."""
-    crowd = Crowd(3)
-    crowd.place(0)
+    crowd = LargeCluster(3)
+    crowd.create_stream(0)
     crowd.publish(1)
     crowd.run(0.1)
     crowd.loaded = False
@@ -23,7 +23,7 @@ def test_a_crowd_stores_and_fails_over() -> None:
 
 def test_the_page_has_a_line_for_each_size() -> None:
     """What a publish costs is the difference between load and rest, by the message."""
-    idle, load = Spent(0.5, 10, 100, 10), Spent(1.5, 2010, 700, 60)
+    idle, load = StepCost(0.5, 10, 100, 10), StepCost(1.5, 2010, 700, 60)
     text = page([Row(100, 1000, 800, 0.25, idle, load, 0.009)])
     assert "| 100 | 1,000 | load | 1.500 | 2,010 | 700 | 60 |" in text
     assert "| 100 | 1,000 | 800 | 250.0 | 6.0 | 0.50 | 9 |" in text

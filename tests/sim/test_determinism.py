@@ -29,9 +29,9 @@ def start(python: str, hash_seed: int, count: int) -> subprocess.Popen[str]:
 
 def hashes(running: subprocess.Popen[str]) -> list[str]:
     """The lines that a process prints, one for each seed."""
-    told, _ = running.communicate()
+    reported, _ = running.communicate()
     assert running.returncode == 0
-    return told.splitlines()
+    return reported.splitlines()
 
 
 def other_python() -> str:
@@ -40,8 +40,8 @@ def other_python() -> str:
         path = which(name) if name else None
         if path is None:
             continue
-        told = subprocess.run([path, "-c", NEEDED], capture_output=True, text=True, check=False).stdout.split()
-        if told and told != [str(part) for part in sys.version_info[:2]]:
+        reported = subprocess.run([path, "-c", NEEDED], capture_output=True, text=True, check=False).stdout.split()
+        if reported and reported != [str(part) for part in sys.version_info[:2]]:
             return path
     pytest.skip(missing_tools.reason("python"))
 

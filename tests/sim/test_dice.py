@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.types.rng import Rng
-from sim.world.dice import Dice
+from sim.world.dice import BatchedRng
 
 _MANY = 2_100
 """More than two rolls."""
@@ -15,7 +15,7 @@ _MANY = 2_100
 @given(seed=st.integers(0, 2**64 - 1), bounds=st.lists(st.integers(1, 2**64), min_size=1, max_size=5))
 def test_dice_draw_the_numbers_of_their_generator(seed: int, bounds: list[int]) -> None:
     """Roll after roll, whatever the seed and the bounds."""
-    rng, dice = Rng(seed), Dice(Rng(seed))
+    rng, dice = Rng(seed), BatchedRng(Rng(seed))
 
     wanted = [bounds[number % len(bounds)] for number in range(_MANY)]
 

@@ -18,14 +18,14 @@ from sim.exploration.mutators import ANYTHING, SHARES, changed
 from sim.exploration.search import plans, play, runnable
 from sim.exploration.sites import minimize
 from sim.faults import Fate, PowerFailure
-from sim.histories.records import Conversed
+from sim.histories.records import VectorPlayed
 from sim.plans.actions import AddStream, Backup, Burst, Delete, Play, Serving
 from sim.plans.plan import Plan, check, parse_plan
 from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
 from sim.rounds import the_round
-from sim.scenarios.drawing import draw, is_covered
+from sim.scenarios.drawing import generate, is_covered
 from sim.scenarios.registry import SCENARIOS
-from sim.scenarios.scenario import draw_plan, run
+from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
 
 SEED_CORPUS: Final = [plan for plan in read_seed_corpus() if plan.scenario in runnable()]
@@ -35,7 +35,7 @@ FIRST: Final = 4 * PIECE
 
 
 def drawn(seed: int) -> Plan:
-    return draw_plan(SCENARIOS[ANYTHING], seed)
+    return generate_plan(SCENARIOS[ANYTHING], seed)
 
 
 def test_drawn_plans_are_plans_that_the_promise_covers() -> None:
@@ -82,9 +82,9 @@ def test_the_round_has_every_script_and_every_conversation_once() -> None:
     assert len(every) - len(playing) == len(held_here())
     plan, action = next(each for each in playing if each[0].scenario in runnable())
     outcome = run(SCENARIOS[plan.scenario], 1, plan)
-    assert outcome.judgement.kind is Kind.OK
-    assert tuple(talk.vector for talk in outcome.history.of(Conversed)) == action.scripts
-    assert [each.examined for each in outcome.judgement.verdicts if each.property_id == "M5"] == [len(action.scripts)]
+    assert outcome.result.kind is Kind.OK
+    assert tuple(talk.vector for talk in outcome.history.of(VectorPlayed)) == action.scripts
+    assert [each.examined for each in outcome.result.verdicts if each.property_id == "M5"] == [len(action.scripts)]
     first = next(plans(Rng(1), Corpus(), ["scripts"], (), is_new=True))
     assert first.clients is not None
     assert len(getattr(first.clients[0], "scripts", ())) > 1
@@ -92,7 +92,7 @@ def test_the_round_has_every_script_and_every_conversation_once() -> None:
 
 def test_the_drawing_varies_everything() -> None:
     """Clusters, retention, snapshots and power that fails within a write all come up in a few hundred plans."""
-    plans = [draw(Rng(seed)) for seed in range(300)]
+    plans = [generate(Rng(seed)) for seed in range(300)]
     cuts = [fault for plan in plans for fault in plan.faults if isinstance(fault, PowerFailure) and fault.writes]
 
     assert {plan.setup.servers for plan in plans if plan.setup} == {1, 3, 5}
@@ -165,7 +165,7 @@ def test_the_tour_has_what_brings_most_first_and_nothing_that_brings_nothing() -
     """Two plans come by each place, where there are two; a slow one has to bring more."""
     runs = [("ab", 1.0), ("abc", 0.1), ("a", 0.1), ("ab", 0.1), ("d", 9.0)]
 
-    chosen = minimize([Entry(drawn(seed), tuple(places), seconds) for seed, (places, seconds) in enumerate(runs)])
+    chosen = minimize([Entry(drawn(seed), tuple(positions), seconds) for seed, (positions, seconds) in enumerate(runs)])
 
     assert [plan.seed for plan in chosen] == [1, 3, 4]
 

@@ -12,11 +12,11 @@ import pytest
 
 from refjs.cli.main import main
 from sim.checkers.verdict import Kind
-from sim.cluster.profiles import NATS_2_12_1, PROFILES, SAFE, Lapse
+from sim.cluster.profiles import NATS_2_12_1, PROFILES, SAFE, KnownBug
 from sim.commands.gallery_page import PAGE, page, row
 from sim.plans.plan import parse_plan
 from sim.scenarios.findings import FINDINGS, Finding
-from sim.scenarios.gallery import Exhibit, evidence, play, show
+from sim.scenarios.gallery import Reproduction, evidence, play, show
 from sim.scenarios.survivable_faults import survivable
 from sim.world.setup import Setup
 
@@ -31,11 +31,11 @@ OPEN = {"7564", "7567", "7549", "7213"}
 
 
 @cache
-def _exhibit(name: str) -> Exhibit:
+def _exhibit(name: str) -> Reproduction:
     return show(next(finding for finding in FINDINGS if finding.name == name))
 
 
-def exhibit_of(finding: Finding) -> Exhibit:
+def exhibit_of(finding: Finding) -> Reproduction:
     """The exhibit, made once for all tests."""
     return _exhibit(finding.name)
 
@@ -51,7 +51,7 @@ def test_a_published_finding_is_reproduced(finding: Finding) -> None:
     exhibit = exhibit_of(finding)
 
     assert exhibit.evidence
-    assert [f for verdict in exhibit.safe.judgement.verdicts for f in verdict.findings] == []
+    assert [f for verdict in exhibit.safe.result.verdicts for f in verdict.findings] == []
 
 
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
@@ -63,10 +63,10 @@ def test_a_finding_is_small_enough_to_read(finding: Finding) -> None:
     assert parse_plan(finding.plan.dump()).faults == finding.faults
 
 
-@pytest.mark.parametrize("finding", [each for each in FINDINGS if each.lapse], ids=lambda finding: finding.name)
+@pytest.mark.parametrize("finding", [each for each in FINDINGS if each.known_bug], ids=lambda finding: finding.name)
 def test_a_finding_has_the_cause_that_it_names(finding: Finding) -> None:
     """The same release without that one lapse does not fail in this way."""
-    mended = replace(finding.profile, lapses=finding.profile.lapses - {finding.lapse})
+    mended = replace(finding.profile, known_bugs=finding.profile.known_bugs - {finding.known_bug})
 
     assert not evidence(finding, play(finding, mended))
 
@@ -75,7 +75,7 @@ def test_every_finding_is_there() -> None:
     """Each published failure has its exhibit, each release has some, and no lapse is without one."""
     assert {number_of(finding) for finding in FINDINGS} == PUBLISHED
     assert {finding.profile.name for finding in FINDINGS} == {*PROFILES} - {SAFE.name}
-    assert {finding.lapse for finding in FINDINGS} == {*Lapse, None}
+    assert {finding.known_bug for finding in FINDINGS} == {*KnownBug, None}
 
 
 def test_what_is_open_is_shown_under_the_newest_release() -> None:
@@ -95,7 +95,7 @@ def test_refjs_is_safe_whoever_leads(seed: int) -> None:
     """With other seeds, and so other leaders, the plans take nothing from refjs either."""
     runs = [play(replace(finding, seed=seed), SAFE) for finding in FINDINGS]
 
-    assert {run.judgement.kind for run in runs} == {Kind.OK}
+    assert {run.result.kind for run in runs} == {Kind.OK}
 
 
 def test_later_releases_lose_less() -> None:
@@ -107,7 +107,7 @@ def test_later_releases_lose_less() -> None:
 
     assert all(later <= earlier for later, earlier in pairwise(broken))
     for later, earlier in pairwise(PROFILES.values()):
-        assert later.lapses - earlier.lapses <= {Lapse.SYNC_DROPS_WRITES}
+        assert later.known_bugs - earlier.known_bugs <= {KnownBug.SYNC_DROPS_WRITES}
 
 
 def test_the_page_is_current() -> None:
@@ -118,13 +118,13 @@ def test_the_page_is_current() -> None:
 def test_the_command_lists_what_was_expected_and_found(capsys: pytest.CaptureFixture[str]) -> None:
     """``refjs sim gallery`` names finding, link and release, and says whether all is as expected."""
     assert main(["sim", "gallery", "power_failure"]) == 0
-    told = capsys.readouterr().out
+    reported = capsys.readouterr().out
     assert main(["sim", "gallery", "power_failure", "--json"]) == 0
     record = msgspec.json.decode(capsys.readouterr().out)
 
-    assert "2.12.1" in told
-    assert "issues/7564" in told
-    assert "lost on every server (middle)" in told
+    assert "2.12.1" in reported
+    assert "issues/7564" in reported
+    assert "lost on every server (middle)" in reported
     assert (record["as_expected"], record["profile"], record["faults"]) == (True, "nats-2.12.1", 1)
 
 

@@ -22,15 +22,15 @@ def published(subject: bytes) -> list[Operation]:
 
 def test_each_kind_is_taken_at_once_in_its_order() -> None:
     """Messages of servers, reads of one client, and syncs; another client has its own turn."""
-    told: list[PeerMessage] = [InterestRequest(PEER) for _ in range(3)]
+    reported: list[PeerMessage] = [InterestRequest(PEER) for _ in range(3)]
     first, second, others = published(b"a"), published(b"b"), Received(OTHER, published(b"c"))
     waiting = deque[NodeEvent](
         [
-            PeerReceived(told[0]),
+            PeerReceived(reported[0]),
             Received(ONE, first),
             DiskSynced(1),
             others,
-            PeersReceived(told[1:]),
+            PeersReceived(reported[1:]),
             DiskSynced(2),
             Received(ONE, second),
         ]
@@ -38,7 +38,7 @@ def test_each_kind_is_taken_at_once_in_its_order() -> None:
     heard, read, synced, last = (gathered(waiting) for _ in range(4))
 
     assert isinstance(heard, PeersReceived)
-    assert heard.messages == told
+    assert heard.messages == reported
     assert isinstance(read, Received)
     assert (read.conn, read.operations) == (ONE, first + second)
     assert isinstance(synced, SyncsDone)

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from refjs.cli.main import main
-from sim.checkers.catalogue import judge
+from sim.checkers.catalogue import check_history
 from sim.checkers.verdict import Kind
 from sim.histories.history import load
 from sim.histories.records import Record
@@ -25,10 +25,10 @@ def test_the_example_is_judged_as_the_page_says(tmp_path: Path) -> None:
     example, output = re.findall(r"```(?:json|console)\n(.*?)```", PAGE, flags=re.DOTALL)[:2]
     (tmp_path / "history.jsonl").write_text(example)
 
-    judgement = judge(load(tmp_path / "history.jsonl"))
+    result = check_history(load(tmp_path / "history.jsonl"))
 
-    said = [f"{v.property_id}: {finding}" for v in judgement.verdicts for finding in v.findings]
-    assert [f"verdict: {judgement.kind}", *said] == output.splitlines()[1:]
+    said = [f"{v.property_id}: {finding}" for v in result.verdicts for finding in v.findings]
+    assert [f"verdict: {result.kind}", *said] == output.splitlines()[1:]
 
 
 def test_the_list_of_the_readme_is_caught(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -49,10 +49,10 @@ def test_what_is_not_recorded_is_not_judged(tmp_path: Path) -> None:
     lines = [line for line in example.splitlines() if '"observed"' not in line]
     (tmp_path / "history.jsonl").write_text("\n".join(lines))
 
-    judgement = judge(load(tmp_path / "history.jsonl"))
+    result = check_history(load(tmp_path / "history.jsonl"))
 
-    assert judgement.kind is Kind.OK
-    assert next(verdict.word for verdict in judgement.verdicts if verdict.property_id == "P3") == "not judged"
+    assert result.kind is Kind.OK
+    assert next(verdict.word for verdict in result.verdicts if verdict.property_id == "P3") == "not judged"
 
 
 BEGAN = '{"type":"began","scenario":"x","seed":0,"servers":["n1"],"clients":["p1"]}'

@@ -34,9 +34,9 @@ def mine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_the_guides_scenario_is_judged_by_its_own_property(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """What the guide shows runs, breaks its own property alone, and comes to the same when it is repeated."""
     assert main(["sim", "run", "mine.py:crash", "--json", "--save-plan", "plan.yaml", "--history", "run.jsonl"]) == 3
-    told = json.loads(capsys.readouterr().out)
-    broken = {verdict["id"]: verdict["findings"] for verdict in told["properties"] if verdict["verdict"] != "ok"}
-    assert (told["scenario"], list(broken)) == ("mine.py:crash", ["answered_soon"])
+    reported = json.loads(capsys.readouterr().out)
+    broken = {verdict["id"]: verdict["findings"] for verdict in reported["properties"] if verdict["verdict"] != "ok"}
+    assert (reported["scenario"], list(broken)) == ("mine.py:crash", ["answered_soon"])
     assert "took too long" in broken["answered_soon"][0]
 
     assert main(["sim", "replay", "plan.yaml"]) == 0
@@ -97,5 +97,5 @@ def test_a_bad_file_gets_one_sentence(
     if text is not None:
         mine.write_text(text)
     assert main(["sim", "run", name]) == 2
-    told = capsys.readouterr().err
-    assert (says in told, told.count("\n")) == (True, 1), told
+    reported = capsys.readouterr().err
+    assert (says in reported, reported.count("\n")) == (True, 1), reported

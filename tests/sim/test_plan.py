@@ -15,7 +15,7 @@ from sim.histories.records import Outcome
 from sim.plans.actions import AddConsumer, AddStream, Ask, Crash, Follow, Publish, Pull, Scale, describe_action, usual
 from sim.plans.plan import BadPlanError, Plan, check, load_plan, parse_plan
 from sim.scenarios.registry import SCENARIOS
-from sim.scenarios.scenario import draw_plan, run
+from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup
 from tests.tools.tidy import ROOT
 from tests.unit.types.saved_files import ways_to_save
@@ -31,7 +31,7 @@ def test_the_page_of_faults_and_actions_is_current() -> None:
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_plan_comes_back_from_its_text(name: str) -> None:
     """What a seed draws, in every scenario, is read back from its YAML as the same plan."""
-    plan = draw_plan(SCENARIOS[name], 3)
+    plan = generate_plan(SCENARIOS[name], 3)
 
     assert parse_plan(plan.dump()) == plan
 
@@ -39,7 +39,7 @@ def test_a_plan_comes_back_from_its_text(name: str) -> None:
 def test_a_plan_holds_all_that_shapes_a_run() -> None:
     """A plan read back from its text leads to the history of the seed that drew it."""
     scenario = SCENARIOS["raft_group"]
-    text = draw_plan(scenario, 5).dump()
+    text = generate_plan(scenario, 5).dump()
 
     assert run(scenario, 5, parse_plan(text)).history.fingerprint() == run(scenario, 5).history.fingerprint()
 
@@ -172,7 +172,7 @@ def test_a_consumer_may_start_at_a_time() -> None:
     start: dict[str, object] = {"deliver_policy": "by_start_time", "opt_start_time": "2020-01-01T00:00:00Z"}
     clients = (AddStream(0), AddConsumer(0, config=start), Publish(0, "p1", 3), Pull(0, "c1"))
 
-    assert run(SCENARIOS["leader_crash"], 1, Plan(9_000, 40_000, clients=clients)).judgement.kind is Kind.OK
+    assert run(SCENARIOS["leader_crash"], 1, Plan(9_000, 40_000, clients=clients)).result.kind is Kind.OK
 
 
 @pytest.mark.parametrize("action", [Publish(1, "p1", 4), Pull(1, "p1"), Follow(1, "p1")])

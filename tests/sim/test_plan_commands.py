@@ -16,7 +16,7 @@ from sim.analysis.divergence import first_divergence
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.evidence import Evidence
 from sim.checkers.verdict import Kind
-from sim.commands.plan_commands import follow, judge_again
+from sim.commands.plan_commands import follow, recheck
 from sim.faults import Kill, LostDisk
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed, Quieted
@@ -55,10 +55,10 @@ def lost(tmp_path: Path) -> Path:
 def test_a_loss_that_nobody_can_prevent_is_allowed(lost: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """What two lost disks of three take with them is an allowed loss, with the reason and an exit code of its own."""
     assert main(["sim", "run", "--plan", str(lost), "--json"]) == 6
-    told = json.loads(capsys.readouterr().out)
-    notes = {verdict["id"]: verdict["note"] for verdict in told["properties"] if verdict["verdict"] != "ok"}
+    reported = json.loads(capsys.readouterr().out)
+    notes = {verdict["id"]: verdict["note"] for verdict in reported["properties"] if verdict["verdict"] != "ok"}
 
-    assert told["verdict"] == "allowed-loss"
+    assert reported["verdict"] == "allowed-loss"
     assert "n1 and n2 lose what they had synced" in notes["P3"]
 
 
@@ -88,16 +88,16 @@ def test_a_saved_history_gets_the_verdict_of_its_run(
 
     assert main(["sim", "run", "--plan", str(path), "--history", str(history), "--json"]) == code
     assert main(["sim", "judge", str(history), "--json"]) == code
-    ran, judged = (json.loads(line) for line in capsys.readouterr().out.splitlines())
-    assert judged["properties"] == ran["properties"]
+    ran, checked = (json.loads(line) for line in capsys.readouterr().out.splitlines())
+    assert checked["properties"] == ran["properties"]
 
 
 @pytest.mark.parametrize(("what", "kind"), [("core", Kind.SAFETY), ("time", Kind.STUCK)])
 def test_a_run_that_broke_off_is_judged_by_that_alone(what: Literal["core", "time"], kind: Kind) -> None:
     """What was lost or late in half a run says nothing."""
-    judgement = judge_again(history(acked(1, 1, 2, 3), holds("n1"), Failed(4, what, ("it went wrong",))))
+    result = recheck(history(acked(1, 1, 2, 3), holds("n1"), Failed(4, what, ("it went wrong",))))
 
-    assert [(verdict.property_id, verdict.kind) for verdict in judgement.verdicts] == [(what, kind)]
+    assert [(verdict.property_id, verdict.kind) for verdict in result.verdicts] == [(what, kind)]
 
 
 def test_what_was_kept_is_repeated(lost: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -135,10 +135,10 @@ def test_a_difference_is_shown_with_what_led_to_it(
     said = json.loads(capsys.readouterr().out)
     assert (said["same"], said["parting"]["one"]["mark"]) == (False, "paused")
     assert main(["sim", "diff", str(lost), str(other)]) == 1
-    told = capsys.readouterr().out
-    assert "plan, faults: only in the first: {'at_ms': 45000, 'fault': 'pause'" in told
-    assert "The histories first differ at line " in told
-    assert '"mark":"paused"' in told
+    reported = capsys.readouterr().out
+    assert "plan, faults: only in the first: {'at_ms': 45000, 'fault': 'pause'" in reported
+    assert "The histories first differ at line " in reported
+    assert '"mark":"paused"' in reported
 
 
 def test_a_history_that_ends_early_parts_there() -> None:
@@ -156,7 +156,7 @@ def test_a_failing_plan_becomes_small() -> None:
     """Of fifteen faults and two thousand publishes at most two and a dozen are left, with the same failure."""
     scenario = raft_group(RaftRules(ack_before_sync=True))
     loss = Failure(Kind.SAFETY, "P3")
-    failing = next(found for seed in range(10) if loss.seen_in((found := run(scenario, seed)).judgement))
+    failing = next(found for seed in range(10) if loss.seen_in((found := run(scenario, seed)).result))
 
     def follow(plan: Plan) -> Run:
         return run(scenario, plan.seed or 0, plan)
@@ -166,18 +166,18 @@ def test_a_failing_plan_becomes_small() -> None:
 
     assert faults <= 2 < len(failing.plan.faults)
     assert publishes <= 12
-    assert loss.seen_in(follow(last.best.plan).judgement)
+    assert loss.seen_in(follow(last.best.plan).result)
 
 
 def test_the_first_smaller_plan_can_be_kept_at_any_time() -> None:
     """Whoever stops halfway has a plan that fails in the same way and is not bigger."""
     scenario = raft_group(RaftRules(ack_before_sync=True))
-    failing = next(found for seed in range(10) if (found := run(scenario, seed)).judgement.kind is Kind.SAFETY)
+    failing = next(found for seed in range(10) if (found := run(scenario, seed)).result.kind is Kind.SAFETY)
     halfway = shrink(failing, lambda plan: run(scenario, plan.seed or 0, plan))
     best = [next(halfway).best for _ in range(6)][-1]
 
     assert size(best.plan) < size(failing.plan)
-    assert best.judgement.kind is Kind.SAFETY
+    assert best.result.kind is Kind.SAFETY
 
 
 def test_the_shrunk_plan_is_told_and_written(lost: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -185,9 +185,9 @@ def test_the_shrunk_plan_is_told_and_written(lost: Path, tmp_path: Path, capsys:
     small = tmp_path / "small.yaml"
 
     assert main(["sim", "shrink", str(lost), "--out", str(small)]) == 6
-    told = capsys.readouterr().out
-    assert "n1 loses its disk" in told
-    assert "P3 is violated" in told
+    reported = capsys.readouterr().out
+    assert "n1 loses its disk" in reported
+    assert "P3 is violated" in reported
     plan = load_plan(small)
     assert [type(fault) for fault in plan.faults] == [Kill, LostDisk, LostDisk]  # the pause had no part in it
     assert sum(action.count for action in plan.clients or () if isinstance(action, Publish)) == 1
@@ -240,9 +240,9 @@ def test_what_holds_is_not_shrunk() -> None:
 def test_bad_input_gets_one_sentence(capsys: pytest.CaptureFixture[str], words: list[str], says: str) -> None:
     """What cannot be done is refused in one sentence, with exit code 2."""
     assert main(["sim", *words]) == 2
-    told = capsys.readouterr().err
-    assert says in told
-    assert told.strip().count("\n") == 0
+    reported = capsys.readouterr().err
+    assert says in reported
+    assert reported.strip().count("\n") == 0
 
 
 def test_a_stream_goes_with_all_that_use_it() -> None:

@@ -15,7 +15,7 @@ from refjs.raft.config import RaftRules
 from sim.checkers.verdict import Kind
 from sim.cluster.raft_group import RaftGroup
 from sim.scenarios.raft_group import raft_group
-from sim.scenarios.scenario import Run, draw_plan, run
+from sim.scenarios.scenario import Run, generate_plan, run
 
 SAFE = raft_group()
 ROOT = Path(__file__).parents[2]
@@ -26,7 +26,7 @@ FINGERPRINT = (
 
 def failed(outcome: Run) -> list[str]:
     """The findings of a run, with their properties."""
-    return [f"{v.property_id}: {finding}" for v in outcome.judgement.verdicts for finding in v.findings]
+    return [f"{v.property_id}: {finding}" for v in outcome.result.verdicts for finding in v.findings]
 
 
 def fingerprints(scenario: str, seed: int) -> list[str]:
@@ -57,7 +57,7 @@ def test_raft_keeps_what_it_acknowledged(seed: int) -> None:
 def test_broken_rules_are_found(rules: RaftRules) -> None:
     """A group that acknowledges before it is durable, or votes blindly, loses what it acknowledged within 60 runs."""
     scenario = raft_group(rules)
-    judgements = (run(scenario, seed).judgement for seed in range(60))
+    judgements = (run(scenario, seed).result for seed in range(60))
     lost = next(each for each in judgements if any(v.property_id == "P3" and not v.ok for v in each.verdicts))
 
     assert lost.kind is Kind.SAFETY
@@ -72,12 +72,12 @@ def test_the_same_seed_gives_the_same_history_under_any_hash_seed() -> None:
 
 def test_other_seeds_give_other_plans() -> None:
     """The seed draws the plan."""
-    assert draw_plan(SAFE, 1) == draw_plan(SAFE, 1) != draw_plan(SAFE, 2)
+    assert generate_plan(SAFE, 1) == generate_plan(SAFE, 1) != generate_plan(SAFE, 2)
 
 
 def test_a_run_replays_from_its_plan() -> None:
     """A run with the plan that its seed draws is the run of the seed."""
-    assert run(SAFE, 5, draw_plan(SAFE, 5)).history.fingerprint() == run(SAFE, 5).history.fingerprint()
+    assert run(SAFE, 5, generate_plan(SAFE, 5)).history.fingerprint() == run(SAFE, 5).history.fingerprint()
 
 
 def test_what_the_core_raises_is_a_finding() -> None:
@@ -88,7 +88,7 @@ def test_what_the_core_raises_is_a_finding() -> None:
 
     outcome = run(replace(SAFE, deploy=fail), 1)
 
-    assert outcome.judgement.kind is Kind.SAFETY
+    assert outcome.result.kind is Kind.SAFETY
     assert failed(outcome)[0].startswith("core: KeyError: 'a bug' (test_raft_group.py:")
 
 

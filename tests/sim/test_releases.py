@@ -29,7 +29,7 @@ def test_a_plan_says_whose_rules_hold(name: str) -> None:
     kinds = {}
     for release in (Release.SAFE, Release.NATS_2_15):
         plan = parse_plan(Plan(40_000, 70_000, (BLACKOUT,), setup=Setup(profile=release)).dump())
-        kinds[release] = run(SCENARIOS[name], 1, plan).judgement.kind
+        kinds[release] = run(SCENARIOS[name], 1, plan).result.kind
 
     assert kinds == {Release.SAFE: Kind.OK, Release.NATS_2_15: Kind.SAFETY}
 
@@ -39,8 +39,8 @@ def test_a_stream_comes_through_an_upgrade(seed: int) -> None:
     """Servers of another release are replaced under load, and nothing is lost."""
     upgraded = run(SCENARIOS["upgrade"], seed)
 
-    assert upgraded.judgement.kind is Kind.OK
-    assert all(verdict.property_id != "R8" for verdict in upgraded.judgement.verdicts), "the old release breaks it"
+    assert upgraded.result.kind is Kind.OK
+    assert all(verdict.property_id != "R8" for verdict in upgraded.result.verdicts), "the old release breaks it"
 
 
 def test_the_command_runs_a_scenario_under_a_release(capsys: pytest.CaptureFixture[str]) -> None:

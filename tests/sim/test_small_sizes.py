@@ -32,7 +32,7 @@ def test_small_sizes_lead_where_the_same_run_does_not_come() -> None:
     with probes.watching() as now:
         done = run(SCENARIOS["anything_small"], 1, plan)
 
-    assert done.judgement.kind == "ok"
+    assert done.result.kind == "ok"
     assert now
     assert not usually
 

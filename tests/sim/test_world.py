@@ -17,12 +17,12 @@ from sim.commands.plan_commands import read
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Began, Mark, Outcome
 from sim.world.clock import Clock
-from sim.world.dice import Dice
-from sim.world.disk import Fate, Habits, SimDisk
+from sim.world.dice import BatchedRng
+from sim.world.disk import DiskBehaviour, Fate, SimDisk
 from sim.world.network import Network, between, both_ways, full_mesh
-from sim.world.server import Life, Machine, Server
+from sim.world.server import Machine, ProcessState, Server
 from sim.world.setup import Weather
-from sim.world.topology import Shape, build, draw_spread, endpoints, paths_from
+from sim.world.topology import Shape, build, endpoints, generate_spread, paths_from
 from sim.world.world import EPOCH_NS, StuckError, World
 from tests.unit.types.saved_files import ways_to_save
 
@@ -373,7 +373,7 @@ class TestServer:
 
         assert [event for event, _ in old.seen] == ["tick"]
         assert [event for event, _ in bench.node.seen] == ["tick"] * 5
-        assert (bench.stops, tested.life) == ([False], Life.RUNNING)
+        assert (bench.stops, tested.life) == ([False], ProcessState.RUNNING)
 
     def test_a_paused_server_takes_its_events_afterwards(self) -> None:
         """What arrives in a pause waits, in order; deadlines are late."""
@@ -470,12 +470,12 @@ class TestTopology:
         world.run_until(SECOND)
 
         assert [round(when / SECOND, 3) for when in arrivals] == [0.0, 0.0, 0.1, 0.2]
-        assert net.weighs
+        assert net.counts_bytes
 
     def test_the_spread_has_its_mean_and_a_long_tail(self) -> None:
         """What comes on top of a latency is the mean on average, mostly less, and now and then several times it."""
-        dice = Dice(Rng(1))
-        drawn = sorted(draw_spread(dice, 1000) for _ in range(10_000))
+        dice = BatchedRng(Rng(1))
+        drawn = sorted(generate_spread(dice, 1000) for _ in range(10_000))
 
         assert 950 < sum(drawn) / len(drawn) < 1050
         assert drawn[5_000] < 750
@@ -488,7 +488,7 @@ class TestHabits:
     def test_lazy_software_syncs_votes_at_once_and_logs_now_and_then(self) -> None:
         """A sync makes a vote durable and not the log; that follows with the next interval."""
         world = World(1)
-        tested = SimDisk(world, Rng(1), habits=Habits(sync_every_ns=10 * SECOND))
+        tested = SimDisk(world, Rng(1), disk_behaviour=DiskBehaviour(sync_every_ns=10 * SECOND))
         left = []
         for until in (5, 15):
             tested.replace("g/ballot.a", b"vote")
@@ -503,7 +503,7 @@ class TestHabits:
     def test_what_a_process_kept_back_ends_with_it(self) -> None:
         """A killed process loses what it had not flushed, and only that."""
         world = World(1)
-        tested = SimDisk(world, Rng(1), habits=Habits(flush_every_ns=SECOND))
+        tested = SimDisk(world, Rng(1), disk_behaviour=DiskBehaviour(flush_every_ns=SECOND))
         tested.append("log", b"flushed ")
         world.run_until(SECOND + 1)
         tested.append("log", b"kept back")

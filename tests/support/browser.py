@@ -18,7 +18,7 @@ from websockets.sync.client import ClientConnection, connect
 
 from tests.support.toolchains import chromium
 
-_PATIENCE_SECONDS: Final = 60
+_TIMEOUT_SECONDS: Final = 60
 _LISTENING: Final = re.compile(r"DevTools listening on (ws://\S+)")
 
 
@@ -41,7 +41,7 @@ def browser(home: Path, *, size: tuple[int, int] = (1280, 900)) -> Iterator[Brow
             assert process.stderr is not None
             found = next((found for line in process.stderr if (found := _LISTENING.search(line))), None)
             assert found is not None, "the browser ended before it listened"
-            with connect(found[1], max_size=None, open_timeout=_PATIENCE_SECONDS) as socket:
+            with connect(found[1], max_size=None, open_timeout=_TIMEOUT_SECONDS) as socket:
                 yield Browser(socket, size)
         finally:
             os.killpg(process.pid, signal.SIGKILL)
@@ -68,7 +68,7 @@ class Browser:
     def open(self, page: Path) -> None:
         """Open a file and wait until its script says that it is ready, in ``data-ready`` of the root."""
         self.visit(page.as_uri())
-        until = time.monotonic() + _PATIENCE_SECONDS
+        until = time.monotonic() + _TIMEOUT_SECONDS
         while self.ask("document.documentElement?.dataset.ready") != "yes":
             assert time.monotonic() < until, f"the page is not ready: {self.errors}"
             time.sleep(0.02)
@@ -113,7 +113,7 @@ class Browser:
         session = {"sessionId": self._session} if self._session else {}
         self._socket.send(json.dumps({"id": self._last, "method": method, "params": parameters, **session}))
         while True:
-            answer = json.loads(self._socket.recv(timeout=_PATIENCE_SECONDS))
+            answer = json.loads(self._socket.recv(timeout=_TIMEOUT_SECONDS))
             if answer.get("method") == "Runtime.exceptionThrown":
                 self.errors.append(str(answer["params"]["exceptionDetails"]))
             if answer.get("id") == self._last:

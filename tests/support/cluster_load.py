@@ -14,10 +14,10 @@ from nats.js.errors import Error as JetStreamError
 from refjs.testing.cluster import ClusterProcesses
 
 STREAM = "ORDERS"
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
-async def until(done: Callable[[], bool], what: str, seconds: float = PATIENCE) -> None:
+async def until(done: Callable[[], bool], what: str, seconds: float = TIMEOUT) -> None:
     """Wait for a condition; fail where it does not come about."""
     deadline = time.monotonic() + seconds
     while not done():
@@ -30,7 +30,7 @@ async def connect(urls: list[str]) -> Client:
     connecting = nats.connect(
         urls, max_reconnect_attempts=-1, reconnect_time_wait=0.05, connect_timeout=2, error_cb=_ignore
     )
-    return await asyncio.wait_for(connecting, PATIENCE)
+    return await asyncio.wait_for(connecting, TIMEOUT)
 
 
 async def _ignore(_: Exception) -> None:
@@ -39,7 +39,7 @@ async def _ignore(_: Exception) -> None:
 
 async def create_stream(client: Client, name: str = STREAM, replicas: int = 3) -> None:
     """Create a stream as soon as the cluster is able to."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
             await client.jetstream(timeout=2).add_stream(name=name, subjects=[f"{name}.>"], num_replicas=replicas)
@@ -93,7 +93,7 @@ async def read_all(client: Client, count: int) -> list[tuple[int, str]]:
     subscription = await client.jetstream(timeout=5).subscribe(f"{STREAM}.>", ordered_consumer=True)
     found: list[tuple[int, str]] = []
     while len(found) < count:
-        message = await subscription.next_msg(timeout=PATIENCE)
+        message = await subscription.next_msg(timeout=TIMEOUT)
         found.append((message.metadata.sequence.stream, message.data.decode()))
     return found
 

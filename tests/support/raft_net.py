@@ -30,7 +30,7 @@ class Net:
         seed: int = 1,
         sync: bool = True,
         part: int = 3,
-        newborn: bool = False,
+        is_new_group: bool = False,
     ) -> None:
         self.names = NAMES[:size]
         self.now: Nanos = 0
@@ -44,10 +44,10 @@ class Net:
         self.wire: list[Message] = []
         self.applied: dict[ServerId, list[Entry]] = {name: [] for name in self.names}
         self.waiting: dict[ServerId, int] = {}
-        self.newborn = newborn  # whether servers that start know that the group has just begun
+        self.is_new_group = is_new_group  # whether servers that start know that the group has just begun
         for name in self.names:
             self.start(name)
-        self.newborn = False
+        self.is_new_group = False
 
     def config(self, name: ServerId) -> RaftConfig:
         return RaftConfig(name, self.peers_of(name), snapshot_part=self.part, rules=self.rules)
@@ -59,7 +59,7 @@ class Net:
     def start(self, name: ServerId) -> Raft:
         store = DiskStore(self.disks[name], "group")
         recovered = store.recover()
-        recovered.newborn = recovered.newborn or self.newborn
+        recovered.is_new_group = recovered.is_new_group or self.is_new_group
         raft = Raft.start(self.config(name), store, recovered, self.rng.split(), self.now)
         self.rafts[name] = raft
         self.take(name)

@@ -34,10 +34,14 @@ class Watch:
 
     def _one_vote(self, name: ServerId) -> None:
         state = self.net.rafts[name].state
-        ballot = state.ballot
-        told = state.open and state.ballot_ticket <= state.outbox.synced
-        if ballot.vote and told and self.votes.setdefault((name, ballot.term), ballot.vote) != ballot.vote:
-            raise BrokenPropertyError(f"{name} voted twice in term {ballot.term}")
+        hard_state = state.hard_state
+        reported = state.open and state.hard_state_ticket <= state.outbox.synced
+        if (
+            hard_state.vote
+            and reported
+            and self.votes.setdefault((name, hard_state.term), hard_state.vote) != hard_state.vote
+        ):
+            raise BrokenPropertyError(f"{name} voted twice in term {hard_state.term}")
 
     def _election_safety(self, name: ServerId) -> None:
         raft = self.net.rafts[name]

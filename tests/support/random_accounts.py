@@ -68,12 +68,12 @@ def securities(draw: st.DrawFn) -> SecurityConfig:
         for name in NAMES
     ]
     for _ in range(draw(st.integers(0, 6))):
-        place = draw(st.integers(0, 2))
-        config = configs[place]
+        position = draw(st.integers(0, 2))
+        config = configs[position]
         if draw(st.booleans()):
             more = replace(config, stream_imports=(*config.stream_imports, draw(_stream_imports)))
         else:
             more = replace(config, service_imports=(*config.service_imports, draw(_service_imports)))
-        if not find_sharing_faults([*configs[:place], more, *configs[place + 1 :]]):
-            configs[place] = more
+        if not find_sharing_faults([*configs[:position], more, *configs[position + 1 :]]):
+            configs[position] = more
     return SecurityConfig(accounts=tuple(configs))

@@ -8,7 +8,7 @@ import time
 from typing import Final, NamedTuple
 
 _GRACE_SECONDS: Final = 0.04  # for what should not come
-_PATIENCE_SECONDS: Final = 30.0  # for what should
+_TIMEOUT_SECONDS: Final = 30.0  # for what should
 
 
 class Answer(NamedTuple):
@@ -30,14 +30,14 @@ def exchange(address: tuple[str, int], sent: bytes, expected: Answer) -> Answer:
         with contextlib.suppress(ConnectionError):
             connection.sendall(sent)
         wanted = len(expected.data) + expected.closed
-        answer = _read(connection, Answer(b"", closed=False), wanted, _PATIENCE_SECONDS)
+        answer = _read(connection, Answer(b"", closed=False), wanted, _TIMEOUT_SECONDS)
         if not answer.closed and not answer.data.endswith(b"PONG\r\n"):
             answer = _read(connection, answer, len(answer.data) + 1, _GRACE_SECONDS)
         if answer.closed:
             return answer
         with contextlib.suppress(OSError):
             connection.shutdown(socket.SHUT_WR)
-        return Answer(_read(connection, answer, 1 << 62, _PATIENCE_SECONDS).data, closed=False)
+        return Answer(_read(connection, answer, 1 << 62, _TIMEOUT_SECONDS).data, closed=False)
 
 
 def _read(connection: socket.socket, before: Answer, wanted: int, seconds: float) -> Answer:

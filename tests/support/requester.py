@@ -9,7 +9,7 @@ from typing import Final, Self, TypeAlias, final
 Json: TypeAlias = dict[str, "Json"] | list["Json"] | str | int | float | bool | None
 
 _CONNECT: Final = b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB _R.* 1\r\nPING\r\n'
-_PATIENCE_SECONDS: Final = 30.0
+_TIMEOUT_SECONDS: Final = 30.0
 
 
 @final
@@ -17,7 +17,7 @@ class Requester:
     """A connection that asks and waits for the answer."""
 
     def __init__(self, address: tuple[str, int]) -> None:
-        self._socket = socket.create_connection(address, timeout=_PATIENCE_SECONDS)
+        self._socket = socket.create_connection(address, timeout=_TIMEOUT_SECONDS)
         self._stream = self._socket.makefile("rb")
         self._asked = 0
         self._stream.readline()

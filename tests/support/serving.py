@@ -22,7 +22,7 @@ from refjs.server.server import Server
 T = TypeVar("T")
 
 HOST = "127.0.0.1"
-PATIENCE_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 
 
 @final
@@ -64,7 +64,7 @@ class Serving:
 
     def dial(self, port: int = 0) -> socket.socket:
         """Return a connection to ``port``, that of clients where it is 0."""
-        return socket.create_connection((HOST, port or self.port), PATIENCE_SECONDS)
+        return socket.create_connection((HOST, port or self.port), TIMEOUT_SECONDS)
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run ``work`` on the server's loop and return its result."""
@@ -96,7 +96,7 @@ class Serving:
 
 def wait_for_log(serving: Serving, text: str) -> None:
     """Return once ``text`` stands in the log; fail where it never does."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while text not in serving.log:
         assert time.monotonic() < deadline, serving.log
         time.sleep(0.002)

@@ -197,12 +197,12 @@ def of_properties(text: str, file: str) -> Iterator[Citation]:
             yield Citation(name, "property", file, f"{file}:{node.lineno}")
 
 
-def _literals(node: ast.expr | None, place: str) -> list[str]:
+def _literals(node: ast.expr | None, position: str) -> list[str]:
     """Return the literal string, or the strings of the literal tuple or list, that ``node`` is."""
     values = node.elts if isinstance(node, ast.Tuple | ast.List) else [node]
     texts = [value.value for value in values if isinstance(value, ast.Constant) and isinstance(value.value, str)]
     if len(texts) != len(values) or not texts:
-        raise MatrixError(f"{place}: IDs are literal strings, at least one")
+        raise MatrixError(f"{position}: IDs are literal strings, at least one")
     return texts
 
 
@@ -269,8 +269,8 @@ def render_summary(matrix: Matrix) -> str:
 def _properties(properties: list[tuple[Property, list[str]]]) -> str:
     lines = ["| property | when | checked by |", "|---|---|---|"]
     for known, files in properties:
-        places = "<br>".join(f"`{file}`" for file in files) or "no checker yet"
-        lines.append(_line(f"**{known.id}** {known.text}", known.judged, places))
+        positions = "<br>".join(f"`{file}`" for file in files) or "no checker yet"
+        lines.append(_line(f"**{known.id}** {known.text}", known.checked_by, positions))
     return "\n".join(lines)
 
 

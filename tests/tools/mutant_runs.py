@@ -24,7 +24,7 @@ from sim.mutants.patch import Mutant, applied, code_of, path_of
 from tests.support.virtual_api import ask, connect
 
 BUILD: Final = Path("build/mutants")
-_PATIENCE_SECONDS: Final = 2
+_TIMEOUT_SECONDS: Final = 2
 """How much longer than twice its time while it was measured a test may compute: with a fault some would never end."""
 _ASLEEP_SECONDS: Final = 900
 _RESULTS: Final = BUILD / "results.jsonl"
@@ -115,8 +115,8 @@ class Runner:
         """Wait for one mutant's process, and keep what became of it."""
         pid, status = os.wait()
         mutant, items, read_end = running.pop(pid)
-        with os.fdopen(read_end) as told:
-            killed_by = told.read().strip().rpartition("\n")[2]
+        with os.fdopen(read_end) as reported:
+            killed_by = reported.read().strip().rpartition("\n")[2]
         killed_by = killed_by if os.waitstatus_to_exitcode(status) else ""
         self._note(mutant, Outcome(killed_by, len(items)))
         with _RESULTS.open("a") as file:
@@ -312,7 +312,7 @@ def _forked(work: Callable[[int], int]) -> tuple[int, int]:
 def _limit(seconds: float) -> None:
     """End this process when it computes much longer than it should, takes up memory, or sleeps."""
     used = resource.getrusage(resource.RUSAGE_SELF)
-    enough = int(used.ru_utime + used.ru_stime + 2 * seconds) + _PATIENCE_SECONDS
+    enough = int(used.ru_utime + used.ru_stime + 2 * seconds) + _TIMEOUT_SECONDS
     resource.setrlimit(resource.RLIMIT_CPU, (enough, resource.RLIM_INFINITY))
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY, resource.RLIM_INFINITY))
     resource.setrlimit(resource.RLIMIT_CORE, (0, resource.RLIM_INFINITY))

@@ -21,13 +21,13 @@ NEEDED: Final = ("simpy", "networkx", "msgspec", "numpy", "pyyaml")
 def find() -> str:
     """Return the command of another minor release that has ``venv``, or nothing."""
     for name in filter(which, NAMES):
-        told = subprocess.run(
+        reported = subprocess.run(
             [name, "-c", "import ensurepip, venv, sys; print(sys.version_info[1])"],
             capture_output=True,
             text=True,
             check=False,
         ).stdout
-        if told and int(told) != sys.version_info[1]:
+        if reported and int(reported) != sys.version_info[1]:
             return name
     return ""
 

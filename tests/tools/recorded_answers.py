@@ -24,11 +24,11 @@ def main() -> int:
     """Write the file, and name the cases whose answers have changed."""
     parser = ArgumentParser(prog="python -m tests.tools.recorded_answers", description=__doc__)
     parser.add_argument("--anew", action="store_true", help="play all cases, which takes three minutes")
-    anew: bool = parser.parse_args().anew
+    again: bool = parser.parse_args().anew
     known, digests = recorded(), dict[str, str]()
     for name, trace in all_recorded():
         key = key_of(trace)
-        digests[key] = answers_to(trace) if anew or key not in known else known[key]
+        digests[key] = answers_to(trace) if again or key not in known else known[key]
         if digests[key] != known.get(key, digests[key]):
             print(f"other answers: {name}")
     FILE.write_text("".join(f"{key} {digest}\n" for key, digest in digests.items()), encoding="ascii")

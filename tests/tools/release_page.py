@@ -75,9 +75,9 @@ def _of_fields(root: Path) -> Iterator[Change]:
     ]
     for node, below in zip(record.body, record.body[1:], strict=False):
         match node, below:
-            case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(told))):
-                cited = _RULES_OF_FIELD.search(told)
-                words = _RULES_OF_FIELD.sub("", " ".join(told.split()), count=1).rstrip(".")
+            case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(reported))):
+                cited = _RULES_OF_FIELD.search(reported)
+                words = _RULES_OF_FIELD.sub("", " ".join(reported.split()), count=1).rstrip(".")
                 for when in _moves(name):
                     yield Change(cited[1].split(",")[0] if cited else "", when, words)
             case _:
@@ -136,14 +136,14 @@ def _defects(
 
 def _next(failing: str, released: Sequence[str]) -> str:
     """Return the first release after a range of failing releases."""
-    place = released.index(failing.rsplit(" to ", maxsplit=1)[-1]) + 1
-    return released[place] if place < len(released) else "none yet"
+    position = released.index(failing.rsplit(" to ", maxsplit=1)[-1]) + 1
+    return released[position] if position < len(released) else "none yet"
 
 
 def _counts(failed: Mapping[str, Mapping[str, Sequence[str]]], released: Sequence[str]) -> str:
     count = dict.fromkeys(released, 0)
-    for told in failed.values():
-        for failing in told["by"]:
+    for reported in failed.values():
+        for failing in reported["by"]:
             first, last = released.index(failing.split(" to ")[0]), released.index(failing.split(" to ")[-1])
             for release in released[first : last + 1]:
                 count[release] += 1

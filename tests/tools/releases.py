@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from refjs.conform import corpus
-from refjs.conform.hunting.verdicts import judge_vectors
+from refjs.conform.hunting.verdicts import check_vectors
 from refjs.conform.releases import RECORD
 from refjs.types.profile import RELEASES
 from tests.tools.release_page import current, record_of, render
@@ -41,15 +41,15 @@ def failures(binary: Path, globs: Sequence[str]) -> Came:
     """Return what the server ``binary`` does otherwise than the vectors say that ``globs`` choose, twice in a row."""
     command = f"{binary} -c {{config}}"
     entries = corpus.choose(corpus.read(), list(globs), [])
-    came: dict[str, str] = {}
+    actual: dict[str, str] = {}
     for _ in range(2):
-        report = judge_vectors(None, command, entries)
+        report = check_vectors(None, command, entries)
         failed = [outcome for outcome in report.outcomes if outcome.failure is not None]
-        came = {each.entry.vector.id: _plain(each.failure.actual) for each in failed if each.failure is not None}
+        actual = {each.entry.vector.id: _plain(each.failure.actual) for each in failed if each.failure is not None}
         entries = [each.entry for each in failed]
         if not entries:
             break
-    return came
+    return actual
 
 
 def _plain(text: str) -> str:
@@ -74,16 +74,16 @@ def ranges(chosen: Iterable[str], released: Sequence[str]) -> list[str]:
 def record(binaries: Mapping[str, Path], globs: Sequence[str], known: Mapping[str, object]) -> str:
     """Run the vectors that ``globs`` choose on every server; return the record, with all others as ``known``."""
     entries = corpus.choose(corpus.read(), list(globs), [])
-    failed = {name: told for name, told in known.items() if name not in {entry.vector.id for entry in entries}}
+    failed = {name: reported for name, reported in known.items() if name not in {entry.vector.id for entry in entries}}
     by_vector: dict[str, dict[str, str]] = {}
     with ProcessPoolExecutor(_AT_A_TIME) as pool:
         all_came = pool.map(partial(failures, globs=globs), binaries.values())
-        for release, came in zip(binaries, all_came, strict=True):
-            print(f"{release}: {len(came)} of {len(entries)} vectors are not met", flush=True)
-            for vector, what in came.items():
+        for release, actual in zip(binaries, all_came, strict=True):
+            print(f"{release}: {len(actual)} of {len(entries)} vectors are not met", flush=True)
+            for vector, what in actual.items():
                 by_vector.setdefault(vector, {})[release] = what
-    for vector, came in by_vector.items():
-        failed[vector] = {"by": ranges(came, list(binaries)), "came": list(came.values())[-1]}
+    for vector, actual in by_vector.items():
+        failed[vector] = {"by": ranges(actual, list(binaries)), "came": list(actual.values())[-1]}
     return record_of(list(binaries), failed)
 
 

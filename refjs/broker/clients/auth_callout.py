@@ -27,7 +27,7 @@ from refjs.broker.clients.callout_authority import CalloutAuthority
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine, Worker
 from refjs.engine.secrets import TOKEN_SIZE
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.lazy_dataclass import dataclass
 from refjs.types.json_members import Members
 from refjs.types.log_line import Level
@@ -51,7 +51,7 @@ class _Question:
     callout_authority: CalloutAuthority
     user_nkey: str
     reply: Subject
-    alarm: Alarm
+    timer: Timer
 
 
 @final
@@ -81,10 +81,12 @@ class Callout(Worker):
         self._listen(callout_authority.account)
         user_nkey = encode_public(Role.USER, self._engine.secrets.key(KEY_SIZE))
         reply = self._inbox + self._engine.secrets.token(TOKEN_SIZE)
-        question = _Question(connection, callout_authority, user_nkey, reply, Alarm(_Silence(self, reply).ring))
+        question = _Question(
+            connection, callout_authority, user_nkey, reply, Timer(_ResponseTimeout(self, reply).on_timeout)
+        )
         self._open[reply] = question
         timeout = self._engine.options.security.timeout
-        self._engine.timers.set(question.alarm, self._engine.now + timeout)
+        self._engine.timers.set(question.timer, self._engine.now + timeout)
         body = self._request(question, options, timeout, shown)
         header = b""
         if callout_authority.xkey:
@@ -125,7 +127,7 @@ class Callout(Worker):
     def _hear(self, message: Message) -> bool:
         question = self._open.pop(message.subject, None)
         if question is not None:
-            self._engine.timers.set(question.alarm, None)
+            self._engine.timers.set(question.timer, None)
             self._answers.append((question, message.payload()))
             self._engine.wake(self)
         return True
@@ -135,19 +137,19 @@ class Callout(Worker):
         for question, body in answers:
             verdict: Admitted | LoginRefused = LoginRefused()
             try:
-                verdict = self._judge(question, body)
+                verdict = self._check_response(question, body)
             except ClaimsError as error:
-                self._engine.tell(Level.WARN, str(error))
+                self._engine.log(Level.WARN, str(error))
             self._engine.hooks.decide(question.connection.id, verdict)
 
     def give_up(self, reply: Subject) -> None:
         """Refuse a client about whom nothing was heard in time."""
         question = self._open.pop(reply)
         name = question.callout_authority.account.name
-        self._engine.tell(Level.DEBUG, f'Authorization callout response not received in time on account "{name}"')
+        self._engine.log(Level.DEBUG, f'Authorization callout response not received in time on account "{name}"')
         self._engine.hooks.decide(question.connection.id, LoginRefused())
 
-    def _judge(self, question: _Question, body: bytes) -> Admitted:
+    def _check_response(self, question: _Question, body: bytes) -> Admitted:
         """Return what an answer makes of the client; raise ``ClaimsError`` where nothing comes of it."""
         callout_authority = question.callout_authority
         name = callout_authority.account.name
@@ -178,29 +180,29 @@ class Callout(Worker):
         faults = user_faults(user, self.zones, now)
         if faults:
             raise ClaimsError(f"Error validating user JWT: {faults[0]}")
-        place = question.callout_authority.place(user)
-        self._check_circumstances(question.connection, place.limits, name)
-        permissions = place.default if place.limits.permissions == NOTHING else place.limits.permissions
-        if place.account == name:  # where other clients' passwords come by
+        assignment = question.callout_authority.assign(user)
+        self._check_circumstances(question.connection, assignment.limits, name)
+        permissions = assignment.default if assignment.limits.permissions == NOTHING else assignment.limits.permissions
+        if assignment.account == name:  # where other clients' passwords come by
             secret = (CALLOUT_REQUESTS, CALLOUT_ANSWERS)
             permissions = (permissions or NOTHING).without(publish=secret, subscribe=secret)
         return Admitted(
-            place.account,
+            assignment.account,
             user.claims.name or user.claims.subject,
             permissions=permissions,
-            max_payload=place.limits.max_payload,
-            max_subscriptions=place.limits.max_subscriptions,
-            expires=end_of_leave(user, place.limits, self.zones, now),
+            max_payload=assignment.limits.max_payload,
+            max_subscriptions=assignment.limits.max_subscriptions,
+            expires=end_of_leave(user, assignment.limits, self.zones, now),
             by_callout=True,
         )
 
     def _check_circumstances(self, connection: Connection, limits: UserLimits, name: str) -> None:
         """Raise ``ClaimsError`` where the user may not come from there, now, or over this kind of listener."""
         if limits.sources and not is_inside(connection.host, limits.sources):
-            self._engine.complain(connection, f"Bad src Ip {connection.host}")
+            self._engine.log_client_error(connection, f"Bad src Ip {connection.host}")
             raise ClaimsError(f'Authorized user on account "{name}" not allowed from source "{connection.host}"')
         if is_outside(limits, self.zones, self._engine.now):
-            self._engine.complain(connection, "Outside connect times")
+            self._engine.log_client_error(connection, "Outside connect times")
             raise ClaimsError(f'Authorized user on account "{name}" outside of valid connect times')
         if not is_kind_claimed(connection.kind, limits.connection_types):
             raise ClaimsError(f'Authorized user on account "{name}" not allowed to use connection type')
@@ -213,14 +215,14 @@ class Callout(Worker):
 
 
 @final
-class _Silence:
+class _ResponseTimeout:
     """Binds a question to its alarm."""
 
     def __init__(self, callout: Callout, reply: Subject) -> None:
         self._callout = callout
         self._reply = reply
 
-    def ring(self, now: Nanos) -> None:
+    def on_timeout(self, now: Nanos) -> None:
         self._callout.give_up(self._reply)
 
 

@@ -17,7 +17,7 @@ from refjs.lazy_dataclass import dataclass
 
 @final
 @dataclass(frozen=True, slots=True)
-class Place:
+class UserAssignment:
     """Where a user that the service vouches for is put, and what is claimed for such a user."""
 
     account: str
@@ -43,7 +43,7 @@ class CalloutAuthority(ABC):
         """Tell whether an answer signed by ``key`` is one of the service."""
 
     @abstractmethod
-    def place(self, user: UserClaims) -> Place:
+    def assign(self, user: UserClaims) -> UserAssignment:
         """Return where a user goes; raise ``ClaimsError`` where the service may not say so, in the log's words."""
 
 
@@ -63,7 +63,7 @@ class ConfiguredAuthority(CalloutAuthority):
     def may_sign(self, key: str) -> bool:
         return key == self.issuer
 
-    def place(self, user: UserClaims) -> Place:
+    def assign(self, user: UserClaims) -> UserAssignment:
         name, wanted, got = self.account.name, user.claims.audience, user.claims.issuer
         if got != self.issuer:
             raise ClaimsError(
@@ -72,7 +72,7 @@ class ConfiguredAuthority(CalloutAuthority):
         account = self._accounts.get(wanted)
         if account is None:
             raise _nowhere(wanted, name, "account missing")
-        return Place(wanted, user.limits, account.config.default_permissions)
+        return UserAssignment(wanted, user.limits, account.config.default_permissions)
 
 
 @final
@@ -91,13 +91,13 @@ class ClaimedAuthority(CalloutAuthority):
     def may_sign(self, key: str) -> bool:
         return self._claims.may_sign(key)
 
-    def place(self, user: UserClaims) -> Place:
+    def assign(self, user: UserClaims) -> UserAssignment:
         name, wanted = self.account.name, user.account
         _permit(wanted, self._claims.callout.allowed_accounts, name)
         found = self._claimed.find(wanted)
         if isinstance(found, str):
             raise _nowhere(wanted, name, found)
-        return Place(wanted, limits_of(user, found), found.default_permissions)
+        return UserAssignment(wanted, limits_of(user, found), found.default_permissions)
 
 
 def _permit(wanted: str, allowed: tuple[str, ...], account: str) -> None:

@@ -23,7 +23,7 @@ from refjs.account.verdict import VIOLATION
 from refjs.broker.clients.connection_limit import close_too_many
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.types.log_line import Level
 from refjs.types.units import Nanos
 
@@ -42,8 +42,8 @@ class ClaimedAccounts:
         self.store = store
         self._engine = engine
         self._claims: dict[str, AccountClaims] = {}
-        self._alarms: dict[str, Alarm] = {}
-        self._renewals: dict[str, Alarm] = {}
+        self._timers: dict[str, Timer] = {}
+        self._renewals: dict[str, Timer] = {}
         """When an account must look again at its imports, since leave for one of them ends."""
         self._temporary = ""
         """The system account, as long as nothing but its name is known."""
@@ -107,7 +107,7 @@ class ClaimedAccounts:
         """Let an account go: its connections are closed with ``text``, and it can be asked for anew (EVT-REQ-006)."""
         if self._claims.pop(name, None) is None:
             return
-        self._set_alarm(name, None)
+        self._set_timer(name, None)
         account = self._engine.accounts.get(name)
         if account is not None:
             self._close_all(account, text)
@@ -128,9 +128,9 @@ class ClaimedAccounts:
         self._claims[name] = claims
         if name == self._temporary and claims.claims.token:
             self._temporary = ""
-        self._engine.tell(Level.DEBUG, f"Updating account claims: {name}/{claims.claims.name}")
+        self._engine.log(Level.DEBUG, f"Updating account claims: {name}/{claims.claims.name}")
         expires = claims.claims.expires
-        self._set_alarm(name, end_of_claims(expires, self._engine.now) if expires else None)
+        self._set_timer(name, end_of_claims(expires, self._engine.now) if expires else None)
         if self._engine.accounts.get(name) is None:  # it must be there when those it imports from look for it
             self._engine.accounts.put(AccountConfig(name, nkey=name))
         for exporter in _exporters(claims):
@@ -152,11 +152,11 @@ class ClaimedAccounts:
             config = replace(config, jetstream=None, jetstream_tiers=())
         ends = activations_end(claims, self._engine.crypto.signature_matches)
         future = [end for end in ends if end > now]
-        alarm = self._renewals.get(name)
-        if alarm is None and future:
-            alarm = self._renewals[name] = Alarm(_Renewal(self, name).ring)
-        if alarm is not None:
-            self._engine.timers.set(alarm, min(future, default=None))
+        timer = self._renewals.get(name)
+        if timer is None and future:
+            timer = self._renewals[name] = Timer(_Renewal(self, name).on_timeout)
+        if timer is not None:
+            self._engine.timers.set(timer, min(future, default=None))
         return self._engine.accounts.put(self._with_imports(config))
 
     def saved(self, name: str, token: str) -> None:
@@ -189,11 +189,11 @@ class ClaimedAccounts:
             fault = self._fault_of_import(config, wanted)
             if fault:
                 faults[wanted] = fault
-        told = self._faults.get(config.name, [])
+        reported = self._faults.get(config.name, [])
         self._faults[config.name] = list(faults.values())
         for fault in faults.values():
-            if fault not in told:
-                self._engine.tell(Level.ERROR, fault)
+            if fault not in reported:
+                self._engine.log(Level.ERROR, fault)
         return replace(
             config,
             stream_imports=tuple([each for each in config.stream_imports if each not in faults]),
@@ -214,11 +214,11 @@ class ClaimedAccounts:
 
     # -- connections --------------------------------------------------------------------------------------------
 
-    def _set_alarm(self, name: str, deadline: Nanos | None) -> None:
-        alarm = self._alarms.get(name)
-        if alarm is None:
-            alarm = self._alarms[name] = Alarm(_Expiry(self, name).ring)
-        self._engine.timers.set(alarm, deadline)
+    def _set_timer(self, name: str, deadline: Nanos | None) -> None:
+        timer = self._timers.get(name)
+        if timer is None:
+            timer = self._timers[name] = Timer(_Expiry(self, name).on_timeout)
+        self._engine.timers.set(timer, deadline)
 
     def expire(self, name: str) -> None:
         """Close every connection of an account whose claims have run out."""
@@ -252,7 +252,7 @@ class _Expiry:
         self._accounts = accounts
         self._name = name
 
-    def ring(self, now: Nanos) -> None:
+    def on_timeout(self, now: Nanos) -> None:
         self._accounts.expire(self._name)
 
 
@@ -264,7 +264,7 @@ class _Renewal:
         self._accounts = accounts
         self._name = name
 
-    def ring(self, now: Nanos) -> None:
+    def on_timeout(self, now: Nanos) -> None:
         if self._accounts.known(self._name) is not None:
             self._accounts.put(self._name)
 

@@ -19,7 +19,7 @@ from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.events import ConnectionOpened
 from refjs.engine.message_trace import ALWAYS, MessageTrace, may_be_traced
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.subject.grammar import has_wildcards, is_publishable, is_valid_literal, is_valid_pattern
 from refjs.types.message import Message
 from refjs.types.units import ConnId, Nanos, Subject
@@ -51,7 +51,7 @@ class Clients:
         self._router = engine.router
         self.logins = Logins(engine, authenticator)
         self._guard = Refusals(engine)
-        self._alarms: dict[ConnId, Alarm] = {}
+        self._timers: dict[ConnId, Timer] = {}
         self.closed = engine.closed
         self._gradual_unsubscribe = GradualUnsubscribe(engine)
         self.reviews = SubscriptionReviews(engine)
@@ -74,7 +74,7 @@ class Clients:
         self._router.dirty.append(connection)
         if len(self._router.connections) >= self._engine.options.max_connections:
             connection.out.append(encode.info(self._info(connection)))
-            self._engine.complain(connection, _TOO_MANY)
+            self._engine.log_client_error(connection, _TOO_MANY)
             connection.fail(_TOO_MANY)
             return
         self._router.connections[conn] = connection
@@ -82,9 +82,9 @@ class Clients:
         connection.account.connections[conn] = None
         self.logins.welcome(connection)
         connection.out.append(encode.info(self._info(connection)))
-        alarm = Alarm(_Pinger(self, connection).ring)
-        self._alarms[conn] = alarm
-        self._engine.timers.set(alarm, self._engine.now + self._ping_interval(connection))
+        timer = Timer(_Pinger(self, connection).on_timeout)
+        self._timers[conn] = timer
+        self._engine.timers.set(timer, self._engine.now + self._ping_interval(connection))
 
     def secured(self, conn: ConnId, tls: TlsState) -> None:
         """Note that the connection is behind TLS now (PRO-AUT-012)."""
@@ -111,7 +111,7 @@ class Clients:
             self.logins.limit_again(connection)
         for connection in connections[self._engine.options.max_connections :]:
             if not connection.closing:
-                self._engine.complain(connection, _TOO_MANY)
+                self._engine.log_client_error(connection, _TOO_MANY)
                 connection.fail(_TOO_MANY)
                 self._router.dirty.append(connection)
 
@@ -127,11 +127,11 @@ class Clients:
         if connection is None:
             return
         self.closed.add(connection, reason, self._engine.now)
-        self._engine.timers.drop(self._alarms.pop(conn))
+        self._engine.timers.drop(self._timers.pop(conn))
         self.logins.forget(connection)
         subscriptions, connection.subs = list(connection.subs.values()), {}
         self._gradual_unsubscribe.end(connection.account, subscriptions)
-        for farewell in self._engine.farewells:
+        for farewell in self._engine.shutdown_hooks:
             farewell(conn)
         self._engine.hooks.disconnected(connection)
 
@@ -151,7 +151,7 @@ class Clients:
         info.cluster = options.cluster_name
         info.xkey = options.xkey
         info.domain = options.domain
-        authenticator = self.logins.judge_of(connection)
+        authenticator = self.logins.authenticator_of(connection)
         info.auth_required = authenticator.required if confirm else authenticator.announced
         info.jetstream = options.jetstream
         info.api_level = options.profile.info_api_level
@@ -194,7 +194,7 @@ class Clients:
 
     def password_checked(self, conn: ConnId, *, matches: bool) -> None:
         """Take the outcome of checking a password."""
-        granted = self.logins.hoped_for(conn)
+        granted = self.logins.take_pending_grant(conn)
         if granted is not None:
             self.decide(conn, granted if matches else LoginRefused())
 
@@ -229,7 +229,7 @@ class Clients:
                 self.logins.connect(connection, operation)
             case Violation():
                 if operation.text == CONTROL_LINE_EXCEEDED:
-                    self._engine.complain(connection, operation.text)
+                    self._engine.log_client_error(connection, operation.text)
                 connection.fail(operation.text)
             case Ignored():
                 pass
@@ -250,7 +250,7 @@ class Clients:
         connection.in_bytes += len(message.body)
         options = connection.options
         if message.header_size and not self._engine.options.headers:
-            self._engine.complain(connection, "message headers not supported")
+            self._engine.log_client_error(connection, "message headers not supported")
             connection.fail("")
             return
         if len(message.body) > connection.max_payload and not self._guard.within_payload(connection, message):
@@ -274,12 +274,12 @@ class Clients:
         if options.verbose:
             connection.acknowledge()
         if self._router.trace is not None:
-            self._tell_ingress(connection, asked, subject)
+            self._trace_ingress(connection, asked, subject)
         received = self._router.publish(connection.account, message)
         if self._router.trace is not None:
             self._end_trace(connection)
         if not received and reply and options.no_responders:
-            self._tell_no_responders(connection, subject, reply)
+            self._send_no_responders(connection, subject, reply)
 
     def _demand_literal(self, connection: Connection, subject: Subject) -> None:
         """Tell a pedantic client where it publishes on a pattern."""
@@ -293,7 +293,7 @@ class Clients:
         self._guard.refuse_publish(connection, subject)
         if self._router.trace is not None:
             text = subject.decode("utf-8", "replace")
-            self._tell_ingress(connection, asked, subject, f'Permissions Violation for Publish to "{text}"')
+            self._trace_ingress(connection, asked, subject, f'Permissions Violation for Publish to "{text}"')
             self._end_trace(connection)
 
     # -- tracing ------------------------------------------------------------------------------------------------
@@ -320,7 +320,7 @@ class Clients:
         self._router.trace = MessageTrace(target, block, len(message.body), self._engine.now)
         return True
 
-    def _tell_ingress(self, connection: Connection, asked: Subject, subject: Subject, error: str = "") -> None:
+    def _trace_ingress(self, connection: Connection, asked: Subject, subject: Subject, error: str = "") -> None:
         trace = self._router.trace
         if trace is not None:
             trace.ingress(connection.id, connection.options.name, connection.account.name, asked, error)
@@ -333,7 +333,7 @@ class Clients:
         if trace is not None and is_publishable(trace.target):
             self._router.post(connection.account, trace.target, b"", 0, trace.message(self._engine.hooks.describe()))
 
-    def _tell_no_responders(self, connection: Connection, subject: bytes, reply: bytes) -> None:
+    def _send_no_responders(self, connection: Connection, subject: bytes, reply: bytes) -> None:
         """Answer a request that had no receiver, on the requester's own subscription (PRO-DLV-008)."""
         pairs = [(b"Nats-Subject", subject)] if self._engine.profile.no_responders_subject else []
         block = headers.build(b"503", pairs)
@@ -394,7 +394,7 @@ class Clients:
         connection.pings_out += 1
         connection.pinged = engine.now
         connection.out.append(encode.PING)
-        engine.timers.set(self._alarms[connection.id], engine.now + self._ping_interval(connection))
+        engine.timers.set(self._timers[connection.id], engine.now + self._ping_interval(connection))
 
 
 @final
@@ -405,7 +405,7 @@ class _Pinger:
         self._clients = clients
         self._connection = connection
 
-    def ring(self, now: Nanos) -> None:
+    def on_timeout(self, now: Nanos) -> None:
         self._clients.ping(self._connection)
 
 

@@ -18,6 +18,6 @@ def close_too_many(engine: Engine, account: Account) -> None:
         return
     connections = [engine.router.connections[conn] for conn in account.connections]
     for connection in [each for each in connections if not each.closing][limit:]:
-        engine.complain(connection, TOO_MANY)
+        engine.log_client_error(connection, TOO_MANY)
         engine.router.dirty.append(connection)
         connection.fail(TOO_MANY)

@@ -8,7 +8,7 @@ from typing import Final, final
 from refjs.account.account import Account
 from refjs.account.subscription import Subscription
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.types.units import Nanos
 
 _AT_ONCE: Final = 2000
@@ -24,7 +24,7 @@ class GradualUnsubscribe:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._alarm = Alarm(self._go_on)
+        self._timer = Timer(self._go_on)
         self._left: deque[tuple[Account, list[Subscription]]] = deque()
 
     def end(self, account: Account, subscriptions: list[Subscription]) -> None:
@@ -32,7 +32,7 @@ class GradualUnsubscribe:
         account.unsubscribe_all(subscriptions[:_AT_ONCE])
         if len(subscriptions) > _AT_ONCE:
             self._left.append((account, subscriptions[_AT_ONCE:]))
-            self._engine.timers.set(self._alarm, self._engine.now + 1)
+            self._engine.timers.set(self._timer, self._engine.now + 1)
 
     def _go_on(self, now: Nanos) -> None:
         account, subscriptions = self._left[0]
@@ -41,4 +41,4 @@ class GradualUnsubscribe:
         if not subscriptions:
             self._left.popleft()
         if self._left:
-            self._engine.timers.set(self._alarm, now + 1)
+            self._engine.timers.set(self._timer, now + 1)

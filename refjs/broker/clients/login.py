@@ -18,7 +18,7 @@ from refjs.broker.clients.static_users import StaticUsers, resolved
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.events import CheckPassword
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.types.log_line import Level
 from refjs.types.message import Message
 from refjs.types.quoting import go_quote
@@ -40,14 +40,14 @@ class Logins:
 
     def __init__(self, engine: Engine, authenticator: Authenticator) -> None:
         self._engine = engine
-        self._alarms: dict[ConnId, Alarm] = {}
-        self._hoped: dict[ConnId, Admitted] = {}
+        self._timers: dict[ConnId, Timer] = {}
+        self._pending_grants: dict[ConnId, Admitted] = {}
         """What those are granted whose password is being checked."""
         self.authenticator = authenticator
         self.of_websockets: StaticUsers | None = None
         """What decides about clients that come by WebSocket, where they have users of their own (CFG-WS-005)."""
 
-    def judge_of(self, connection: Connection) -> Authenticator:
+    def authenticator_of(self, connection: Connection) -> Authenticator:
         """Return what decides about ``connection``."""
         if connection.kind is ConnectionKind.WEBSOCKET and self.of_websockets is not None:
             return self.of_websockets
@@ -56,25 +56,25 @@ class Logins:
     def welcome(self, connection: Connection) -> None:
         """Prepare a new connection for its CONNECT, which may have to come soon (PRO-CON-010)."""
         self._limit(connection, None)
-        authenticator = self.judge_of(connection)
+        authenticator = self.authenticator_of(connection)
         if authenticator.nonce:
             connection.nonce = self._engine.secrets.nonce()
         if authenticator.required:
             connection.barred = True
-            alarm = Alarm(_Patience(connection, self._engine).ring)
-            self._alarms[connection.id] = alarm
-            self._engine.timers.set(alarm, self._engine.now + self._engine.options.security.timeout)
+            timer = Timer(_Timeout(connection, self._engine).on_timeout)
+            self._timers[connection.id] = timer
+            self._engine.timers.set(timer, self._engine.now + self._engine.options.security.timeout)
 
     def forget(self, connection: Connection) -> None:
         """Take note that a connection is gone."""
-        self._hoped.pop(connection.id, None)
-        self._forget_alarm(connection)
+        self._pending_grants.pop(connection.id, None)
+        self._forget_timer(connection)
         connection.account.connections.pop(connection.id, None)
 
-    def _forget_alarm(self, connection: Connection) -> None:
-        alarm = self._alarms.pop(connection.id, None)
-        if alarm is not None:
-            self._engine.timers.drop(alarm)
+    def _forget_timer(self, connection: Connection) -> None:
+        timer = self._timers.pop(connection.id, None)
+        if timer is not None:
+            self._engine.timers.drop(timer)
 
     def holds(self, connection: Connection, operations: list[Operation]) -> bool:
         """Tell whether ``operations`` of a barred connection go no further: they wait, or came before CONNECT."""
@@ -88,9 +88,9 @@ class Logins:
         first = operations[0]
         if isinstance(first, Connect) or (isinstance(first, Violation) and first.connecting):
             return False
-        authenticator = self.judge_of(connection)
+        authenticator = self.authenticator_of(connection)
         if authenticator.anonymous():
-            self._judge(connection, connection.options, authenticator.decide(connection, connection.options))
+            self._authenticate(connection, connection.options, authenticator.decide(connection, connection.options))
         else:
             self._refuse(connection, connection.options, LoginRefused())
         return connection.barred
@@ -105,7 +105,7 @@ class Logins:
         if options is None:
             connection.fail("")
         else:
-            self._judge(connection, options, self.judge_of(connection).decide(connection, options))
+            self._authenticate(connection, options, self.authenticator_of(connection).decide(connection, options))
             self._acknowledge(connection)
 
     def decide(self, connection: Connection, verdict: Admitted | LoginRefused) -> list[Operation]:
@@ -115,20 +115,20 @@ class Logins:
             return []
         connection.held = connection.asked = None
         self._engine.router.dirty.append(connection)
-        self._judge(connection, options, verdict)
+        self._authenticate(connection, options, verdict)
         self._acknowledge(connection)
         return [] if connection.barred else held
 
-    def refuse_stranger(self, connection: Connection) -> None:
+    def refuse_unauthenticated(self, connection: Connection) -> None:
         """Close a connection that is not, or no longer, let in (PRO-AUT-008)."""
         self._refuse(connection, connection.options, LoginRefused())
 
-    def let_in(self, connection: Connection) -> None:
+    def cancel_auth_timeout(self, connection: Connection) -> None:
         """Expect no CONNECT any more of a connection that has not got in: nothing is asked now."""
         connection.barred = False
-        alarm = self._alarms.pop(connection.id, None)
-        if alarm is not None:
-            self._engine.timers.set(alarm, None)
+        timer = self._timers.pop(connection.id, None)
+        if timer is not None:
+            self._engine.timers.set(timer, None)
 
     def grant(self, connection: Connection, admitted: Admitted, lists: SubjectLists | None = None) -> None:
         """Let a connection have the rights and limits of ``admitted``, whose ``lists`` others may have, too."""
@@ -146,14 +146,14 @@ class Logins:
         if not connection.barred and not connection.closing:
             connection.acknowledge()
 
-    def _judge(self, connection: Connection, options: ConnectOptions, verdict: Verdict) -> None:
+    def _authenticate(self, connection: Connection, options: ConnectOptions, verdict: Verdict) -> None:
         match verdict:
             case Admitted():
                 self._admit(connection, options, verdict)
             case LoginRefused():
                 self._refuse(connection, options, verdict)
             case Undecided():
-                self._forget_alarm(connection)  # the service that is asked has a time limit of its own
+                self._forget_timer(connection)  # the service that is asked has a time limit of its own
                 self._hold(connection, options)
             case Hashed():
                 self._check(connection, options, verdict)
@@ -171,18 +171,18 @@ class Logins:
         engine = self._engine
         if engine.options.passwords_outside:
             self._hold(connection, options)
-            self._hoped[connection.id] = hashed.granted
+            self._pending_grants[connection.id] = hashed.granted
             engine.checks.append(CheckPassword(connection.id, hashed.digest, hashed.password))
         else:
-            self._judge(connection, options, resolved(hashed, engine.crypto))
+            self._authenticate(connection, options, resolved(hashed, engine.crypto))
 
     def being_checked(self) -> list[tuple[ConnId, Admitted]]:
         """Return the connections whose password is being checked, each with what it is granted if that is right."""
-        return list(self._hoped.items())
+        return list(self._pending_grants.items())
 
-    def hoped_for(self, conn: ConnId) -> Admitted | None:
+    def take_pending_grant(self, conn: ConnId) -> Admitted | None:
         """Return, once, what a connection is granted if its password is right."""
-        return self._hoped.pop(conn, None)
+        return self._pending_grants.pop(conn, None)
 
     def _admit(self, connection: Connection, options: ConnectOptions, admitted: Admitted) -> None:
         account = self._engine.accounts.get(admitted.account)
@@ -191,7 +191,7 @@ class Logins:
             return
         others = len(account.connections) - (connection.id in account.connections)
         if NO_LIMIT < account.config.limits.max_connections <= others:
-            self._complain(connection, TOO_MANY)
+            self._close_with_error(connection, TOO_MANY)
             return
         if options.account or options.new_account:
             self._refuse(connection, options, LoginRefused())
@@ -200,9 +200,9 @@ class Logins:
             connection.named = True
             connection.label += _label(account, options, admitted)
         if options.protocol not in _PROTOCOLS:
-            self._complain(connection, "invalid client protocol")
+            self._close_with_error(connection, "invalid client protocol")
         elif options.no_responders and not options.headers:
-            self._complain(connection, "no responders requires headers support")
+            self._close_with_error(connection, "no responders requires headers support")
         else:
             self._enter(connection, options, account, admitted)
 
@@ -219,16 +219,16 @@ class Logins:
         again = connection.connected
         connection.connected = True
         connection.barred = False
-        self._set_alarm(connection, admitted)
+        self._set_timer(connection, admitted)
         if not again:
             self._engine.hooks.connected(connection)
 
-    def _set_alarm(self, connection: Connection, admitted: Admitted) -> None:
+    def _set_timer(self, connection: Connection, admitted: Admitted) -> None:
         """See to it that the connection ends when its leave does, and not because CONNECT was late."""
-        self._forget_alarm(connection)
+        self._forget_timer(connection)
         if admitted.expires is not None:
-            self._alarms[connection.id] = Alarm(_Leave(connection, self._engine).ring)
-            self._engine.timers.set(self._alarms[connection.id], admitted.expires)
+            self._timers[connection.id] = Timer(_AuthExpiry(connection, self._engine).on_timeout)
+            self._engine.timers.set(self._timers[connection.id], admitted.expires)
 
     def _limit(self, connection: Connection, admitted: Admitted | None) -> None:
         """Set what the server, the account and the user allow, whichever is least (PRO-ACC-006, PRO-LIV-005)."""
@@ -243,14 +243,14 @@ class Logins:
 
     def _refuse(self, connection: Connection, options: ConnectOptions, refused: LoginRefused) -> None:
         if refused.warning:
-            self._engine.tell(Level.WARN, refused.warning)
+            self._engine.log(Level.WARN, refused.warning)
         connection.options = options  # monitoring tells which user it was
-        self._engine.complain(connection, refused.reason or f"authentication error{who(options)}")
+        self._engine.log_client_error(connection, refused.reason or f"authentication error{who(options)}")
         connection.fail(refused.text)
 
-    def _complain(self, connection: Connection, text: str) -> None:
+    def _close_with_error(self, connection: Connection, text: str) -> None:
         """Close with ``text``, which the operator reads as well."""
-        self._engine.complain(connection, text)
+        self._engine.log_client_error(connection, text)
         connection.fail(text)
 
 
@@ -288,29 +288,29 @@ def _label(account: Account, options: ConnectOptions, admitted: Admitted) -> str
 
 
 @final
-class _Patience:
+class _Timeout:
     """Ends when its connection has not got in."""
 
     def __init__(self, connection: Connection, engine: Engine) -> None:
         self._connection = connection
         self._engine = engine
 
-    def ring(self, now: Nanos) -> None:
+    def on_timeout(self, now: Nanos) -> None:
         if not self._connection.closing:
             self._engine.router.dirty.append(self._connection)
             self._connection.fail(_TIMEOUT)
 
 
 @final
-class _Leave:
+class _AuthExpiry:
     """Ends its connection when the leave of its user does (PRO-AUT-004)."""
 
     def __init__(self, connection: Connection, engine: Engine) -> None:
         self._connection = connection
         self._engine = engine
 
-    def ring(self, now: Nanos) -> None:
+    def on_timeout(self, now: Nanos) -> None:
         if not self._connection.closing:
             self._engine.router.dirty.append(self._connection)
-            self._engine.tell(Level.DEBUG, f"{self._connection.label} - {_EXPIRED}")
+            self._engine.log(Level.DEBUG, f"{self._connection.label} - {_EXPIRED}")
             self._connection.fail(_EXPIRED)

@@ -76,7 +76,7 @@ class OperatorUsers(Authenticator):
         return self._admit(user, account, limits)
 
     def _refuse(self, connection: Connection, reason: str, level: Level = Level.DEBUG) -> LoginRefused:
-        self._engine.tell(level, f"{connection.label} - {reason}")
+        self._engine.log(level, f"{connection.label} - {reason}")
         return LoginRefused()
 
     # -- checks, in their order: each returns what is wrong, empty for nothing ------------------------------------

@@ -37,19 +37,19 @@ class Refusals:
         size = len(message.body)
         if size <= connection.max_payload or connection.max_payload <= NO_LIMIT:
             return True
-        self._engine.complain(connection, f"maximum payload exceeded: {size} vs {connection.max_payload}")
+        self._engine.log_client_error(connection, f"maximum payload exceeded: {size} vs {connection.max_payload}")
         connection.fail("Maximum Payload Violation")
         return False
 
     def refuse_publish(self, connection: Connection, subject: Subject) -> None:
         """Say that nothing may be published on ``subject`` (PRO-PRM-002)."""
         connection.error(f"Permissions Violation for Publish to {_quoted(subject)}")
-        self._engine.complain(connection, f"Publish Violation - Subject {_quoted(subject)}")
+        self._engine.log_client_error(connection, f"Publish Violation - Subject {_quoted(subject)}")
 
     def refuse_reply(self, connection: Connection, reply: Subject) -> None:
         """Say that no answer may be asked for on ``reply`` (PRO-SUB-007)."""
         connection.error(f"Permissions Violation for Publish with Reply of {_quoted(reply)}")
-        self._engine.complain(connection, f"Publish Violation - Reply {_quoted(reply)}")
+        self._engine.log_client_error(connection, f"Publish Violation - Reply {_quoted(reply)}")
 
     # -- subscribing ----------------------------------------------------------------------------------------------
 
@@ -64,7 +64,7 @@ class Refusals:
             connection.error(f"Permissions Violation for Subscription to {_quoted(subject)}, too many tokens")
             sid = _text(operation.sid)
             text = f"Subscription Violation Too Many Tokens - Subject {_quoted(subject)}, SID {sid}"
-            self._engine.complain(connection, text)
+            self._engine.log_client_error(connection, text)
             return False
         if NO_LIMIT < connection.max_subscriptions <= len(connection.subs):
             connection.error(_MAX_SUBSCRIPTIONS)
@@ -81,7 +81,9 @@ class Refusals:
         using = f" using queue {go_quote(queue)}" if queue else ""
         connection.error(f"Permissions Violation for Subscription to {go_quote(subject)}{using}")
         named = f", Queue: {go_quote(queue)}" if queue else ""
-        self._engine.complain(connection, f"Subscription Violation - Subject {go_quote(subject)}{named}, SID {sid}")
+        self._engine.log_client_error(
+            connection, f"Subscription Violation - Subject {go_quote(subject)}{named}, SID {sid}"
+        )
 
     def _say_once(self, connection: Connection) -> None:
         """Tell the operator, but not for every client of an account, and not all the time."""
@@ -89,7 +91,7 @@ class Refusals:
         last = self._said.get(account)
         if last is None or now - last >= _SAID_AGAIN:
             self._said[account] = now
-            self._engine.complain(connection, _MAX_SUBSCRIPTIONS)
+            self._engine.log_client_error(connection, _MAX_SUBSCRIPTIONS)
 
 
 def _text(subject: bytes) -> str:

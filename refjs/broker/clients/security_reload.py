@@ -50,7 +50,7 @@ class SecurityReload:
         self._put_accounts(security)
         self._users.reload(security)
         self._reload_websockets(security)
-        stands, limited = self._users.stands, self._limited
+        stands, limited = self._users.is_still_valid, self._limited
         for connection in list(engine.router.connections.values()):
             admitted = connection.admitted
             if admitted is None or admitted.account in limited or not stands(admitted):
@@ -89,9 +89,9 @@ class SecurityReload:
         router = self._engine.router
         for conn, granted in self._logins.being_checked():
             connection = router.connections[conn]
-            if connection.admitted is not None and not connection.closing and not self._users.stands(granted):
+            if connection.admitted is not None and not connection.closing and not self._users.is_still_valid(granted):
                 router.dirty.append(connection)
-                self._logins.refuse_stranger(connection)
+                self._logins.refuse_unauthenticated(connection)
 
     def _forget_routes_to(self, account: Account) -> None:
         """Forget the routes that have subscriptions of ``account``: its own, and those of accounts it imports from."""
@@ -106,9 +106,9 @@ class SecurityReload:
         admitted = connection.admitted
         if admitted is None:
             if self._users.required:
-                self._logins.refuse_stranger(connection)
+                self._logins.refuse_unauthenticated(connection)
             else:
-                self._logins.let_in(connection)
+                self._logins.cancel_auth_timeout(connection)
         elif admitted.by_callout:
             self._keep_guest(connection, admitted.account)
         elif admitted.user and self._users.account_of(admitted.user) != admitted.account:
@@ -120,7 +120,7 @@ class SecurityReload:
             elif isinstance(verdict, Admitted):
                 connection.closing = _REVOKED
             else:
-                self._logins.refuse_stranger(connection)
+                self._logins.refuse_unauthenticated(connection)
 
     def _follow(self, connection: Connection, before: Admitted, now: Admitted) -> None:
         """Grant what a user may do now."""
@@ -137,7 +137,7 @@ class SecurityReload:
         if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
             self._reviews.finish(connection.id)  # those that are forbidden do not count
         if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
-            self._engine.complain(connection, _MAX_SUBSCRIPTIONS)
+            self._engine.log_client_error(connection, _MAX_SUBSCRIPTIONS)
             connection.fail(_MAX_SUBSCRIPTIONS)
 
     def _keep_guest(self, connection: Connection, account: str) -> None:

@@ -36,7 +36,7 @@ def is_hashed(password: str) -> bool:
     return _BCRYPT.match(password) is not None
 
 
-def judged(configured: str, given: str, granted: Admitted) -> Verdict:
+def check_secret(configured: str, given: str, granted: Admitted) -> Verdict:
     """Return the verdict on a password or token, by the configured one, plain or hashed (PRO-AUT-002)."""
     wanted, offered = configured.encode("utf-8", "surrogateescape"), given.encode("utf-8", "surrogateescape")
     if is_hashed(configured):
@@ -168,7 +168,7 @@ class StaticUsers(Authenticator):
                 self._new_passwords.add(config.name)
         return user
 
-    def stands(self, admitted: Admitted) -> bool:
+    def is_still_valid(self, admitted: Admitted) -> bool:
         """Tell whether ``admitted`` was granted to a user of which no reload has changed anything since."""
         user = self._users.get(admitted.user) or self._keys.get(admitted.user)
         return user is not None and user.admitted() is admitted
@@ -206,11 +206,11 @@ class StaticUsers(Authenticator):
             warning = f"User {go_quote(options.user)} found in connect proto, but user required from cert"
             return LoginRefused(reason=f"authentication error - User {go_quote(user.name)}", warning=warning)
         by_password = options.user and not user.config.nkey and not self._security.verify_and_map
-        return judged(user.config.password, options.password, user.admitted()) if by_password else user.admitted()
+        return check_secret(user.config.password, options.password, user.admitted()) if by_password else user.admitted()
 
     def _by_token(self, options: ConnectOptions) -> Verdict:
         granted = Admitted(GLOBAL, REDACTED)
-        return judged(self._security.token, options.auth_token, granted) if options.auth_token else LoginRefused()
+        return check_secret(self._security.token, options.auth_token, granted) if options.auth_token else LoginRefused()
 
     def _find(self, connection: Connection, options: ConnectOptions) -> _User | None:
         """Return the user that a client names: by certificate, by key, by name, or by none of them, in this order."""

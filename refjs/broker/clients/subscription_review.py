@@ -13,7 +13,7 @@ from refjs.account.permissions import CompiledPermissions
 from refjs.account.subscription import Subscription
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.subject.grammar import has_wildcards
 from refjs.types.log_line import Level
 from refjs.types.quoting import go_quote
@@ -48,7 +48,7 @@ class SubscriptionReviews:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._alarm = Alarm(self._ring)
+        self._timer = Timer(self._on_timeout)
         self.waiting: OrderedDict[ConnId, _Review] = OrderedDict()
 
     def begin(self, connection: Connection, user: str, before: CompiledPermissions | None) -> None:
@@ -70,9 +70,9 @@ class SubscriptionReviews:
         while self.waiting and left > 0:
             left -= self._look(next(iter(self.waiting)), left) + _CONNECTION
         if self.waiting:
-            self._engine.timers.set(self._alarm, self._engine.now + 1)
+            self._engine.timers.set(self._timer, self._engine.now + 1)
 
-    def _ring(self, _now: Nanos) -> None:
+    def _on_timeout(self, _now: Nanos) -> None:
         self.go_on()
 
     def go_on_with(self, conn: ConnId) -> None:
@@ -111,7 +111,7 @@ class SubscriptionReviews:
             self._engine.router.dirty.append(connection)
         using = f" using queue {go_quote(_text(subscription.queue))}" if subscription.queue else ""
         connection.error(f"Permissions Violation for Subscription to {go_quote(subject)}{using} (sid {go_quote(sid)})")
-        self._engine.tell(
+        self._engine.log(
             Level.INFO,
             f"Removed sub {go_quote(subject)} (sid {go_quote(sid)}) for User {go_quote(user)} - not authorized",
         )

@@ -35,7 +35,7 @@ _Service: TypeAlias = tuple[Account, ServiceExport, ServiceImport]
 
 
 @final
-class _Ways:
+class _Wiring:
     """What is laid for one account, by ``config``."""
 
     def __init__(self, account: Account) -> None:
@@ -57,16 +57,16 @@ class Sharing(AccountWatcher):
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.answers = ServiceReplies(engine)
-        self._ways: dict[str, _Ways] = {}
+        self._wiring: dict[str, _Wiring] = {}
         self._attractions: dict[str, Subscription] = {}
         self._exporters: set[str] = set()
         """The accounts that are imported from, whether they are there or not, and some that were."""
         self._made: dict[str, list[ServiceImport]] = {}
         """The imports of services that have their routes; those of claims are checked nowhere else."""
-        self._changed: dict[str, _Ways] = {}
+        self._changed: dict[str, _Wiring] = {}
         """Of the accounts that came, went, or share otherwise since ways were laid."""
         self._is_waiting = True
-        engine.farewells.append(self.answers.requester_gone)
+        engine.shutdown_hooks.append(self.answers.requester_gone)
         engine.accounts.watch(self)
         self.go_on()
 
@@ -77,11 +77,11 @@ class Sharing(AccountWatcher):
     def go_on(self) -> None:
         """Follow what has changed since ``wait``, and from now on each change at once."""
         self._is_waiting = False
-        self._lay_ways()
+        self._update_wiring()
 
     def account_added(self, account: Account) -> None:
-        if account.name not in self._ways:  # else it was here before
-            self._ways[account.name] = _Ways(account)
+        if account.name not in self._wiring:  # else it was here before
+            self._wiring[account.name] = _Wiring(account)
         self._map(account)
         self._follow(account)
 
@@ -95,18 +95,18 @@ class Sharing(AccountWatcher):
 
     def account_changed(self, account: Account) -> None:
         self._map(account)
-        if not _share_alike(self._ways[account.name].config, account.config):
+        if not _share_alike(self._wiring[account.name].config, account.config):
             self._follow(account)
-        self._ways[account.name].config = account.config
+        self._wiring[account.name].config = account.config
 
     def account_removed(self, account: Account) -> None:
         self._follow(account)
 
     def _follow(self, account: Account) -> None:
-        ways = self._changed[account.name] = self._ways[account.name]
-        ways.config = account.config
+        wiring = self._changed[account.name] = self._wiring[account.name]
+        wiring.config = account.config
         if not self._is_waiting:
-            self._lay_ways()
+            self._update_wiring()
 
     def _mappings_of(self, account: Account) -> list[MappingConfig]:
         """Return the mappings that an account has, by itself and by the domains of the server."""
@@ -121,39 +121,41 @@ class Sharing(AccountWatcher):
 
     # -- ways ---------------------------------------------------------------------------------------------------
 
-    def _lay_ways(self) -> None:
+    def _update_wiring(self) -> None:
         """Let the ways be what the configurations say."""
         old_watches: list[_ImporterWatch] = []
-        opened: dict[_Ways, None] = {}
-        for ways in self._take_concerned():
-            is_there = ways.account.name in self._engine.accounts.by_name
-            streams = self._streams_of(ways.account) if is_there else []
-            if streams != ways.streams:
-                old_watches += [] if ways.watch is None else [ways.watch]
-                ways.streams, ways.watch = streams, self._link_streams(ways.account, streams)
-            services = self._services_of(ways.account) if is_there else []
-            if services != ways.services:
-                opened[ways] = None
+        opened: dict[_Wiring, None] = {}
+        for wiring in self._take_concerned():
+            is_there = wiring.account.name in self._engine.accounts.by_name
+            streams = self._streams_of(wiring.account) if is_there else []
+            if streams != wiring.streams:
+                old_watches += [] if wiring.watch is None else [wiring.watch]
+                wiring.streams, wiring.watch = streams, self._link_streams(wiring.account, streams)
+            services = self._services_of(wiring.account) if is_there else []
+            if services != wiring.services:
+                opened[wiring] = None
                 self._count_callers(services, 1, opened)
-                self._count_callers(ways.services, -1, opened)
-                ways.services = services
-        for ways in opened:
-            self._open_services(ways)
+                self._count_callers(wiring.services, -1, opened)
+                wiring.services = services
+        for wiring in opened:
+            self._open_services(wiring)
         for watch in old_watches:  # after the new ones began, so that what both want never ends
             watch.end()
 
-    def _take_concerned(self) -> list[_Ways]:
+    def _take_concerned(self) -> list[_Wiring]:
         """Return, once, the accounts that have changed; all of them where others may depend on one of those."""
         changed, self._changed = self._changed, {}
-        for name, ways in changed.items():
+        for name, wiring in changed.items():
             self._made.pop(name, None)
-            self._exporters.update(_exporters_of(ways.config))
-        if not any(self._concerns_others(ways.config) for ways in changed.values()):
+            self._exporters.update(_exporters_of(wiring.config))
+        if not any(self._concerns_others(wiring.config) for wiring in changed.values()):
             return list(changed.values())
         there = self._engine.accounts.by_name
         self._made = {}
         self._exporters = {name for account in there.values() for name in _exporters_of(account.config)}
-        return [self._ways[name] for name in there] + [ways for name, ways in changed.items() if name not in there]
+        return [self._wiring[name] for name in there] + [
+            wiring for name, wiring in changed.items() if name not in there
+        ]
 
     def _concerns_others(self, config: AccountConfig) -> bool:
         """Tell whether an account is imported from, or may be in a cycle, where the order of accounts decides."""
@@ -196,26 +198,26 @@ class Sharing(AccountWatcher):
                 found.append((exporter, export, item))
         return found
 
-    def _count_callers(self, services: list[_Service], delta: int, opened: dict[_Ways, None]) -> None:
+    def _count_callers(self, services: list[_Service], delta: int, opened: dict[_Wiring, None]) -> None:
         """Count imports at their exporters; ``opened`` gets those that have their first caller, or none any more."""
         for exporter, _, _ in services:
-            ways = self._ways[exporter.name]
-            if 0 in (ways.callers, ways.callers + delta):
-                opened[ways] = None
-            ways.callers += delta
+            wiring = self._wiring[exporter.name]
+            if 0 in (wiring.callers, wiring.callers + delta):
+                opened[wiring] = None
+            wiring.callers += delta
 
-    def _open_services(self, ways: _Ways) -> None:
+    def _open_services(self, wiring: _Wiring) -> None:
         """Open the ways to the services that an account imports, and for the answers that pass through it."""
-        account, old_shadows = ways.account, ways.shadows
-        account.service_routes, ways.shadows = None, []
-        for exporter, export, item in ways.services:
+        account, old_shadows = wiring.account, wiring.shadows
+        account.service_routes, wiring.shadows = None, []
+        for exporter, export, item in wiring.services:
             transform = service_transform(item)
             assert not isinstance(transform, str), transform
             service_route = ServiceImportRoute(
                 self._engine, self.answers, account, exporter, export, transform, share=item.share
             )
             self._insert(account, item.subject.encode() if transform is None else transform.source, service_route)
-        if ways.services or ways.callers:
+        if wiring.services or wiring.callers:
             self._open_answers(account)
         account.forget_routes()
         for shadow in old_shadows:
@@ -224,7 +226,7 @@ class Sharing(AccountWatcher):
     def _open_answers(self, account: Account) -> None:
         service_route = self.answers.of(account)
         self._insert(account, service_route.pattern, service_route)
-        if not self._engine.cluster_view.is_alone and account.name not in self._attractions:
+        if not self._engine.cluster_view.is_standalone and account.name not in self._attractions:
             subscription = Subscription(
                 service_route.pattern, sink=lambda *_: False
             )  # so that other servers send answers here
@@ -239,7 +241,7 @@ class Sharing(AccountWatcher):
         account.service_routes.insert(pattern, service_route)
         shadow = Subscription(pattern)
         account.cast_shadow(shadow)
-        self._ways[account.name].shadows.append(shadow)
+        self._wiring[account.name].shadows.append(shadow)
 
 
 def _exporters_of(config: AccountConfig) -> list[str]:
@@ -261,12 +263,12 @@ class _ImporterWatch:
         self._importer = importer
         self._engine = engine
         self._links = links
-        self._places: dict[Subject, list[int]] = {}
+        self._positions: dict[Subject, list[int]] = {}
         self._patterns: Interest[int] = Interest()
-        for place, (_, link) in enumerate(links):
+        for index, (_, link) in enumerate(links):
             if is_valid_pattern(link.pattern):
-                self._places.setdefault(link.pattern, []).append(place)
-                self._patterns.insert(link.pattern, place)
+                self._positions.setdefault(link.pattern, []).append(index)
+                self._patterns.insert(link.pattern, index)
         self._shadows: list[dict[Subscription, Subscription]] = [{} for _ in links]
         for subscription in importer.subscriptions():
             self._follow(subscription)
@@ -275,13 +277,13 @@ class _ImporterWatch:
     def end(self) -> None:
         """Take the links away, and want nothing any more."""
         self._importer.observers.remove(self._changed)
-        for place, (exporter, link) in enumerate(self._links):
+        for index, (exporter, link) in enumerate(self._links):
             assert exporter.links is not None, "it has this link"
             exporter.links.remove(link.source, link)
             if not len(exporter.links):
                 exporter.links = None
             exporter.forget_routes()
-            for shadow in self._shadows[place].values():
+            for shadow in self._shadows[index].values():
                 exporter.lift_shadow(shadow)
 
     def _changed(self, subscription: Subscription, _: int) -> None:
@@ -292,19 +294,19 @@ class _ImporterWatch:
         if subscription.sink is not None and subscription.local:
             return
         for pattern in self._patterns.patterns_colliding(subscription.subject):
-            for place in self._places[pattern]:
-                self._cast(place, subscription)
+            for position in self._positions[pattern]:
+                self._cast(position, subscription)
 
-    def _cast(self, place: int, subscription: Subscription) -> None:
-        """Let ``subscription`` have its shadow by the link at ``place``, as long as it is there."""
-        exporter, link = self._links[place]
+    def _cast(self, position: int, subscription: Subscription) -> None:
+        """Let ``subscription`` have its shadow by the link at ``position``, as long as it is there."""
+        exporter, link = self._links[position]
         exporter.forget_routes()
         wanted = link.interest(subscription.subject)
-        old = self._shadows[place].pop(subscription, None)
+        old = self._shadows[position].pop(subscription, None)
         if self._importer.holds(subscription):
             shadow = Subscription(wanted, subscription.queue)
             shadow.weight = subscription.weight
-            self._shadows[place][subscription] = shadow
+            self._shadows[position][subscription] = shadow
             exporter.cast_shadow(shadow)
         if old is not None:
             exporter.lift_shadow(old)

@@ -65,7 +65,7 @@ class ServiceImportRoute(ServiceRoute):
         else:
             info = before.through(self._importer.name, share=self._share)
         if self._exporter is self._engine.accounts.system:
-            info.tell_server()
+            info.include_server()
         self._entered = True
         self._engine.router.requester = info
         try:

@@ -50,13 +50,13 @@ class LatencyProbe:
         theirs = responder.rtt if isinstance(responder, Connection) else 0
         service = max(now - self._asked - theirs, 0)
         who = client_json(responder, self._engine.options.server_name) if isinstance(responder, Connection) else ""
-        self._tell(OK, who, service, service + rtt + theirs)
+        self._publish_latency(OK, who, service, service + rtt + theirs)
 
     def failed(self, status: int) -> None:
         """Tell that there is no answer."""
-        self._tell(status, "", 0, 0)
+        self._publish_latency(status, "", 0, 0)
 
-    def _tell(self, status: int, responder: str, service: Nanos, total: Nanos) -> None:
+    def _publish_latency(self, status: int, responder: str, service: Nanos, total: Nanos) -> None:
         members = begin_event(_TYPE, self._engine.rng, self._engine.now)
         members.number("status", status)
         members.some_text("description", _DESCRIPTIONS.get(status, ""))

@@ -13,7 +13,7 @@ from refjs.account.config import ResponseType
 from refjs.account.route import ServiceRoute
 from refjs.broker.imports.service_latency import REQUEST_TIMEOUT, SERVICE_TIMEOUT, UNAVAILABLE, LatencyProbe
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.types.message import Message
 from refjs.types.units import ConnId, Nanos, Subject
 
@@ -26,7 +26,7 @@ _ACKS: Final = b"$JS.ACK."
 class ExpectedReply:
     """An answer that is waited for: its receiver, and until when."""
 
-    __slots__ = ("alarm", "heard", "kind", "owner", "probe", "reply", "subject", "threshold")
+    __slots__ = ("heard", "kind", "owner", "probe", "reply", "subject", "threshold", "timer")
 
     def __init__(self, owner: Account, reply: Subject, kind: ResponseType, threshold: Nanos) -> None:
         self.owner = owner
@@ -36,7 +36,7 @@ class ExpectedReply:
         self.threshold = threshold
         self.probe: LatencyProbe | None = None
         self.subject: Subject = b""
-        self.alarm: Alarm | None = None
+        self.timer: Timer | None = None
         self.heard: Nanos = 0
         """When the last answer came."""
 
@@ -114,9 +114,9 @@ class ServiceReplyRoute(ServiceRoute):
             subject += self._replies.mark()
         expected.subject = subject
         expected.heard = self._engine.now
-        expected.alarm = Alarm(_Patience(self, expected).ring)
+        expected.timer = Timer(_Timeout(self, expected).on_timeout)
         self._expected[subject] = expected
-        self._engine.timers.set(expected.alarm, self._engine.now + expected.threshold)
+        self._engine.timers.set(expected.timer, self._engine.now + expected.threshold)
         self._replies.note(expected, self)
         return subject
 
@@ -134,16 +134,16 @@ class ServiceReplyRoute(ServiceRoute):
     def _end(self, expected: ExpectedReply) -> None:
         del self._expected[expected.subject]
         self._replies.forget(expected)
-        assert expected.alarm is not None, "who is expected has an alarm"
-        self._engine.timers.drop(expected.alarm)
+        assert expected.timer is not None, "who is expected has an alarm"
+        self._engine.timers.drop(expected.timer)
 
-    def ring(self, expected: ExpectedReply) -> None:
+    def on_timeout(self, expected: ExpectedReply) -> None:
         """Wait no more where nothing came since the last ring, which the threshold lies back [observed 2.15.1]."""
         now = self._engine.now
         if now - expected.heard >= expected.threshold:
             self.give_up(expected, SERVICE_TIMEOUT)
-        elif expected.alarm is not None:
-            self._engine.timers.set(expected.alarm, now + expected.threshold)
+        elif expected.timer is not None:
+            self._engine.timers.set(expected.timer, now + expected.threshold)
 
     def is_open(self, target: Subject) -> bool:
         expected = self._expected.get(target)
@@ -176,12 +176,12 @@ class ServiceReplyRoute(ServiceRoute):
 
 
 @final
-class _Patience:
+class _Timeout:
     """Ends when an answer did not come."""
 
     def __init__(self, route: ServiceReplyRoute, expected: ExpectedReply) -> None:
         self._route = route
         self._expected = expected
 
-    def ring(self, now: Nanos) -> None:
-        self._route.ring(self._expected)
+    def on_timeout(self, now: Nanos) -> None:
+        self._route.on_timeout(self._expected)

@@ -16,12 +16,12 @@ from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.leafnodes.leafnode_link import LeafLink, Neighbour
 from refjs.broker.leafnodes.leafnode_login import LeafLogins
 from refjs.broker.leafnodes.leafnode_permissions import stays_here
-from refjs.broker.leafnodes.loop_detection import COMPLAINT, RETRY_DELAY, LoopDetection
+from refjs.broker.leafnodes.loop_detection import ERROR_TEXT, RETRY_DELAY, LoopDetection
 from refjs.engine.closed_connections import STALE, reason_of
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.events import HubReached, LeafOpened
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.subject.account_hash import OWN, REMOTE, with_hashes
 from refjs.subject.grammar import is_valid_pattern
 from refjs.types.log_line import Level, LogLine
@@ -34,7 +34,7 @@ from refjs.wire.operations import Connect, Ignored, Ping, Pong, Violation
 
 OLD_VERSION_DELAY: Final = 5 * SECOND
 _DUPLICATE: Final = "Duplicate Remote LeafNode Connection"
-_TOLD_OLD: Final = "connection rejected since minimum version required is"
+_OLD_VERSION_TEXT: Final = "connection rejected since minimum version required is"
 _OF_SYSTEM: Final = (b"$SYS.REQ.", b"$SYS.DEBUG.")
 
 
@@ -49,7 +49,7 @@ class LeafConnections:
         self._connections: dict[ConnId, Connection] = {}
         self._remotes: dict[ConnId, HubReached] = {}
         self.links: dict[ConnId, LeafLink] = {}
-        self._alarms: dict[ConnId, Alarm] = {}
+        self._timers: dict[ConnId, Timer] = {}
         self._loops = LoopDetection(engine.rng)
 
     # -- coming and going ---------------------------------------------------------------------------------------
@@ -61,7 +61,7 @@ class LeafConnections:
         connection.tls = event.tls
         self._logins.welcome(connection)
         connection.barred = True
-        self._set_alarm(connection, self._engine.options.leaf.auth_timeout)
+        self._set_timer(connection, self._engine.options.leaf.auth_timeout)
         self._log(Level.INFO, connection, "Leafnode connection created ")
 
     def reached(self, event: HubReached) -> None:
@@ -83,7 +83,7 @@ class LeafConnections:
         else:
             self._remotes[event.conn] = event
             connection.out.append(leaf.connect(self._logins.answer(event, connection.account).encode()))
-            self._set_alarm(connection, self._engine.options.leaf.auth_timeout)
+            self._set_timer(connection, self._engine.options.leaf.auth_timeout)
 
     def secured(self, conn: ConnId, tls: TlsState) -> None:
         """Note that the connection is behind TLS now."""
@@ -98,7 +98,7 @@ class LeafConnections:
             return
         link = self.links.pop(conn, None)
         remote = self._remotes.pop(conn, None)
-        self._engine.timers.drop(self._alarms.pop(conn))
+        self._engine.timers.drop(self._timers.pop(conn))
         self._logins.forget(connection)
         if link is not None:
             self._engine.closed.add(connection, reason, self._engine.now)
@@ -112,9 +112,9 @@ class LeafConnections:
 
     def retry_after(self, connection: Connection) -> Nanos:
         """Return how long a hub is left alone that is closed now: a loop or an old version does not go by itself."""
-        if connection.closing.startswith(COMPLAINT):
+        if connection.closing.startswith(ERROR_TEXT):
             return RETRY_DELAY
-        return OLD_VERSION_DELAY if connection.closing.startswith(_TOLD_OLD) else 0
+        return OLD_VERSION_DELAY if connection.closing.startswith(_OLD_VERSION_TEXT) else 0
 
     def _default(self) -> Account:
         return self._engine.accounts.default
@@ -122,13 +122,13 @@ class LeafConnections:
     def _enter(self, connection: Connection) -> Connection:
         self._connections[connection.id] = connection
         self._router.dirty.append(connection)
-        self._alarms[connection.id] = Alarm(_Watch(self, connection).ring)
+        self._timers[connection.id] = Timer(_Watch(self, connection).on_timeout)
         return connection
 
-    def _set_alarm(self, connection: Connection, delay: Nanos) -> None:
+    def _set_timer(self, connection: Connection, delay: Nanos) -> None:
         due = self._engine.now + delay
         ends = _end_of_leave(connection)
-        self._engine.timers.set(self._alarms[connection.id], due if ends is None else min(due, ends))
+        self._engine.timers.set(self._timers[connection.id], due if ends is None else min(due, ends))
 
     def _log(self, level: Level, connection: Connection, text: str) -> None:
         tag = "lid_ws" if connection.kind is ConnectionKind.LEAF_WEBSOCKET else "lid"
@@ -173,7 +173,7 @@ class LeafConnections:
             case InfoGiven():
                 self._info(connection, operation)
             case ErrorGiven():
-                self._complaint(connection, operation.text)
+                self._log_remote_error(connection, operation.text)
             case Ping():
                 connection.out.append(encode.PONG)
             case Pong():
@@ -195,29 +195,29 @@ class LeafConnections:
         if self._logins.is_asked(connection):
             connection.fail("")  # a leaf node that says it again does not wait for the answer
             return
-        judged = self._logins.judge(connection, operation.options)
-        if isinstance(judged, Undecided):
+        checked = self._logins.check_connect(connection, operation.options)
+        if isinstance(checked, Undecided):
             self._engine.timers.set(
-                self._alarms[connection.id], None
+                self._timers[connection.id], None
             )  # the service that is asked has a time limit of its own
         else:
-            self._let_in(connection, judged)
+            self._accept_leaf(connection, checked)
 
     def password_checked(self, conn: ConnId, *, matches: bool) -> None:
         """Take the outcome of checking the password of a leaf."""
-        granted = self._logins.hoped_for(conn)
+        granted = self._logins.take_pending_grant(conn)
         if granted is not None:
             self.decide(conn, granted if matches else LoginRefused())
 
     def decide(self, conn: ConnId, verdict: Admitted | LoginRefused) -> None:
         """Take the verdict on a leaf that was undecided."""
         connection = self._connections.get(conn)
-        judged = self._logins.decided(connection, verdict) if connection is not None else None
-        if connection is not None and judged is not None and not connection.closing:
+        checked = self._logins.decided(connection, verdict) if connection is not None else None
+        if connection is not None and checked is not None and not connection.closing:
             self._router.dirty.append(connection)
-            self._let_in(connection, judged)
+            self._accept_leaf(connection, checked)
 
-    def _let_in(self, connection: Connection, admitted: LeafConnect | LoginRefused) -> None:
+    def _accept_leaf(self, connection: Connection, admitted: LeafConnect | LoginRefused) -> None:
         if isinstance(admitted, LoginRefused):
             if admitted.reason:
                 self._log(Level.ERROR, connection, admitted.reason)
@@ -270,7 +270,7 @@ class LeafConnections:
         options.leaf = replace(options.leaf, urls=urls)
         for link in self.links.values():
             if link.connection.id not in self._remotes:
-                link.connection.out.append(encode.info(self._logins.news(link.connection)))
+                link.connection.out.append(encode.info(self._logins.info_update(link.connection)))
                 self._router.dirty.append(link.connection)
 
     def _info(self, connection: Connection, operation: InfoGiven) -> None:
@@ -315,11 +315,11 @@ class LeafConnections:
         """Tell our interest, the subject that finds loops among it, and see how fast the other side answers."""
         account = link.connection.account
         self._loops.watch(account)
-        self._tell_of(link)
+        self._log_jetstream_domains(link)
         link.begin()
         self.ping(link.connection)
 
-    def _tell_of(self, link: LeafLink) -> None:
+    def _log_jetstream_domains(self, link: LeafLink) -> None:
         """Tell the operator how the JetStreams of both sides stand to one another (LEAF-RMT-002)."""
         here, there = self._engine.options.domain, link.neighbour
         if link.connection.account is self._engine.accounts.system:
@@ -338,12 +338,12 @@ class LeafConnections:
                 f"JetStream using domains: local {go_quote(here)}, remote {go_quote(there.domain)}",
             )
 
-    def _complaint(self, connection: Connection, text: str) -> None:
+    def _log_remote_error(self, connection: Connection, text: str) -> None:
         """Log what the other side complains about; it closes by itself, and we come back later where it says so."""
         self._log(Level.ERROR, connection, f"Leafnode Error '{text}'")
-        if text.startswith(COMPLAINT):
+        if text.startswith(ERROR_TEXT):
             connection.closing = text
-        elif text.startswith(_TOLD_OLD):
+        elif text.startswith(_OLD_VERSION_TEXT):
             why = "Leafnode connection dropped due to minimum version requirement"
             self._log(Level.ERROR, connection, f"{why}. Delaying attempt to reconnect for 5s")
             connection.closing = text
@@ -385,7 +385,7 @@ class LeafConnections:
 
     # -- liveness -----------------------------------------------------------------------------------------------
 
-    def rang(self, connection: Connection) -> None:
+    def on_timeout(self, connection: Connection) -> None:
         """Ask a link whether it lives, or close a connection that has not become one in time."""
         self._router.dirty.append(connection)
         ends = _end_of_leave(connection)
@@ -403,14 +403,14 @@ class LeafConnections:
         connection.pings_out += 1
         connection.pinged = self._engine.now
         connection.out.append(encode.PING)
-        self._set_alarm(connection, self._engine.options.ping_interval)
+        self._set_timer(connection, self._engine.options.ping_interval)
 
     def reason(self, connection: Connection) -> str:
         """Return monitoring's word for why a connection is closed."""
         text = connection.closing
-        if text.startswith((COMPLAINT, "Permissions Violation")):
+        if text.startswith((ERROR_TEXT, "Permissions Violation")):
             return "Protocol Violation"
-        return "Minimum Version Required" if text.startswith(_TOLD_OLD) else reason_of(text)
+        return "Minimum Version Required" if text.startswith(_OLD_VERSION_TEXT) else reason_of(text)
 
 
 @final
@@ -421,8 +421,8 @@ class _Watch:
         self._leafnodes = leafnodes
         self._connection = connection
 
-    def ring(self, now: Nanos) -> None:
-        self._leafnodes.rang(self._connection)
+    def on_timeout(self, now: Nanos) -> None:
+        self._leafnodes.on_timeout(self._connection)
 
 
 def _end_of_leave(connection: Connection) -> Nanos | None:

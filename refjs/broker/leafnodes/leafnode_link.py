@@ -55,7 +55,7 @@ class LeafLink(AccountLink):
         self._router = router
         self._account = connection.account
         self._services = services
-        self._told: dict[tuple[Subject, bytes], int] = {}
+        self._advertised: dict[tuple[Subject, bytes], int] = {}
 
     # -- ours -----------------------------------------------------------------------------------------------------
 
@@ -65,7 +65,7 @@ class LeafLink(AccountLink):
             self._count(Subscription(mapping.source.encode()), 1)
         for subscription in [*self._account.subscriptions(), *self._account.shadows]:
             self._count(subscription, subscription.weight)
-        for (subject, queue), weight in self._told.items():
+        for (subject, queue), weight in self._advertised.items():
             self._write(leaf.interest_began(subject, queue, weight))
         self._account.observers.append(self.changed)
         self._account.shadow_observers.append(self.changed)
@@ -84,7 +84,7 @@ class LeafLink(AccountLink):
         if not self._count(subscription, delta):
             return
         subject, queue = subscription.subject, subscription.queue
-        weight = self._told.get((subject, queue), 0)
+        weight = self._advertised.get((subject, queue), 0)
         if weight == 0:
             self._write(leaf.interest_ended(subject, queue))
         elif queue or weight == delta:
@@ -92,17 +92,17 @@ class LeafLink(AccountLink):
 
     def _count(self, subscription: Subscription, delta: int) -> bool:
         """Count what is told; return whether it is of interest to the other side."""
-        if not self._is_told(subscription):
+        if not self._is_advertised(subscription):
             return False
         key = (subscription.subject, subscription.queue)
-        weight = self._told.get(key, 0) + delta
+        weight = self._advertised.get(key, 0) + delta
         if weight:
-            self._told[key] = weight
+            self._advertised[key] = weight
         else:
-            del self._told[key]
+            del self._advertised[key]
         return True
 
-    def _is_told(self, subscription: Subscription) -> bool:
+    def _is_advertised(self, subscription: Subscription) -> bool:
         if subscription.local and not subscription.subject.startswith(self._services):
             return False
         link = subscription.link
@@ -127,7 +127,7 @@ class LeafLink(AccountLink):
         known = self.connection.subs.get(key)
         if known is not None:
             if known.weight != interest.weight:
-                self._account.reweigh(known, interest.weight)
+                self._account.set_weight(known, interest.weight)
             return
         subscription = Subscription(interest.subject, interest.queue, link=self, sid=key)
         subscription.weight = interest.weight
@@ -170,7 +170,7 @@ class LeafLink(AccountLink):
         distribution.link = self
         distribution.queues = message.queues if message.queues or target == message.subject else None
         distribution.run(route)
-        self._router.publish_abroad(route, published)
+        self._router.publish_cross_account(route, published)
 
     def _write(self, data: bytes) -> None:
         if not self.connection.out:

@@ -33,7 +33,7 @@ class LeafLogins:
         self._authenticator = authenticator
         self._asked: dict[ConnId, LeafConnect] = {}
         """What leaf nodes said about which a service is asked."""
-        self._hoped: dict[ConnId, Admitted] = {}
+        self._pending_grants: dict[ConnId, Admitted] = {}
         """What those are granted whose passwords are being checked."""
 
     # -- the side that listens ----------------------------------------------------------------------------------
@@ -46,7 +46,7 @@ class LeafLogins:
         info.compression = UNCOMPRESSED
         connection.out.append(encode.info(info.encode()))
 
-    def news(self, connection: Connection) -> bytes:
+    def info_update(self, connection: Connection) -> bytes:
         """Return the INFO that tells a leaf where else it can go."""
         return self._info(connection).encode()
 
@@ -65,7 +65,7 @@ class LeafLogins:
         info.api_level = options.profile.info_api_level
         return info
 
-    def judge(self, connection: Connection, text: bytes) -> LeafConnect | LoginRefused | Undecided:
+    def check_connect(self, connection: Connection, text: bytes) -> LeafConnect | LoginRefused | Undecided:
         """Return what an acceptable CONNECT says, its sender now in its account, or what else becomes of it."""
         said, options = parse_leaf_connect(text), parse_connect(text)
         if said is None or options is None:
@@ -73,22 +73,22 @@ class LeafLogins:
         connection.options = options
         verdict = self._authenticator.decide(connection, connection.options)
         if isinstance(verdict, Hashed) and self._engine.options.passwords_outside:
-            self._hoped[connection.id] = verdict.granted
+            self._pending_grants[connection.id] = verdict.granted
             self._engine.checks.append(CheckPassword(connection.id, verdict.digest, verdict.password))
             verdict = Undecided()
-        settled = resolved(verdict, self._engine.crypto)
-        if isinstance(settled, Undecided):
+        final = resolved(verdict, self._engine.crypto)
+        if isinstance(final, Undecided):
             self._asked[connection.id] = said
-            return settled
-        return self._judged(connection, said, settled)
+            return final
+        return self._apply_verdict(connection, said, final)
 
     def is_asked(self, connection: Connection) -> bool:
         """Tell whether a service is being asked about ``connection``."""
         return connection.id in self._asked
 
-    def hoped_for(self, conn: ConnId) -> Admitted | None:
+    def take_pending_grant(self, conn: ConnId) -> Admitted | None:
         """Return, once, what a connection is granted if its password is right (PRO-AUT-002)."""
-        return self._hoped.pop(conn, None)
+        return self._pending_grants.pop(conn, None)
 
     def verdict(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
         """Return what is to be thought of the credentials in the last CONNECT."""
@@ -97,12 +97,12 @@ class LeafLogins:
     def decided(self, connection: Connection, verdict: Admitted | LoginRefused) -> LeafConnect | LoginRefused | None:
         """Take the verdict on a connection that was undecided; None where it was not (PRO-AUT-006)."""
         said = self._asked.pop(connection.id, None)
-        return None if said is None else self._judged(connection, said, verdict)
+        return None if said is None else self._apply_verdict(connection, said, verdict)
 
     def forget(self, connection: Connection) -> None:
         """Take note that a connection is gone."""
         self._asked.pop(connection.id, None)
-        self._hoped.pop(connection.id, None)
+        self._pending_grants.pop(connection.id, None)
 
     def still(self, connection: Connection) -> bool:
         """Tell whether a leaf that is in would come in now as it did, with the same rights (PRO-AUT-008)."""
@@ -115,7 +115,7 @@ class LeafLogins:
             return True
         return isinstance(now, Admitted) and (now.account, now.permissions) == (then.account, then.permissions)
 
-    def _judged(
+    def _apply_verdict(
         self, connection: Connection, said: LeafConnect, verdict: Admitted | LoginRefused
     ) -> LeafConnect | LoginRefused:
         if isinstance(verdict, Admitted):
@@ -125,12 +125,12 @@ class LeafLogins:
     def _mistaken(self, said: LeafConnect) -> LoginRefused | None:
         """Return how a peer is refused that is no leaf node, or too old a one (LEAF-CON-006, LEAF-CON-008)."""
         if said.gateway:
-            return _told(f'Rejecting connection from gateway "{said.gateway}" on the leafnode port')
+            return _refuse_and_log(f'Rejecting connection from gateway "{said.gateway}" on the leafnode port')
         if said.lang:
-            return _told("attempted to connect to leaf node port")
+            return _refuse_and_log("attempted to connect to leaf node port")
         wanted = self._engine.options.leaf.min_version
         if wanted and _numbers(said.version) < _numbers(wanted):
-            return _told(f'connection rejected since minimum version required is "{wanted}"')
+            return _refuse_and_log(f'connection rejected since minimum version required is "{wanted}"')
         return None
 
     def _admit(self, connection: Connection, admitted: Admitted) -> LoginRefused | None:
@@ -183,7 +183,7 @@ class LeafLogins:
         return said
 
 
-def _told(text: str) -> LoginRefused:
+def _refuse_and_log(text: str) -> LoginRefused:
     """Refuse with a text that the operator reads as well."""
     return LoginRefused(text, text)
 

@@ -17,7 +17,7 @@ PREFIX: Final = b"$LDS."
 """How the subjects begin that find loops."""
 RETRY_DELAY: Final[Nanos] = 30 * SECOND
 """How long a hub is left alone behind which there is a loop."""
-COMPLAINT: Final = "Loop detected for leafnode account="
+ERROR_TEXT: Final = "Loop detected for leafnode account="
 _TOKEN_SIZE: Final = 22
 
 
@@ -40,4 +40,4 @@ class LoopDetection:
         """Return the complaint where interest in ``subject`` came back to ``account`` in a loop, else an empty text."""
         if subject != self._subjects.get(account.name):
             return ""
-        return f'{COMPLAINT}"{account.name}". Delaying attempt to reconnect for 30s'
+        return f'{ERROR_TEXT}"{account.name}". Delaying attempt to reconnect for 30s'

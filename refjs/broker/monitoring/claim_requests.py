@@ -61,23 +61,23 @@ class ClaimRequests:
             handler(tokens[_ACCOUNT_TOKEN] if tokens[2] == "ACCOUNT" else "", message.reply, message.payload())
             return True
 
-        local = self._engine.cluster_view.is_alone  # else other servers have to send requests here
+        local = self._engine.cluster_view.is_standalone  # else other servers have to send requests here
         self._engine.accounts.system.subscribe(Subscription(subject.encode(), sink=receive, local=local))
 
     # -- looking ------------------------------------------------------------------------------------------------
 
     def _look_up(self, account: str, reply: Subject, _body: bytes) -> None:
         if not is_public(account, Role.ACCOUNT):
-            self._engine.tell(Level.ERROR, f'DirResolver - Error looking up account "{account}": invalid public key')
+            self._engine.log(Level.ERROR, f'DirResolver - Error looking up account "{account}": invalid public key')
             return
         token = self._store.load(account)
         if not token:
-            self._engine.tell(Level.DEBUG, f'DirResolver - Could not find account "{account}"')
+            self._engine.log(Level.DEBUG, f'DirResolver - Could not find account "{account}"')
         self._send(reply, token)
 
     def _list(self, _account: str, reply: Subject, _body: bytes) -> None:
         accounts = self._store.accounts()
-        self._engine.tell(Level.DEBUG, f"list request responded with {len(accounts)} account ids")
+        self._engine.log(Level.DEBUG, f"list request responded with {len(accounts)} account ids")
         members = Members()
         members.raw("data", string_array(accounts))
         members.raw("server", self._info.next())
@@ -128,12 +128,12 @@ class ClaimRequests:
             self._done(reply, account, f"jwt updated{cached}")
 
     def _done(self, reply: Subject, account: str, message: str) -> None:
-        self._engine.tell(Level.DEBUG, f"{message} - {account}")
+        self._engine.log(Level.DEBUG, f"{message} - {account}")
         self._answer(reply, "data", f'{{"account":{quote(account)},"code":{_OK},"message":{quote(message)}}}')
 
     def _refuse_update(self, reply: Subject, account: str, text: str) -> None:
         words, _, reason = text.partition(" - ")
-        self._engine.tell(Level.ERROR, f"{words} - {account} - {reason}")
+        self._engine.log(Level.ERROR, f"{words} - {account} - {reason}")
         self._answer(reply, "error", f'{{"account":{quote(account)},"code":{_FAILED},"description":{quote(text)}}}')
 
     def _delete(self, _account: str, reply: Subject, body: bytes) -> None:
@@ -145,15 +145,15 @@ class ClaimRequests:
             accounts = self._deletable(claims)
         except ClaimsError as error:
             text = f"delete accounts request by {about} failed - {error}"
-            self._engine.tell(Level.ERROR, text)
+            self._engine.log(Level.ERROR, text)
             self._answer(reply, "error", f'{{"code":{_FAILED},"description":{quote(text)}}}')
             return
         deleted = [account for account in accounts if not self._store.delete(account)]
         for account in deleted:
-            self._engine.tell(Level.DEBUG, f"Disable account {account} due to remove")
+            self._engine.log(Level.DEBUG, f"Disable account {account} due to remove")
             self._accounts.forget(account)
         message = f"deleted {len(deleted)} accounts"
-        self._engine.tell(Level.DEBUG, message)
+        self._engine.log(Level.DEBUG, message)
         self._answer(reply, "data", f'{{"code":{_OK},"message":{quote(message)}}}')
 
     def _deletable(self, claims: Claims) -> tuple[str, ...]:

@@ -85,7 +85,7 @@ def _page(
     source: PageSource,
     shown: list[_Shown],
     options: ConnzOptions,
-    place: tuple[int, int, int],
+    position: tuple[int, int, int],
     *,
     known: bool = True,
 ) -> str:
@@ -93,7 +93,7 @@ def _page(
     members.text("server_id", source.server_id if known else "")
     members.time("now", source.engine.now)
     members.number("num_connections", len(shown))
-    for name, value in zip(("total", "offset", "limit"), place, strict=True):
+    for name, value in zip(("total", "offset", "limit"), position, strict=True):
         members.number(name, value)
     members.raw("connections", array([_connection(source, c, options) for c in shown]) if known else "null")
     return members.done()
@@ -195,7 +195,7 @@ def _add_claims(members: Members, connection: _Shown) -> None:
     """Add the token that let a connection in, its signer, and the names of both for people."""
     if isinstance(connection, ClosedConnection):
         jwt, issuer_key, tags = connection.jwt, connection.issuer_key, list(connection.tags)
-        tag = connection.account_tag if connection.placed else ""
+        tag = connection.account_tag if connection.has_account else ""
     else:
         jwt, issuer_key = claims_of(connection)
         tag, tags = connection.account.tag, tags_of(connection)
@@ -212,7 +212,7 @@ def _user(connection: _Shown) -> str:
 def _account(connection: _Shown) -> str:
     """Return the account that was chosen for a connection: none where it stayed in the global one."""
     if isinstance(connection, ClosedConnection):
-        return connection.account if connection.placed else ""
+        return connection.account if connection.has_account else ""
     return connection.account.name if connection.connected and connection.account.name != GLOBAL else ""
 
 

@@ -15,7 +15,7 @@ from refjs.broker.monitoring.server_info import ServerDescription
 from refjs.engine.client_info import client_json
 from refjs.engine.connection import Connection
 from refjs.engine.event_header import begin_event
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.types.json_members import Members
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
@@ -38,8 +38,8 @@ class SystemEvents:
         self._system = source.engine.accounts.system
         self._info = info
         self._statsz_subject = f"$SYS.SERVER.{source.server_id}.STATSZ".encode()
-        self._statsz_alarm = Alarm(self._ring_statsz)
-        self._conns_alarm = Alarm(self._ring_conns)
+        self._statsz_timer = Timer(self._on_statsz_timeout)
+        self._conns_timer = Timer(self._on_conns_timeout)
         self._system.observers.append(self._interest_changed)
 
     # -- clients ------------------------------------------------------------------------------------------------
@@ -47,7 +47,7 @@ class SystemEvents:
     def connected(self, connection: Connection) -> None:
         """Tell that a connection became one of its account (EVT-SYS-001)."""
         account = connection.account
-        self._tell_connections(account)
+        self._publish_connections(account)
         self._publish(f"$SYS.ACCOUNT.{account.name}.CONNECT", self._begin, connection)
 
     def disconnected(self, connection: Connection) -> None:
@@ -57,7 +57,7 @@ class SystemEvents:
             self._publish(f"$SYS.SERVER.{self._source.server_id}.CLIENT.AUTH.ERR", self._end, connection)
             self._publish("$SYS.ACCOUNT.CLIENT.AUTH.ERR", self._end, connection, account)
         elif connection.connected:
-            self._tell_connections(account)
+            self._publish_connections(account)
         self._publish(f"$SYS.ACCOUNT.{account.name}.DISCONNECT", self._end, connection)
 
     def _begin(self, connection: Connection) -> Members:
@@ -81,7 +81,7 @@ class SystemEvents:
 
         return account_figures(self._source, account, self._head("account_connections")).done()
 
-    def _tell_connections(self, account: Account) -> None:
+    def _publish_connections(self, account: Account) -> None:
         """Tell it of any account but the global one, in which every client starts."""
         if account is self._engine.accounts.default:
             return
@@ -97,7 +97,7 @@ class SystemEvents:
 
         return f'{{"server":{self._info.next()},"statsz":{statsz(self._source)}}}'
 
-    def farewell(self, word: str) -> None:
+    def publish_shutdown(self, word: str) -> None:
         """Say that the server ends (``SHUTDOWN``), or is about to (``LAMEDUCK``) (EVT-SYS-006)."""
         subject = f"$SYS.SERVER.{self._source.server_id}.{word}".encode()
         if self._system.has_interest(subject):
@@ -109,25 +109,25 @@ class SystemEvents:
         """Run the timers as long as the system account has a subscriber."""
         if delta < 0 or subscription.client is None:
             return
-        if self._statsz_alarm.deadline is None and self._system.has_interest(self._statsz_subject):
-            self._set_statsz_alarm()
-        if self._conns_alarm.deadline is None:
-            self._engine.timers.set(self._conns_alarm, self._engine.now + _CONNS_PERIOD)
+        if self._statsz_timer.deadline is None and self._system.has_interest(self._statsz_subject):
+            self._set_statsz_timer()
+        if self._conns_timer.deadline is None:
+            self._engine.timers.set(self._conns_timer, self._engine.now + _CONNS_PERIOD)
 
-    def _set_statsz_alarm(self) -> None:
-        self._engine.timers.set(self._statsz_alarm, next_statsz(self._source.process.facts().started, self._engine.now))
+    def _set_statsz_timer(self) -> None:
+        self._engine.timers.set(self._statsz_timer, next_statsz(self._source.process.facts().started, self._engine.now))
 
-    def _ring_statsz(self, now: Nanos) -> None:
+    def _on_statsz_timeout(self, now: Nanos) -> None:
         if self._system.has_interest(self._statsz_subject):
             self._post(self._statsz_subject, self.statsz())
-            self._set_statsz_alarm()
+            self._set_statsz_timer()
 
-    def _ring_conns(self, now: Nanos) -> None:
+    def _on_conns_timeout(self, now: Nanos) -> None:
         for account in self._source.accounts():
             if account.connections:
-                self._tell_connections(account)
+                self._publish_connections(account)
         if self._system.connections:
-            self._engine.timers.set(self._conns_alarm, now + _CONNS_PERIOD)
+            self._engine.timers.set(self._conns_timer, now + _CONNS_PERIOD)
 
     # -- saying it ----------------------------------------------------------------------------------------------
 

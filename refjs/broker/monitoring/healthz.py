@@ -109,8 +109,8 @@ def healthz(source: PageSource, options: HealthzOptions) -> Health:
         return replace(missing[0], others=tuple(missing[1:]))
     if source.jetstream is not None and source.jetstream.fault:
         return Health(_UNAVAILABLE, f"JetStream is disabled: {source.jetstream.fault}", "JETSTREAM")
-    is_alone = source.engine.cluster_view.is_alone  # else another server may lead
-    if source.jetstream is not None and is_alone and not source.jetstream.leads():
+    is_standalone = source.engine.cluster_view.is_standalone  # else another server may lead
+    if source.jetstream is not None and is_standalone and not source.jetstream.leads():
         return Health(_UNAVAILABLE, "JetStream is not available: its metadata is damaged", "JETSTREAM")
     if source.jetstream is None or options.enabled_only:
         return Health()
@@ -165,7 +165,7 @@ def _with_others(source: PageSource) -> Health:
     for account, streams in source.jetstream.streams.items() if source.jetstream is not None else ():
         for name, host in streams.hosts.items():
             group = groups.get(host.assignment.group)
-            is_new = source.engine.now - host.assignment.stamp < _CREATION
+            is_new = source.engine.now - host.assignment.timestamp < _CREATION
             is_led = group is not None and group.has_quorum
             if (group is not None and (group.fault or group.heals)) or not (is_led or is_new):
                 error = f"JetStream stream '{account} > {name}' is not current"
@@ -177,7 +177,7 @@ def _all_healthy(source: PageSource) -> Health:
     """Look for a stream that a lone server keeps and cannot read; one of a later release is in order."""
     if source.jetstream is None:
         return Health()
-    if not source.engine.cluster_view.is_alone:  # a replica may be there, and behind the others
+    if not source.engine.cluster_view.is_standalone:  # a replica may be there, and behind the others
         return _with_others(source)
     for account, streams in source.jetstream.streams.items():
         for name, host in streams.hosts.items():

@@ -76,7 +76,7 @@ def by_http(source: PageSource, name: str, given: PageOptions) -> Answer | None:
             options = health.read_options(given)
             verdict = health.healthz(source, options)
             if verdict.code != OK:
-                source.engine.tell(Level.WARN, f"Healthcheck failed: {verdict.in_short(details=options.details)}")
+                source.engine.log(Level.WARN, f"Healthcheck failed: {verdict.in_short(details=options.details)}")
             return Answer(verdict.code, verdict.text(details=options.details))
         text = PAGES[name](source, given)
     except BadOptionError as error:

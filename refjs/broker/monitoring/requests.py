@@ -96,7 +96,7 @@ class SystemRequests(AccountWatcher):
             handler(account, message.subject.decode("utf-8", "replace").split("."), message.reply, message.payload())
             return True
 
-        local = self._engine.cluster_view.is_alone  # else other servers have to send requests here
+        local = self._engine.cluster_view.is_standalone  # else other servers have to send requests here
         account.subscribe_all([Subscription(subject.encode(), sink=receive, local=local) for subject in subjects])
 
     # -- what is answered ---------------------------------------------------------------------------------------

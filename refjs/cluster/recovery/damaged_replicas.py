@@ -38,7 +38,7 @@ def hand_over_sleeping(logs: ClusterLogs, jetstream: JetStream, roster: Roster, 
             awake = [peer for peer in progress if peer in group.raft.peers and roster.serves(peer, known.account, now)]
             if awake:
                 last = max(progress[peer].match for peer in awake)
-                heirs = [peer for peer in awake if progress[peer].match == last]
+                successors = [peer for peer in awake if progress[peer].match == last]
                 turn = group.raft.term // 2  # one may be hurt, and hand it back
-                group.raft.transfer(heirs[turn % len(heirs)], now)
+                group.raft.transfer(successors[turn % len(successors)], now)
                 group.touch()

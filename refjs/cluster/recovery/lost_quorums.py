@@ -21,7 +21,7 @@ from refjs.types.log_line import Level
 from refjs.types.message import Message
 from refjs.types.units import SECOND, Nanos
 
-PATIENCE: Final[Nanos] = 10 * SECOND
+TIMEOUT: Final[Nanos] = 10 * SECOND
 """So long a majority may be silent before clients are told (CLU-MET-005), and so long they are not told again."""
 
 _ALONE: Final = (
@@ -36,34 +36,34 @@ class LostQuorums:
     def __init__(self, logs: ClusterLogs, roster: Roster) -> None:
         self._logs = logs
         self._roster = roster
-        self._told: dict[str, Nanos] = {}
+        self._reported_at: dict[str, Nanos] = {}
         self._leaderless_streams = LeaderlessStreams()
 
     def look_after(self, jetstream: JetStream, now: Nanos) -> None:
         """Tell of the streams without a quorum; every member that is left does, for none knows of others."""
-        told, self._told = self._told, {}
+        reported, self._reported_at = self._reported_at, {}
         is_left_out = _is_silent(self._logs.groups[META], now) and self._roster.is_led(now)
         self._logs.left_out = self._roster.leaderless(now) if is_left_out else set()
         for group in self._logs.groups.values():
             is_lost = _is_lost(group, now)
             group.lacks_quorum = is_lost and not is_left_out  # then others speak for the cluster
             if is_lost:
-                last = told.get(group.name)
-                if last is None or now - last >= PATIENCE:
-                    self._tell(group, jetstream, again=last is not None)
+                last = reported.get(group.name)
+                if last is None or now - last >= TIMEOUT:
+                    self._report_lost_quorum(group, jetstream, again=last is not None)
                     last = now
-                self._told[group.name] = last
+                self._reported_at[group.name] = last
         leaderless = [group.name for group in self._logs.groups.values() if group.is_leaderless()]
         hosts = {name: host for name in leaderless if (host := jetstream.host_of(name)) is not None}
         self._leaderless_streams.look_after(hosts)
 
-    def _tell(self, group: Group, jetstream: JetStream, *, again: bool) -> None:
+    def _report_lost_quorum(self, group: Group, jetstream: JetStream, *, again: bool) -> None:
         """Tell of a group; of the metadata there is no advisory, and who has no vote knows nothing of a quorum."""
         raft, host = group.raft, jetstream.host_of(group.name)
         if host is not None and raft.me in raft.peers and group.health is not ReplicaHealth.HALTED:
             host.leader_advisories().lost_quorum(again=again)
         elif group.name == META and not again:
-            self._logs.tell(Level.WARN, _ALONE)
+            self._logs.log(Level.WARN, _ALONE)
 
 
 def _is_lost(group: Group, now: Nanos) -> bool:
@@ -71,7 +71,7 @@ def _is_lost(group: Group, now: Nanos) -> bool:
     if group.lacks_quorum and not group.raft.leader:
         return True
     heard_at = _followers_heard_at(group.raft, now) if group.raft.role is Role.LEADER else group.silent_since()
-    return now - heard_at >= PATIENCE
+    return now - heard_at >= TIMEOUT
 
 
 def _is_silent(group: Group, now: Nanos) -> bool:

@@ -8,12 +8,12 @@ from typing import Final, final
 from refjs.cluster.group import Group
 from refjs.cluster.logs import META, ClusterLogs
 from refjs.cluster.membership_change import reshape
-from refjs.cluster.messages import GroupAbandoned, GroupSettled
+from refjs.cluster.messages import GroupAbandoned, GroupMembersFinal
 from refjs.cluster.roster import Roster
 from refjs.errors.table import ApiError
 from refjs.jetstream.api.jetstream import JetStream
 from refjs.jetstream.api.stream_moves import moved
-from refjs.replica.metadata_entries import AssignStream, RemoveStream, SettleStream
+from refjs.replica.metadata_entries import AssignStream, FinalizeStream, RemoveStream
 from refjs.types.log_line import Level
 from refjs.types.plain import decode_stream_config
 from refjs.types.time_text import format_duration
@@ -32,7 +32,7 @@ class MembershipManager:
         self._roster = roster
         self._members: dict[ServerId, None] = {}
         self._removed: dict[ServerId, Nanos] = {}
-        self._strangers: dict[ServerId, None] = {}
+        self._unknown_servers: dict[ServerId, None] = {}
 
     def look_after(self, jetstream: JetStream, now: Nanos) -> None:
         """Take in who came, and find servers for the streams of who went, and for those that lack replicas."""
@@ -43,7 +43,7 @@ class MembershipManager:
             return
         voters, learners = meta.raft.peers, meta.raft.members.learners
         self._complete(jetstream, now)
-        there = self._newcomers(now)
+        there = self._joining_servers(now)
         wanted = tuple(sorted({*voters, *learners, *there}))  # who is left out counts as removed
         if (wanted, ()) != (voters, learners):
             reshape(meta.raft, wanted, now, away=tuple([each for each in learners if each not in there]))
@@ -92,13 +92,13 @@ class MembershipManager:
         for gone in [server for server in self._members if server not in members]:
             self._removed[gone] = now
             text = f"JetStream cluster server {gone} was removed; it may come back {format_duration(ABSENCE)} from now"
-            self._logs.tell(Level.INFO, text)
+            self._logs.log(Level.INFO, text)
             for group in self._logs.groups.values():  # it is heard no more
                 group.raft.lose(gone, now)
                 group.touch()
         self._members = members
 
-    def _newcomers(self, now: Nanos) -> list[ServerId]:
+    def _joining_servers(self, now: Nanos) -> list[ServerId]:
         """Return the servers that speak to us and may belong to the cluster."""
         there = [server for server in self._roster.others if self._keeps_streams(server, now)]
         return [server for server in there if now - self._removed.get(server, -ABSENCE) >= ABSENCE]
@@ -116,12 +116,12 @@ class MembershipManager:
 
     def _refuse(self, server: ServerId, leader: str) -> None:
         """Say, once, that ``server`` has metadata of its own: only an operator can tell which of the two count."""
-        if server not in self._strangers:
-            self._strangers[server] = None
+        if server not in self._unknown_servers:
+            self._unknown_servers[server] = None
             text = (
                 f"JetStream server {server} belongs to another cluster, led by {leader}: it may join without its store"
             )
-            self._logs.tell(Level.WARN, text)
+            self._logs.log(Level.WARN, text)
 
     def _move_from_removed(self, jetstream: JetStream, meta: Group, now: Nanos) -> None:
         """Move streams away from servers that are no members any more, and do with fewer where there are no others."""
@@ -135,11 +135,11 @@ class MembershipManager:
         chosen = self._logs.choose(decode_stream_config(assignment.config), left)
         return left if isinstance(chosen, ApiError) else chosen
 
-    def settled(self, jetstream: JetStream, message: GroupSettled) -> None:
+    def report_members_final(self, jetstream: JetStream, message: GroupMembersFinal) -> None:
         """Let the metadata know that a group has its members."""
         known = jetstream.assignment_of(message.group)
         if jetstream.leads() and known is not None and known.move is not None and known.revision == message.revision:
-            jetstream.propose(SettleStream(known.account, known.name, known.group, known.revision, message.term))
+            jetstream.propose(FinalizeStream(known.account, known.name, known.group, known.revision, message.term))
 
     def abandoned(self, jetstream: JetStream, message: GroupAbandoned) -> None:
         """Let the metadata forget a stream that could not be restored (STR-RST-004)."""

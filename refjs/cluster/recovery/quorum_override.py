@@ -41,7 +41,7 @@ class QuorumOverride:
             meta.raft.lower_quorum(0, now)
             meta.touch()
             quorum = meta.raft.state.members.quorum
-            self._engine.tell(Level.WARN, f"JetStream metadata: unsafe quorum rescue stopped, quorum is {quorum}")
+            self._engine.log(Level.WARN, f"JetStream metadata: unsafe quorum rescue stopped, quorum is {quorum}")
         if meta.raft.leader:
             members = meta.raft.members.everybody()
             for group in self._logs.groups.values():
@@ -59,6 +59,6 @@ class QuorumOverride:
         left = [peer for peer in raft.peers if peer in known]
         if raft.me in left and len(left) < raft.state.members.quorum:
             gone = ", ".join(peer for peer in raft.peers if peer not in known)
-            self._engine.tell(Level.WARN, f"JetStream group {group.name} goes on without {gone}, removed for good")
+            self._engine.log(Level.WARN, f"JetStream group {group.name} goes on without {gone}, removed for good")
             raft.lower_quorum(len(left) // 2 + 1, now)
             group.touch()

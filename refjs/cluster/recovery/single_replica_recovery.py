@@ -23,7 +23,7 @@ from refjs.stream.copied import PassOver
 from refjs.types.log_line import Level
 from refjs.types.units import SECOND, Nanos
 
-PATIENCE: Final[Nanos] = 10 * SECOND
+TIMEOUT: Final[Nanos] = 10 * SECOND
 """For so long after the start another member may turn up."""
 
 
@@ -41,7 +41,7 @@ class SingleReplicaRecovery:
             return
         for group in list(self._logs.groups.values()):
             is_fenced = group.health is ReplicaHealth.FENCED
-            if is_fenced and group.name != META and now - group.silent_since() >= PATIENCE:
+            if is_fenced and group.name != META and now - group.silent_since() >= TIMEOUT:
                 self._go_on(group, jetstream, now)
 
     def _go_on(self, group: Group, jetstream: JetStream, now: Nanos) -> None:
@@ -63,10 +63,10 @@ class SingleReplicaRecovery:
             applied, stream = salvaged.index, replica.stream
             more = f", and {last - applied} entries of its log" if last > applied else ""
             text = f"{label} with what can be read of its state: {lost}{more}"
-        self._engine.tell(Level.ERROR, f"{text}; the damaged file is kept beside it")
+        self._engine.log(Level.ERROR, f"{text}; the damaged file is kept beside it")
         given = stream.store.last_seq + max(0, last - applied)  # at most, so that no sequence is given twice
         farewell = b"" if stream.config.mirror is not None else GroupCodec().encode(PassOver(given))
-        raft.go_on_alone(farewell, now, salvaged)
+        raft.recover_as_sole_member(farewell, now, salvaged)
         group.touch()
 
     def _rebuild(self, raft: Raft) -> tuple[Replica, Snapshot, str] | None:

@@ -8,7 +8,7 @@ from typing import Final, final
 import msgspec
 
 from refjs.conform.endpoint import endpoint_of
-from refjs.conform.hunting.symptoms import ingredients, name_of, step_of, symptom_of, trigger
+from refjs.conform.hunting.symptoms import features, name_of, step_of, symptom_of, trigger
 from refjs.conform.matching import Json
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Request, Step, Trace
@@ -29,7 +29,7 @@ class Cause:
         self.finding = finding
         self.explains = 1
         self.symptoms = {symptom_of(finding)}
-        self.parts = ingredients(finding.trace.steps)
+        self.parts = features(finding.trace.steps)
         self.trigger = trigger(finding.trace, finding.mismatch.lane)
 
 
@@ -45,7 +45,7 @@ class Causes:
 
     def explain(self, finding: Finding) -> Cause | None:
         """Return the known cause of a difference, counted in; None where it is a new one, for all that can be seen."""
-        symptom, parts = symptom_of(finding), ingredients(finding.trace.steps)
+        symptom, parts = symptom_of(finding), features(finding.trace.steps)
         alike = [cause for cause in self._all if symptom in cause.symptoms]
         known = next((cause for cause in alike if cause.parts <= parts), None)
         at_once = symptom.request.startswith(_CREATES) or not trigger(finding.trace, finding.mismatch.lane)

@@ -94,12 +94,12 @@ def run(args: argparse.Namespace, console: Console) -> int:
     activity = f"Hunting with a budget of {minutes}:{seconds:02}"
     progress = Progress(activity)
 
-    def tell(deviation: Deviation) -> None:
+    def report(deviation: Deviation) -> None:
         with progress.paused():
             print_deviation(console, redacted(deviation, secrets))
         progress.update(description=f"{activity}, {counted(len(hunt.deviations), 'deviation')} so far")
 
-    hunt = Hunt(url=args.url or "", command=args.start or "", release=args.release or "", seed=args.seed, tell=tell)
+    hunt = Hunt(url=args.url or "", command=args.start or "", release=args.release or "", seed=args.seed, report=report)
     try:
         with progress:
             hunt.run(args.budget)

@@ -31,7 +31,7 @@ UNSTRETCHED: Final = (1, 1, 1)
 """For traces from files.  They may contain durations that ``stretched`` does not know, such as a message TTL."""
 _SILENCES: Final = (25 * MILLISECOND, 150 * MILLISECOND, 600 * MILLISECOND)
 """How long lockstep waits, at each speed, after a step that refjs does not answer."""
-_PATIENCE: Final = (SECOND, 4 * SECOND, 15 * SECOND)
+_TIMEOUT: Final = (SECOND, 4 * SECOND, 15 * SECOND)
 """How long lockstep waits, at each speed, for a reply that refjs sends.  nats-server retries a source after 10 s."""
 _CLEANUP: Final = 10 * SECOND
 """How long the server may take to delete the streams of aborted traces."""
@@ -197,17 +197,17 @@ class InSteps(_Concurrent):
         ours = try_here(trace, self._target.profile)
 
         def evaluate(recording: Recording) -> Finding | None:
-            expected, came = said(ours), said(observe(recording))
-            mismatch = compare_as(self._target.profile, expected, came, ANY_TIME)
+            expected, actual = said(ours), said(observe(recording))
+            mismatch = compare_as(self._target.profile, expected, actual, ANY_TIME)
             if mismatch is None:
                 return None
-            return Finding(trace, mismatch, expected, came, is_outlived(trace, recording, mismatch.lane))
+            return Finding(trace, mismatch, expected, actual, is_outlived(trace, recording, mismatch.lane))
 
-        return Pace(trace, _new_prefix(), ours, _SILENCES[speed], _PATIENCE[speed]), evaluate
+        return Pace(trace, _new_prefix(), ours, _SILENCES[speed], _TIMEOUT[speed]), evaluate
 
 
 @final
-class _Punctual(Performer):
+class _OnSchedule(Performer):
     """Sends each step when it is due."""
 
     def __init__(self, trace: Trace) -> None:
@@ -242,7 +242,7 @@ class InTime(_Concurrent):
             finding = _find_timed(self._target, trace, speed, recording, jitter=not late)
             return finding and finding._replace(inconclusive=late)
 
-        return _Punctual(stretched(trace, factor)), evaluate
+        return _OnSchedule(stretched(trace, factor)), evaluate
 
 
 @final

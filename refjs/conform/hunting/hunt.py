@@ -24,9 +24,9 @@ from refjs.conform.hunting.known import FailedVector
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.hunting.search import Caught, Done, Fatal, Search, Through, search
 from refjs.conform.hunting.symptoms import name_of
-from refjs.conform.hunting.verdicts import FATAL, Operated, judge_vectors, portions
+from refjs.conform.hunting.verdicts import FATAL, Operated, check_vectors, portions
 from refjs.conform.link import TargetError
-from refjs.conform.reports.attribution import clues_of, ranked, rules_for
+from refjs.conform.reports.attribution import keywords_of, ranked, rules_for
 from refjs.conform.reports.from_verdicts import cause_of, deviations_of
 from refjs.conform.run import Outcome, Report
 from refjs.lazy_dataclass import dataclass
@@ -45,7 +45,7 @@ _GRACE: Final = 20.0
 @final
 @dataclass(slots=True, kw_only=True)
 class Hunt:
-    """What is hunted, and what was found; ``tell`` is given each deviation as soon as it is known.
+    """What is hunted, and what was found; ``report`` is given each deviation as soon as it is known.
 
     The server is the one at ``url``, or those that ``command`` runs.  ``release`` names the profile that it is held to;
     empty: that of the release which it says it is, or the newest one.
@@ -55,18 +55,18 @@ class Hunt:
     command: str
     release: str
     seed: int
-    tell: Callable[[Deviation], None]
+    report: Callable[[Deviation], None]
     deviations: list[Deviation] = field(default_factory=list)
     played: int = 0
     verdicts: Report | None = None
     """Those of the vectors."""
     _failed: list[FailedVector] = field(default_factory=list)
     _causes: Causes = field(default_factory=Causes)
-    _told: dict[int, int] = field(default_factory=dict)
+    _reported: dict[int, int] = field(default_factory=dict)
     """The place in ``deviations`` of each cause, by its identity."""
     _caught: dict[Need, list[Cause]] = field(default_factory=dict)
     """The cause behind each one that a search has told, in its order."""
-    _place: str = ""
+    _location: str = ""
     """Where searches find the server; empty where each has its own."""
     _is_through: bool = False
     """Whether all generated cases were tried that need nothing but requests."""
@@ -76,11 +76,11 @@ class Hunt:
         """Hunt for so long; raise ``TargetError`` where no server answers."""
         entries = corpus.read()
         sample, others = portions(entries, owned=bool(self.command))
-        self._judge_vectors(sample, whole=False)
-        self._judge_vectors(others, whole=True)
+        self._check_vectors(sample, whole=False)
+        self._check_vectors(others, whole=True)
         end = max(self._began + seconds, time.monotonic() + _LEAST)
         operated = Operated(self.url, self.command, self.release, entries if self.command else ())
-        self._place = "" if self.command and operated.apart else self.url
+        self._location = "" if self.command and operated.apart else self.url
         searches: dict[Connection, BaseProcess] = {}
         try:
             if operated.apart:
@@ -108,7 +108,7 @@ class Hunt:
             self._begin(searches, Need.RESTARTS, end)
             while len(operated) and time.monotonic() < end:
                 began = time.monotonic()
-                self._judge_operated(operated)
+                self._check_operated(operated)
                 now = time.monotonic()
                 self._listen(searches, now if self._is_through else now + (now - began))  # the cases have their share
         self._listen(searches, end + _GRACE)
@@ -116,7 +116,7 @@ class Hunt:
     def _search_in_turn(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
         """Let one search follow another: the command runs one server at a time."""
         while len(operated) and time.monotonic() < end:
-            self._judge_operated(operated)
+            self._check_operated(operated)
         self._note_outcomes(operated.close())
         for left, need in zip((3, 2, 1), Need, strict=True):
             now = time.monotonic()
@@ -124,10 +124,10 @@ class Hunt:
             self._begin(searches, need, share)
             self._listen(searches, share + _GRACE)
 
-    def _judge_vectors(self, entries: Sequence[Entry], *, whole: bool) -> None:
+    def _check_vectors(self, entries: Sequence[Entry], *, whole: bool) -> None:
         """Run vectors that need nothing but requests; with the last of them the ``whole`` of what they say is known."""
-        report = judge_vectors(self.url or None, self.command or None, entries, self.release or None)
-        self.release = report.profile.judged_as
+        report = check_vectors(self.url or None, self.command or None, entries, self.release or None)
+        self.release = report.profile.checked_as
         if self.verdicts is None:
             self.verdicts = replace(report, outcomes=[])
         self._note_outcomes(report.outcomes)
@@ -139,20 +139,20 @@ class Hunt:
                 found = self._found(deviation, known.get(cause))
                 self.deviations.append(found)
                 if cause not in known:
-                    self.tell(found)
+                    self.report(found)
 
-    def _judge_operated(self, operated: Operated) -> None:
+    def _check_operated(self, operated: Operated) -> None:
         """Run some of the vectors for which servers are restarted."""
         assert self.verdicts is not None
         try:
-            outcomes = operated.judge_some().outcomes
+            outcomes = operated.check_some().outcomes
         except TargetError as error:
             self._note_end(Fatal(Need.RESTARTS, str(error), None))
             return
         self._note_outcomes(outcomes)
-        judged = {outcome.entry.vector.id for outcome in outcomes}
+        checked = {outcome.entry.vector.id for outcome in outcomes}
         for deviation in deviations_of(self.verdicts, {}):
-            if deviation.vector in judged:
+            if deviation.vector in checked:
                 self._add(self._found(deviation))
 
     def _note_outcomes(self, outcomes: Sequence[Outcome]) -> None:
@@ -175,7 +175,7 @@ class Hunt:
         """Start the process of a search, which tells what it finds until ``end``."""
         ours, theirs = _SPAWN.Pipe(duplex=False)
         seconds = end - time.monotonic()
-        task = Search(need, self._place, self.command, self.release, self.seed, seconds)
+        task = Search(need, self._location, self.command, self.release, self.seed, seconds)
         process = _SPAWN.Process(target=search, args=(task, theirs))
         process.start()
         theirs.close()
@@ -186,45 +186,47 @@ class Hunt:
     ) -> None:
         """Take what searches tell, until they have ended, it ``is_enough``, or none tells anything any more."""
         while searches and not is_enough():
-            told = wait(list(searches), max(until - time.monotonic(), 0))
-            if not told:
+            described = wait(list(searches), max(until - time.monotonic(), 0))
+            if not described:
                 return
-            for connection in told:
+            for connection in described:
                 assert isinstance(connection, Connection)
                 try:
                     self._take(connection.recv())
                 except EOFError:
                     searches.pop(connection).join()
 
-    def _take(self, told: Caught | Fatal | Through | Done) -> None:
-        match told:
+    def _take(self, described: Caught | Fatal | Through | Done) -> None:
+        match described:
             case Through():
-                self._is_through |= told.need is Need.NOTHING
+                self._is_through |= described.need is Need.NOTHING
             case Caught():
-                cause, is_new = self._causes.add(told.finding)
-                self._caught.setdefault(told.need, []).append(cause)
-                if is_new and not any(failed.explains(told.finding) for failed in self._failed):
-                    self._told[id(cause)] = len(self.deviations)
-                    self._add(self._deviation(told))
+                cause, is_new = self._causes.add(described.finding)
+                self._caught.setdefault(described.need, []).append(cause)
+                if is_new and not any(failed.explains(described.finding) for failed in self._failed):
+                    self._reported[id(cause)] = len(self.deviations)
+                    self._add(self._deviation(described))
             case Fatal():
-                self._note_end(told)
+                self._note_end(described)
             case Done():
-                self.played += told.played
-                for cause, explains in zip(self._caught.get(told.need, ()), told.explains, strict=False):
-                    place = self._told.get(id(cause))
-                    if place is not None:
-                        known = self.deviations[place]
-                        self.deviations[place] = msgspec.structs.replace(known, explains=known.explains + explains - 1)
+                self.played += described.played
+                for cause, explains in zip(self._caught.get(described.need, ()), described.explains, strict=False):
+                    location = self._reported.get(id(cause))
+                    if location is not None:
+                        known = self.deviations[location]
+                        self.deviations[location] = msgspec.structs.replace(
+                            known, explains=known.explains + explains - 1
+                        )
 
     def _note_end(self, fatal: Fatal) -> None:
         """Tell what ended the server, once for each request behind which it does."""
         steps = () if fatal.trace is None else fatal.trace.steps
         title = f"The server crashed or hung after {name_of(steps[-1]) if steps else 'an unidentified request'}"
-        for place, known in enumerate(self.deviations):
+        for index, known in enumerate(self.deviations):
             if known.title == title:
-                self.deviations[place] = msgspec.structs.replace(known, explains=known.explains + 1)
+                self.deviations[index] = msgspec.structs.replace(known, explains=known.explains + 1)
                 return
-        rules = ranked(clues_of(steps, "", "", None, None))[:_RULES] if steps else ()
+        rules = ranked(keywords_of(steps, "", "", None, None))[:_RULES] if steps else ()
         self._add(
             Deviation(
                 rules=rules,
@@ -255,4 +257,4 @@ class Hunt:
 
     def _add(self, deviation: Deviation) -> None:
         self.deviations.append(deviation)
-        self.tell(deviation)
+        self.report(deviation)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import final
 
 from refjs.conform.endpoint import endpoint_of
-from refjs.conform.hunting.symptoms import PLAIN, ingredients, members, name_of, step_of
+from refjs.conform.hunting.symptoms import PLAIN, features, members, name_of, step_of
 from refjs.conform.interpreter import Failure, step_index
 from refjs.conform.traces.run import Finding
 from refjs.conform.vector import Pub, Repeat, Request, Restart, Step, Vector
@@ -18,13 +18,13 @@ class FailedVector:
 
     def __init__(self, vector: Vector, failure: Failure) -> None:
         self.parts = frozenset(part for step in _flat(vector.steps) for part in _parts(step))
-        index = step_index(failure.place)
+        index = step_index(failure.location)
         failed = [] if index is None else list(_flat([vector.steps[index]]))
         self.requests = {endpoint_of(step.subject) for step in failed if isinstance(step, Request)} or {"subscribe"}
 
     def explains(self, finding: Finding) -> bool:
         """Tell whether all that leads to ``finding`` is in the vector as well, and the same request shows it."""
-        special = ingredients(finding.trace.steps) - PLAIN
+        special = features(finding.trace.steps) - PLAIN
         shown = step_of(finding.trace, finding.mismatch.lane)
         return bool(special) and special <= self.parts and shown is not None and name_of(shown) in self.requests
 

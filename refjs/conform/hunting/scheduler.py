@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar, final
 
-from refjs.conform.hunting.symptoms import Symptom, ingredients, symptom_of
+from refjs.conform.hunting.symptoms import Symptom, features, symptom_of
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 
@@ -124,7 +124,7 @@ class Scheduler:
             for job, index in playing:
                 self._record(job, index, None)
         else:
-            self._fatal.append(ingredients(fatal.steps))
+            self._fatal.append(features(fatal.steps))
             self._waiting += playing
 
     def close(self) -> None:
@@ -133,7 +133,7 @@ class Scheduler:
 
     def _begin(self, job: _Job, index: int) -> None:
         trace = job.batch.traces[index]
-        if any(parts <= ingredients(trace.steps) for parts in self._fatal):
+        if any(parts <= features(trace.steps) for parts in self._fatal):
             self._record(job, index, None)
         else:
             self._playing[self._comparison.begin(trace, job.batch.speed)] = (job, index)

@@ -11,7 +11,7 @@ from random import Random
 from typing import Final
 
 from refjs.conform.families import cases
-from refjs.conform.hunting.symptoms import ingredients
+from refjs.conform.hunting.symptoms import features
 from refjs.conform.traces.builder import Case, needs_time
 from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.restart_traces import restart_trace
@@ -19,7 +19,7 @@ from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
 from refjs.conform.traces.trace import Trace, has_restarts
 from refjs.types.profile import Profile
 
-_DRAWN: Final = 3
+_GENERATED: Final = 3
 """From so many random traces one is chosen."""
 
 
@@ -67,7 +67,7 @@ def at_random(need: Need, seed: int) -> Iterator[Case]:
     met: set[frozenset[str]] = set()
     drawn = _random_traces(need, seed)
     while True:
-        choices = [(_meetings(trace), trace) for trace in islice(drawn, _DRAWN)]
+        choices = [(_meetings(trace), trace) for trace in islice(drawn, _GENERATED)]
         meetings, trace = max(choices, key=lambda choice: len(choice[0] - met))
         met |= meetings
         yield Case("", "", (), trace)
@@ -75,7 +75,7 @@ def at_random(need: Need, seed: int) -> Iterator[Case]:
 
 def _meetings(trace: Trace) -> set[frozenset[str]]:
     """Return what stands together in ``trace``: each two of the requests, members, headers and acks in it."""
-    return {frozenset(pair) for pair in combinations(ingredients(trace.steps), 2)}
+    return {frozenset(pair) for pair in combinations(features(trace.steps), 2)}
 
 
 def _random_traces(need: Need, seed: int) -> Iterator[Trace]:

@@ -34,7 +34,7 @@ class Symptom(NamedTuple):
     """What went wrong where: the request that was answered otherwise, the place in the answer, and how it differs."""
 
     request: str
-    place: str
+    location: str
     change: str
 
 
@@ -43,10 +43,10 @@ def symptom_of(finding: Finding) -> Symptom:
     mismatch = finding.mismatch
     step = step_of(finding.trace, mismatch.lane)
     request = "-ERR" if step is None else name_of(step)
-    place = _NUMBER.sub("", mismatch.place)
-    if ".config" in place:  # which is told in many answers, and everywhere the same
-        request, place = request.partition(".")[0], place[place.index(".config") :]
-    return Symptom(request, place, _change(mismatch.ours, mismatch.theirs))
+    location = _NUMBER.sub("", mismatch.place)
+    if ".config" in location:  # which is told in many answers, and everywhere the same
+        request, location = request.partition(".")[0], location[location.index(".config") :]
+    return Symptom(request, location, _change(mismatch.ours, mismatch.theirs))
 
 
 def shows(finding: Finding | None, symptom: Symptom) -> TypeGuard[Finding]:
@@ -81,7 +81,7 @@ def name_of(step: Step) -> str:
             return type(step).__name__.lower()
 
 
-def ingredients(steps: Sequence[Step]) -> frozenset[str]:
+def features(steps: Sequence[Step]) -> frozenset[str]:
     """Return what ``steps`` are made of: requests, the members of their bodies, headers, acks, restarts."""
     return frozenset(part for step in steps for part in _parts(step))
 
@@ -89,7 +89,7 @@ def ingredients(steps: Sequence[Step]) -> frozenset[str]:
 def trigger(trace: Trace, lane: str) -> frozenset[str]:
     """Return the ingredients that lead to a difference on ``lane``, without those of the step that shows it."""
     shown = step_of(trace, lane)
-    return ingredients([step for step in trace.steps if step is not shown]) - PLAIN
+    return features([step for step in trace.steps if step is not shown]) - PLAIN
 
 
 def _parts(step: Step) -> Iterator[str]:
@@ -117,13 +117,13 @@ def members(value: Json, path: str = "") -> Iterator[str]:
 
 def _change(ours: Json, theirs: Json) -> str:
     """Return how an answer differs, without its numbers."""
-    expected, came = _kind(ours), _kind(theirs)
-    if isinstance(ours, dict) and isinstance(theirs, dict) and expected == came:
+    expected, actual = _kind(ours), _kind(theirs)
+    if isinstance(ours, dict) and isinstance(theirs, dict) and expected == actual:
         missing, further = ours.keys() - theirs.keys(), theirs.keys() - ours.keys()
         return f"without {sorted(missing)}, with {sorted(further)}" if missing or further else "in another order"
     if isinstance(ours, int) and isinstance(theirs, int) and not isinstance(ours, bool):
         return "more" if theirs > ours else "less"
-    return f"{came} instead of {expected}"
+    return f"{actual} instead of {expected}"
 
 
 def _kind(value: Json) -> str:

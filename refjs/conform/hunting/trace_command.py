@@ -166,12 +166,12 @@ def _report(
 
 def describe(finding: Finding) -> str:
     """Return a report of ``finding``: its trace as JSON, ready to save and replay, and the first difference."""
-    lane, place, ours, theirs = finding.mismatch
+    lane, location, ours, theirs = finding.mismatch
     return "\n".join(
         [
             "The server differs from refjs in this trace (replay it with: refjs conform trace FILE --against URL):",
             trace.encode(finding.trace).rstrip(),
-            f"First difference, on lane {lane}{place and f' at {place}'}:",
+            f"First difference, on lane {lane}{location and f' at {location}'}:",
             f"  refjs:  {json.dumps(ours)}",
             f"  server: {json.dumps(theirs)}",
             "All messages on that lane:",

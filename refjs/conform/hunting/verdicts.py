@@ -8,10 +8,10 @@ from typing import Final, final
 
 from refjs.conform.corpus import Entry
 from refjs.conform.interpreter import Failure
-from refjs.conform.judge import judge, link_factory
+from refjs.conform.judge import check_server, link_factory
 from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.owned import OwnedServer
-from refjs.conform.owned.bench import Bench
+from refjs.conform.owned.bench import ServerPool
 from refjs.conform.run import NO_TIME, Outcome, Report, Verdict, run
 from refjs.conform.vector import Need
 
@@ -51,15 +51,15 @@ class Operated:
         needs = list(Need)  # those that need most come last, and others find the servers as they are
         operated = (entry for entry in entries if entry.vector.need is not None)
         self._left = sorted(operated, key=lambda entry: needs.index(entry.vector.need or Need.RESTART))
-        self._bench: Bench | None = None
-        self.apart = not command or OwnedServer(command, url or None).takes_place
+        self._bench: ServerPool | None = None
+        self.apart = not command or OwnedServer(command, url or None).takes_address
         """Whether these servers can run beside others that the command runs."""
 
     def __len__(self) -> int:
         """Return how many are still to be judged."""
         return len(self._left)
 
-    def judge_some(self) -> Report:
+    def check_some(self) -> Report:
         """Judge the next ones, and what is not met twice: a start may have taken too long.
 
         Raises ``TargetError`` where no server can be started.
@@ -67,18 +67,18 @@ class Operated:
         count = _AT_ONCE if self.apart else len(self._left)  # else they may leave no server for the next ones
         chosen, self._left = self._left[:count], self._left[count:]
         if self._bench is None:
-            bench = Bench(self._command, None if self.apart else self._url)
-            self._bench = bench.__enter__()
-        report = self._judge(chosen, self._bench)
+            pool = ServerPool(self._command, None if self.apart else self._url)
+            self._bench = pool.__enter__()
+        report = self._check(chosen, self._bench)
         failed = [each.entry for each in report.outcomes if each.failure is not None]
         if failed and self.apart:
-            again = {id(each.entry): each for each in self._judge(failed, self._bench).outcomes}
+            again = {id(each.entry): each for each in self._check(failed, self._bench).outcomes}
             report.outcomes = [again.get(id(each.entry), each) for each in report.outcomes]
         return report
 
-    def _judge(self, entries: list[Entry], bench: Bench) -> Report:
-        connect, salt = link_factory(bench.url), secrets.token_hex(8)
-        return run(self._command, connect, entries, salt=salt, bench=bench, release=self._release)
+    def _check(self, entries: list[Entry], pool: ServerPool) -> Report:
+        connect, salt = link_factory(pool.url), secrets.token_hex(8)
+        return run(self._command, connect, entries, salt=salt, pool=pool, release=self._release)
 
     def close(self) -> list[Outcome]:
         """End the servers and return what was not judged."""
@@ -88,12 +88,12 @@ class Operated:
         return [Outcome(entry, Verdict.SKIPPED, NO_TIME) for entry in left]
 
 
-def judge_vectors(url: str | None, command: str | None, entries: Sequence[Entry], release: str | None = None) -> Report:
+def check_vectors(url: str | None, command: str | None, entries: Sequence[Entry], release: str | None = None) -> Report:
     """Run ``entries`` and return the verdicts; where ``command`` runs the server, those that end it are found out.
 
     ``release`` is the one to judge by, where it is not the server's own.
     """
-    report = judge(url, list(entries), jobs=_JOBS, start=command, release=release)
+    report = check_server(url, list(entries), jobs=_JOBS, start=command, release=release)
     outcomes = {id(outcome.entry): outcome for outcome in report.outcomes}
     for _ in range(_ENDINGS if command else 0):
         lost = [each for each in outcomes.values() if each.failure is not None and not _says(each, FATAL)]
@@ -104,10 +104,11 @@ def judge_vectors(url: str | None, command: str | None, entries: Sequence[Entry]
         fatal = next((each for each in suspects if _ends(url, command, each.entry)), None)
         if fatal is not None:
             assert fatal.failure is not None
-            outcomes[id(fatal.entry)].failure = Failure(fatal.failure.place, fatal.failure.step, "an answer", FATAL)
+            outcomes[id(fatal.entry)].failure = Failure(fatal.failure.location, fatal.failure.step, "an answer", FATAL)
         again = [each.entry for each in lost if each is not fatal]
         outcomes |= {
-            id(each.entry): each for each in judge(url, again, jobs=_JOBS, start=command, release=release).outcomes
+            id(each.entry): each
+            for each in check_server(url, again, jobs=_JOBS, start=command, release=release).outcomes
         }
     report.outcomes = [outcomes[id(entry)] for entry in entries]
     return report
@@ -119,5 +120,5 @@ def _says(outcome: Outcome, what: str) -> bool:
 
 def _ends(url: str | None, command: str | None, entry: Entry) -> bool:
     """Run one vector twice on a server of its own: the second time there is none where the first has ended it."""
-    report = judge(url, [entry, entry], jobs=1, start=command)
+    report = check_server(url, [entry, entry], jobs=1, start=command)
     return _says(report.outcomes[1], CANNOT_CONNECT)

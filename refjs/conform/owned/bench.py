@@ -18,13 +18,13 @@ _AT_A_TIME: Final = 2
 
 
 @final
-class Rack:
+class ServerGroup:
     """One server, or the servers of a cluster, for one vector at a time; started when a vector needs them."""
 
     def __init__(self, servers: Mapping[str, OwnedServer]) -> None:
         self._servers = servers
         self._first = next(iter(servers))
-        self.spoiled = False
+        self.tainted = False
         """Whether the next vector must find other servers than this one left."""
 
     @property
@@ -41,18 +41,18 @@ class Rack:
 
     def prepare(self, settings: Mapping[str, Json] | None = None) -> None:
         """Let all servers run; on empty stores where they are spoiled, or where there are ``settings`` for them."""
-        if self.spoiled or settings is not None:
+        if self.tainted or settings is not None:
             for server in self._servers.values():
                 server.forget()
             if len(self._servers) > 1:
                 _connect(self._servers)
-        self.spoiled = True  # unless all are there in the end
+        self.tainted = True  # unless all are there in the end
         stopped = [server for server in self._servers.values() if not server.answers()]
         for server in stopped:
             server.launch(settings)
         for server in stopped:
             server.await_greeting()
-        self.spoiled = settings is not None
+        self.tainted = settings is not None
 
     def close(self) -> None:
         """End all servers."""
@@ -61,7 +61,7 @@ class Rack:
 
 
 @final
-class Bench:
+class ServerPool:
     """The server that ``command`` runs, for all vectors, and more of them for vectors that need an operator.
 
     The command and ``url`` are those of ``OwnedServer``.  Where the command does not take a port and a store, the
@@ -72,15 +72,15 @@ class Bench:
         self._command = command
         self._server = OwnedServer(command, url)
         self._url = url
-        self.apart = self._server.takes_place
+        self.apart = self._server.takes_address
         """Whether vectors that need an operator have servers of their own."""
-        self._racks = [Rack({"": self._server})]
-        self._free: queue.SimpleQueue[Rack] = queue.SimpleQueue()
-        self._clusters: dict[tuple[str, ...], queue.SimpleQueue[Rack]] = {}
+        self._racks = [ServerGroup({"": self._server})]
+        self._free: queue.SimpleQueue[ServerGroup] = queue.SimpleQueue()
+        self._clusters: dict[tuple[str, ...], queue.SimpleQueue[ServerGroup]] = {}
         if self.apart:
-            self._racks += [Rack({"": OwnedServer(command)}) for _ in range(_AT_A_TIME)]
-        for rack in self._racks[self.apart :]:
-            self._free.put(rack)
+            self._racks += [ServerGroup({"": OwnedServer(command)}) for _ in range(_AT_A_TIME)]
+        for group in self._racks[self.apart :]:
+            self._free.put(group)
 
     def __enter__(self) -> Self:
         try:
@@ -112,18 +112,18 @@ class Bench:
 
     def close(self) -> None:
         """End all servers and remove what they stored."""
-        for rack in self._racks:
-            rack.close()
+        for group in self._racks:
+            group.close()
 
-    def _cluster(self, names: Sequence[str], free: queue.SimpleQueue[Rack]) -> Rack:
+    def _cluster(self, names: Sequence[str], free: queue.SimpleQueue[ServerGroup]) -> ServerGroup:
         """Return a cluster of such servers that no vector uses; another one where there is none."""
         try:
             return free.get_nowait()
         except queue.Empty:
-            rack = Rack({name: OwnedServer(self._command, name=name) for name in names})
-            rack.spoiled = True  # they do not know one another yet
-            self._racks.append(rack)
-            return rack
+            group = ServerGroup({name: OwnedServer(self._command, name=name) for name in names})
+            group.tainted = True  # they do not know one another yet
+            self._racks.append(group)
+            return group
 
 
 def _connect(servers: Mapping[str, OwnedServer]) -> None:
@@ -137,16 +137,16 @@ def _connect(servers: Mapping[str, OwnedServer]) -> None:
 
 @final
 class OwnedLink(Link):
-    """Connections to the servers of a ``rack``, and the hands of their operator.
+    """Connections to the servers of a ``group``, and the hands of their operator.
 
     ``free`` gets the rack back when all connections are closed.
     """
 
-    def __init__(self, rack: Rack, free: queue.SimpleQueue[Rack], login: Mapping[str, str]) -> None:
+    def __init__(self, group: ServerGroup, free: queue.SimpleQueue[ServerGroup], login: Mapping[str, str]) -> None:
         self.login = login
-        self._rack = rack
+        self._rack = group
         self._free = free
-        self._sockets = SocketLink(rack.server("").url)
+        self._sockets = SocketLink(group.server("").url)
         self._prepared = False
 
     def grants(self, need: Need) -> bool:
@@ -162,7 +162,7 @@ class OwnedLink(Link):
             return
         self._prepare()
         server = self._rack.server(operation.server)
-        self._rack.spoiled = True  # unless all goes well
+        self._rack.tainted = True  # unless all goes well
         match operation:
             case Restart():
                 server.restart(kill=operation.kill, settings=operation.config)
@@ -172,7 +172,7 @@ class OwnedLink(Link):
                 server.start()
             case Reload():
                 server.reload(operation.config)
-        self._rack.spoiled = server.configured
+        self._rack.tainted = server.configured
 
     def send(self, conn: str, data: bytes) -> None:
         self._sockets.send(conn, data)

@@ -102,7 +102,7 @@ class OwnedServer:
         return self._takes(_CONFIG)
 
     @property
-    def takes_place(self) -> bool:
+    def takes_address(self) -> bool:
         """Whether the command is told where to listen and to store, so that several can run."""
         return self.configurable or (self._takes(_PORT) and self._takes(_STORE))
 
@@ -127,7 +127,7 @@ class OwnedServer:
             self._address = (HOST, free_port())
         self._is_placed = True
         if _is_taken(self._address):
-            raise TargetError(f"Another process is already listening on {self._place}.")
+            raise TargetError(f"Another process is already listening on {self._host_and_port}.")
         self._configure(settings)
         try:
             with self._log.open("ab") as log:
@@ -150,7 +150,7 @@ class OwnedServer:
         code = process.poll()
         self._end(signal.SIGKILL)
         what = "sent no INFO on" if code is None else f"exited with code {code} before it listened on"
-        raise TargetError(f"`{self._command}` {what} {self._place}{self._last_words()}")
+        raise TargetError(f"`{self._command}` {what} {self._host_and_port}{self._last_words()}")
 
     def stop(self, *, kill: bool = False) -> None:
         """Tell the server to end (SIGTERM), or kill it (SIGKILL), and return when it is gone."""
@@ -175,10 +175,10 @@ class OwnedServer:
         self._configure(settings)
         self._process.send_signal(signal.SIGHUP)
         for _ in looks(_RELOAD_SECONDS):
-            news = self._log.read_bytes()[said:]
-            if _NOT_RELOADED in news:
+            new_output = self._log.read_bytes()[said:]
+            if _NOT_RELOADED in new_output:
                 raise TargetError(f"`{self._command}` rejected the new configuration{self._last_words()}")
-            if _RELOADED in news:
+            if _RELOADED in new_output:
                 return
 
     def forget(self) -> None:
@@ -198,16 +198,20 @@ class OwnedServer:
         return self._home / "store"
 
     @property
-    def _place(self) -> str:
+    def _host_and_port(self) -> str:
         return self.url.removeprefix("nats://")
 
     def _takes(self, placeholder: str) -> bool:
         return any(placeholder in word for word in self._words)
 
     def _filled(self) -> list[str]:
-        places = {_PORT: str(self._address[1]), _STORE: str(self._store), _CONFIG: str(self._home / "server.conf")}
+        substitutions = {
+            _PORT: str(self._address[1]),
+            _STORE: str(self._store),
+            _CONFIG: str(self._home / "server.conf"),
+        }
         words = self._words
-        for placeholder, value in places.items():
+        for placeholder, value in substitutions.items():
             words = [word.replace(placeholder, value) for word in words]
         return words
 

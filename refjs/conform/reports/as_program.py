@@ -160,9 +160,9 @@ def _silent(step: Object) -> Iterator[str]:
 
 def _check(what: str, expected: Object, name: str) -> Iterator[str]:
     """Yield what compares a message with a pattern, and saves what later steps need."""
-    told = {facet: _literal(expected[facet]) for facet in _CHECKED if facet in expected}
-    if told and not _is_brief(expected):
-        members = ", ".join(f"{facet!r}: {literal}" for facet, literal in told.items())
+    described = {facet: _literal(expected[facet]) for facet in _CHECKED if facet in expected}
+    if described and not _is_brief(expected):
+        members = ", ".join(f"{facet!r}: {literal}" for facet, literal in described.items())
         yield f"check({_text(what)}, {name}, {{{members}}})"
     for facet, path, variable in _saved(expected):
         where = {"reply": f"{name}.reply", "headers": f"{name}.headers", "subject": f"{name}.subject"}
@@ -188,15 +188,15 @@ def _saved(pattern: Json, path: Sequence[str] = ()) -> Iterator[tuple[str, Seque
 
 def _publication(step: Object) -> str:
     """Return the subject, the payload and the headers of a message as arguments."""
-    told = [_text(str(step["subject"])), f"{_payload(step)}"]
+    described = [_text(str(step["subject"])), f"{_payload(step)}"]
     given = step.get("headers")
     headers: dict[str, Json] = given if isinstance(given, dict) else {}
     if "header_block" in step or any(isinstance(value, list) for value in headers.values()):
         raise NoVectorError("nats-py cannot send these headers.")
     pairs = ", ".join(f"{_text(name)}: {_text(str(value))}" for name, value in headers.items())
     if pairs:
-        told.append(f"headers={{{pairs}}}")
-    return ", ".join(told)
+        described.append(f"headers={{{pairs}}}")
+    return ", ".join(described)
 
 
 def _payload(step: Object) -> str:
@@ -213,8 +213,8 @@ def _text(text: str) -> str:
     parts = _VARIABLE.split(text.replace("{{u}}", SAMPLE))
     if not any(parts[::2]) and len(parts) > 1:
         return parts[1]
-    told = [f"str({part})" if place % 2 else repr(part) for place, part in enumerate(parts) if place % 2 or part]
-    return f"({' + '.join(told)})" if len(told) > 1 else (told or ["''"])[0]
+    described = [f"str({part})" if index % 2 else repr(part) for index, part in enumerate(parts) if index % 2 or part]
+    return f"({' + '.join(described)})" if len(described) > 1 else (described or ["''"])[0]
 
 
 def _literal(pattern: Json) -> str:

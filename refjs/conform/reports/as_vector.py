@@ -28,7 +28,7 @@ from refjs.types.units import MILLISECOND
 
 Object: TypeAlias = dict[str, Json]
 
-UNTOLD: Final = "GEN-000"
+UNKNOWN_RULE: Final = "GEN-000"
 """The rule of a trace of which nothing is known."""
 
 _CREATE: Final = "$JS.API.STREAM.CREATE."
@@ -69,13 +69,13 @@ class _Due(NamedTuple):
     heard: Heard
 
 
-def as_vector(told: Trace | Case, profile: Profile = DEFAULT, *, judged: Collection[str] | None = None) -> Object:
+def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: Collection[str] | None = None) -> Object:
     """Return the vector of a trace or a case as JSON; raise ``NoVectorError`` where there is none.
 
-    ``profile`` says which release answers.  Where ``judged`` names lanes, only what comes there is told in full: of
+    ``profile`` says which release answers.  Where ``checked`` names lanes, only what comes there is told in full: of
     other answers only whether they are errors.
     """
-    trace = told.trace if isinstance(told, Case) else told
+    trace = described.trace if isinstance(described, Case) else described
     if any(_takes_all(step) for step in trace.steps):
         raise NoVectorError("A stream in this trace would capture the messages of other vectors.")
     if any(isinstance(step, Confirm) for step in trace.steps):
@@ -83,22 +83,22 @@ def as_vector(told: Trace | Case, profile: Profile = DEFAULT, *, judged: Collect
     recording = record_here(trace, PREFIX, profile)
     if recording.errors:
         raise NoVectorError(f"The server sends an error that closes the connection: {recording.errors[0]}.")
-    steps = _Writer(trace, recording, judged).write()
+    steps = _Writer(trace, recording, checked).write()
     return {
-        "id": id_of(told),
-        "title": told.title if isinstance(told, Case) else "Every response matches the reference",
-        "requirements": [*dict.fromkeys(told.rules)] if isinstance(told, Case) else [UNTOLD],
+        "id": id_of(described),
+        "title": described.title if isinstance(described, Case) else "Every response matches the reference",
+        "requirements": [*dict.fromkeys(described.rules)] if isinstance(described, Case) else [UNKNOWN_RULE],
         "features": ["headers", "jetstream"],
         "steps": [{"op": "connect"}, *steps],
         "cleanup": _cleanup(trace),
     }
 
 
-def id_of(told: Trace | Case) -> str:
+def id_of(described: Trace | Case) -> str:
     """Return the id of the vector: the rule, and a number that stays while the name of the case, or the trace, does."""
-    name = told.name if isinstance(told, Case) else json.dumps([str(step) for step in told.steps])
+    name = described.name if isinstance(described, Case) else json.dumps([str(step) for step in described.steps])
     number = int.from_bytes(sha256(name.encode("utf-8", "surrogatepass")).digest()[:8]) % _NUMBERS + _NUMBERS
-    return f"{told.rules[0] if isinstance(told, Case) else UNTOLD}/{number}"
+    return f"{described.rules[0] if isinstance(described, Case) else UNKNOWN_RULE}/{number}"
 
 
 def _cleanup(trace: Trace) -> list[Json]:
@@ -111,9 +111,9 @@ def _cleanup(trace: Trace) -> list[Json]:
 class _Writer:
     """One vector being written."""
 
-    def __init__(self, trace: Trace, recording: Recording, judged: Collection[str] | None) -> None:
+    def __init__(self, trace: Trace, recording: Recording, checked: Collection[str] | None) -> None:
         self._trace = trace
-        self._judged = judged
+        self._checked = checked
         self._recording = recording
         self._patterns = Patterns(recording)
         self._written: list[Json] = []
@@ -348,7 +348,7 @@ class _Writer:
             assert isinstance(reply, dict | str)
             kept = reply if isinstance(reply, dict) else {}
             pattern["reply"] = {**kept, "$as": self._replies[heard.message.reply]}
-        return pattern if self._judged is None or lane in self._judged else in_brief(pattern)
+        return pattern if self._checked is None or lane in self._checked else in_brief(pattern)
 
 
 def in_brief(pattern: Object) -> Object:
@@ -360,11 +360,11 @@ def in_brief(pattern: Object) -> Object:
     members = answer["$exact"]
     assert isinstance(members, dict)
     error = members.get("error")
-    told: Object = {"error": {"$absent": True}}
+    described: Object = {"error": {"$absent": True}}
     if isinstance(error, dict):
-        told = {"error": {"err_code": error["$exact"]["err_code"]}}
+        described = {"error": {"err_code": error["$exact"]["err_code"]}}
     names = {name: each for name, each in members.items() if isinstance(each, dict) and "$as" in each}
-    return {**kept, "json": {**told, **names}}
+    return {**kept, "json": {**described, **names}}
 
 
 def _takes_all(step: Step) -> bool:

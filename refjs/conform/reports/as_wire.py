@@ -8,7 +8,7 @@ from typing import Final, final
 from refjs.conform import vector
 from refjs.conform.frames import text_of
 from refjs.conform.inprocess import in_process
-from refjs.conform.interpreter import Conversation
+from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import Arrival, Link
 from refjs.conform.matching import Json
 from refjs.conform.vector import Need, Operation
@@ -20,7 +20,7 @@ SAMPLE: Final = "REFJS001"
 
 _QUIET: Final = ("PING", "PONG", "+OK")
 _SENT: Final = "-> "
-_CAME: Final = "<- "
+_ACTUAL: Final = "<- "
 
 
 def wire_of(script: dict[str, Json], profile: Profile = DEFAULT) -> str:
@@ -28,15 +28,15 @@ def wire_of(script: dict[str, Json], profile: Profile = DEFAULT) -> str:
 
     A blank and a backslash at the end of a line, and bytes that are no text, are written as Python does.
     """
-    link = _Overheard(in_process(profile.release)())
-    told = vector.build({**script, "cleanup": []})
-    Conversation(link, {"u": SAMPLE}).run(told)
+    link = _RecordingLink(in_process(profile.release)())
+    described = vector.build({**script, "cleanup": []})
+    VectorRun(link, {"u": SAMPLE}).run(described)
     link.close_all()
     return "\n".join(link.lines) + "\n"
 
 
 @final
-class _Overheard(Link):
+class _RecordingLink(Link):
     """A link that notes what passes."""
 
     def __init__(self, link: Link) -> None:
@@ -64,7 +64,7 @@ class _Overheard(Link):
         before = self.now()
         arrived = self._link.arrivals(until)
         for arrival in arrived:
-            self._note(_CAME, arrival.data or b"(the server closes the connection)\r\n")
+            self._note(_ACTUAL, arrival.data or b"(the server closes the connection)\r\n")
         waited = (self.now() - before) // 1_000_000
         if waited:
             self.lines.append(f"(wait {waited} ms)")

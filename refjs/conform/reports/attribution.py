@@ -23,7 +23,7 @@ from refjs.conform.reports.vector_steps import steps_of
 from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe, Trace
 from refjs.conform.vector import Vector
 
-Clues: TypeAlias = Mapping[str, float]
+Keywords: TypeAlias = Mapping[str, float]
 """Words, and how much each counts."""
 
 _TOKEN: Final = re.compile(r"[+-][A-Z]{3,4}|[A-Za-z$][\w$-]*(?:\.[A-Z][A-Z]+)*|\d{3,5}")
@@ -44,56 +44,56 @@ _LONGEST: Final = 200
 """What is longer is no choice among words."""
 
 
-def rules_for(trace: Trace, lane: str, place: str, expected: Json, came: Json) -> Sequence[str]:
+def rules_for(trace: Trace, lane: str, location: str, expected: Json, actual: Json) -> Sequence[str]:
     """Return the rules that a difference may break, the likeliest first; none where the catalogue is not there.
 
-    ``lane`` and ``place`` say where the answers part, ``expected`` is what a correct server says there.
+    ``lane`` and ``location`` say where the answers part, ``expected`` is what a correct server says there.
     """
-    return ranked(clues_of(trace.steps, lane, place, expected, came))
+    return ranked(keywords_of(trace.steps, lane, location, expected, actual))
 
 
-def ranked(clues: Clues, without: str = "") -> Sequence[str]:
-    """Return the rules that go with ``clues``, the best first; the vector ``without`` is not asked."""
+def ranked(keywords: Keywords, without: str = "") -> Sequence[str]:
+    """Return the rules that go with ``keywords``, the best first; the vector ``without`` is not asked."""
     scores: defaultdict[str, float] = defaultdict(float)
-    for rule, score in _of_rules().search(clues):
+    for rule, score in _of_rules().search(keywords):
         scores[rule] += _RULE_WORDS * score
     nearest: defaultdict[str, list[float]] = defaultdict(list)
     known = _vectors()
-    for name, score in _of_vectors().search(clues):
+    for name, score in _of_vectors().search(keywords):
         if name != without:
-            for place, rule in enumerate(known[name].requirements):
-                nearest[rule].append(score * (_ALSO if place else _OWN))
+            for index, rule in enumerate(known[name].requirements):
+                nearest[rule].append(score * (_ALSO if index else _OWN))
     for rule, found in nearest.items():
         best = sorted(found, reverse=True)[:_NEAREST]
         scores[rule] += best[0] + sum(best[1:]) / 10
     return sorted(scores, key=lambda rule: (-scores[rule], rule))
 
 
-def clues_of(steps: Iterable[Step], lane: str, place: str, expected: Json, came: Json) -> Clues:
+def keywords_of(steps: Iterable[Step], lane: str, location: str, expected: Json, actual: Json) -> Keywords:
     """Return what a script and a difference speak of."""
-    clues: defaultdict[str, float] = defaultdict(float)
+    keywords: defaultdict[str, float] = defaultdict(float)
     for step in steps:
         weight = _SHOWING if getattr(step, "lane", None) == lane else 1.0
         for word in _words_of(step):
-            clues[word] = max(clues[word], weight)
-    for text in (place, *_differing(expected, came)):
+            keywords[word] = max(keywords[word], weight)
+    for text in (location, *_differing(expected, actual)):
         for word in _words(text):
-            clues[word] = max(clues[word], _DIFFERING)
-    return clues
+            keywords[word] = max(keywords[word], _DIFFERING)
+    return keywords
 
 
-def _differing(expected: Json, came: Json) -> Iterator[str]:
+def _differing(expected: Json, actual: Json) -> Iterator[str]:
     """Yield the words in which two answers differ: of errors their code and text, else members and choices."""
-    errors = error_of(expected), error_of(came)
+    errors = error_of(expected), error_of(actual)
     if any(errors):
         yield from errors
-    elif isinstance(expected, dict) and isinstance(came, dict):
-        for name in {**expected, **came}:
-            if expected.get(name) != came.get(name):
+    elif isinstance(expected, dict) and isinstance(actual, dict):
+        for name in {**expected, **actual}:
+            if expected.get(name) != actual.get(name):
                 yield name
-                yield from _differing(expected.get(name), came.get(name))
+                yield from _differing(expected.get(name), actual.get(name))
     else:
-        yield from (text for value in (expected, came) for text in _strings(value))
+        yield from (text for value in (expected, actual) for text in _strings(value))
 
 
 def _words_of(step: Step) -> Iterator[str]:
@@ -143,19 +143,19 @@ def _words(text: str) -> Iterator[str]:
 class _Index:
     """Texts by the words in them, each as long as the others; ``rarity`` says how much a word tells."""
 
-    def __init__(self, texts: Mapping[str, Clues], rarity: Mapping[str, float]) -> None:
+    def __init__(self, texts: Mapping[str, Keywords], rarity: Mapping[str, float]) -> None:
         self._rarity = defaultdict(lambda: max(rarity.values()), rarity)
         self._found: defaultdict[str, list[tuple[str, float]]] = defaultdict(list)
-        for name, clues in texts.items():
-            length = math.sqrt(sum((weight * self._rarity[word]) ** 2 for word, weight in clues.items())) or 1.0
-            for word, weight in clues.items():
+        for name, keywords in texts.items():
+            length = math.sqrt(sum((weight * self._rarity[word]) ** 2 for word, weight in keywords.items())) or 1.0
+            for word, weight in keywords.items():
                 self._found[word].append((name, weight * self._rarity[word] / length))
 
-    def search(self, clues: Clues) -> Iterable[tuple[str, float]]:
-        """Return the texts that share a word with ``clues``, each with how alike it is, 1 at most."""
+    def search(self, keywords: Keywords) -> Iterable[tuple[str, float]]:
+        """Return the texts that share a word with ``keywords``, each with how alike it is, 1 at most."""
         scores: defaultdict[str, float] = defaultdict(float)
-        length = math.sqrt(sum((weight * self._rarity.get(word, 0.0)) ** 2 for word, weight in clues.items())) or 1.0
-        for word, weight in clues.items():
+        length = math.sqrt(sum((weight * self._rarity.get(word, 0.0)) ** 2 for word, weight in keywords.items())) or 1.0
+        for word, weight in keywords.items():
             for name, share in self._found.get(word, ()):
                 scores[name] += share * weight * self._rarity[word] / length
         return scores.items()
@@ -164,7 +164,7 @@ class _Index:
 @cache
 def _rarity() -> Mapping[str, float]:
     """Return how much each word tells: little where it is in many scripts, or in many rules."""
-    scripts = _rarity_in([clues.keys() for clues in _scripts().values()])
+    scripts = _rarity_in([keywords.keys() for keywords in _scripts().values()])
     texts = _rarity_in([_counted(rule).keys() for rule in rules.all_rules().values()])
     return {word: scripts.get(word, _UNSEEN) * texts.get(word, _UNSEEN) for word in {**scripts, **texts}}
 
@@ -179,7 +179,7 @@ def _of_rules() -> _Index:
     return _Index({rule.id: _counted(rule) for rule in rules.all_rules().values()}, _rarity())
 
 
-def _counted(rule: Requirement) -> Clues:
+def _counted(rule: Requirement) -> Keywords:
     """Return the words of a rule; what it begins with is what it is about."""
     beginning = next(iter(_words(rule.text)), "")
     about = dict.fromkeys(_words(_SUBJECT.split(rule.text, maxsplit=1)[0][:_BEGINNING]), _SHOWING)
@@ -194,8 +194,8 @@ def _vectors() -> Mapping[str, Vector]:
 
 
 @cache
-def _scripts() -> Mapping[str, Clues]:
-    return {name: _told(vector) for name, vector in _vectors().items()}
+def _scripts() -> Mapping[str, Keywords]:
+    return {name: _vector_keywords(vector) for name, vector in _vectors().items()}
 
 
 @cache
@@ -203,11 +203,11 @@ def _of_vectors() -> _Index:
     return _Index(_scripts(), _rarity())
 
 
-def _told(vector: Vector) -> Clues:
+def _vector_keywords(vector: Vector) -> Keywords:
     """Return what a vector speaks of, its last answers more than what leads to them."""
     steps = steps_of(vector)
-    clues = dict(clues_of(steps, str(getattr(steps[-1], "lane", "")) if steps else "", "", None, None))
+    keywords = dict(keywords_of(steps, str(getattr(steps[-1], "lane", "")) if steps else "", "", None, None))
     expected = json.dumps([str(getattr(step, "expect", "")) for step in vector.steps[-3:]])
     for word in _words(f"{vector.title} {expected}"):
-        clues.setdefault(word, 1.0)
-    return clues
+        keywords.setdefault(word, 1.0)
+    return keywords

@@ -77,5 +77,5 @@ def deviations_for(report: Report, cases: Mapping[str, Case], excused: Mapping[s
 def write(path: Path, deviations: Sequence[Deviation], excused: Mapping[str, str]) -> None:
     """Write what differs now to ``path``, with the reasons that there were; a new one is the sentence itself."""
     found = {identity(each): sentence(each) for each in deviations}
-    told = {name: excused.get(name, reason) for name, reason in found.items()}
-    path.write_text(json.dumps(told, indent=2, ensure_ascii=False) + "\n", "utf-8", errors="backslashreplace")
+    described = {name: excused.get(name, reason) for name, reason in found.items()}
+    path.write_text(json.dumps(described, indent=2, ensure_ascii=False) + "\n", "utf-8", errors="backslashreplace")

@@ -42,23 +42,23 @@ class Contrast(NamedTuple):
     kind: Kind
     members: tuple[str, ...]
     expected: Json
-    came: Json
+    actual: Json
 
 
 def contrast_of(deviation: Deviation) -> Contrast:
     """Return what a deviation comes down to."""
-    expected, came = deviation.expected, deviation.came
-    if deviation.lane == "-ERR" or came in ENDINGS:
-        return Contrast(Kind.CLOSED, (), expected, came)
-    refusals = error_of(expected), error_of(came)
+    expected, actual = deviation.expected, deviation.came
+    if deviation.lane == "-ERR" or actual in ENDINGS:
+        return Contrast(Kind.CLOSED, (), expected, actual)
+    refusals = error_of(expected), error_of(actual)
     if any(refusals) and refusals[0] != refusals[1]:
-        return _refusal(refusals, expected, came)
+        return _refusal(refusals, expected, actual)
     members = _members(deviation.place)
-    if isinstance(expected, list) and isinstance(came, list):
-        return _count(deviation, expected, came)
-    if isinstance(expected, dict) and isinstance(came, dict):
-        return _unlike(members, expected, came)
-    return Contrast(Kind.VALUE, members, expected, came)
+    if isinstance(expected, list) and isinstance(actual, list):
+        return _count(deviation, expected, actual)
+    if isinstance(expected, dict) and isinstance(actual, dict):
+        return _unlike(members, expected, actual)
+    return Contrast(Kind.VALUE, members, expected, actual)
 
 
 def error_of(answer: Json) -> str:
@@ -102,43 +102,43 @@ def code_of(error: str) -> str:
     return error.partition(" ")[0]
 
 
-def _refusal(refusals: tuple[str, str], expected: Json, came: Json) -> Contrast:
+def _refusal(refusals: tuple[str, str], expected: Json, actual: Json) -> Contrast:
     should, did = refusals
     if not did:
-        kind = Kind.NO_ANSWER if came is None or came == [] else Kind.ACCEPTED
-        return Contrast(kind, (), should, came)
+        kind = Kind.NO_ANSWER if actual is None or actual == [] else Kind.ACCEPTED
+        return Contrast(kind, (), should, actual)
     if code_of(did) == str(_NOBODY):
         return Contrast(Kind.NO_ANSWER, (), should or expected, did)
     return Contrast(Kind.OTHER_ERROR if should else Kind.REFUSED, (), should or expected, did)
 
 
-def _count(deviation: Deviation, expected: list[Json], came: list[Json]) -> Contrast:
+def _count(deviation: Deviation, expected: list[Json], actual: list[Json]) -> Contrast:
     members = _members(deviation.place)
     if members:
-        return Contrast(Kind.VALUE, members, expected, came)
+        return Contrast(Kind.VALUE, members, expected, actual)
     if not deviation.answer:
-        return Contrast(Kind.NO_ANSWER, (), expected, came)
-    return Contrast(Kind.TOO_FEW if expected else Kind.TOO_MANY, (), expected, came)
+        return Contrast(Kind.NO_ANSWER, (), expected, actual)
+    return Contrast(Kind.TOO_FEW if expected else Kind.TOO_MANY, (), expected, actual)
 
 
-def _unlike(members: tuple[str, ...], expected: Mapping[str, Json], came: Mapping[str, Json]) -> Contrast:
-    missing = tuple(name for name in expected if name not in came)
-    further = tuple(name for name in came if name not in expected)
+def _unlike(members: tuple[str, ...], expected: Mapping[str, Json], actual: Mapping[str, Json]) -> Contrast:
+    missing = tuple(name for name in expected if name not in actual)
+    further = tuple(name for name in actual if name not in expected)
     parent = ".".join(members)
     if missing:
         return Contrast(Kind.MISSING, _below(parent, missing), {name: expected[name] for name in missing}, None)
     if further:
-        return Contrast(Kind.FURTHER, _below(parent, further), None, {name: came[name] for name in further})
-    return Contrast(Kind.ORDER, members, [*expected], [*came])
+        return Contrast(Kind.FURTHER, _below(parent, further), None, {name: actual[name] for name in further})
+    return Contrast(Kind.ORDER, members, [*expected], [*actual])
 
 
 def _below(parent: str, names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(f"{parent}.{name}" if parent else name for name in names)
 
 
-def _members(place: str) -> tuple[str, ...]:
+def _members(location: str) -> tuple[str, ...]:
     """Return the member that a place is in, without what all answers have: ``config.max_age``."""
-    path = "" if place.startswith("(") else _INDEX.sub("", place).strip(".")
+    path = "" if location.startswith("(") else _INDEX.sub("", location).strip(".")
     path = path.removeprefix("json").strip(".")
     return (path,) if path else ()
 

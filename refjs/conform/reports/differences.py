@@ -17,20 +17,20 @@ _WORDS: Final = {"$type": "any {}", "$regex": "text matching {}", "$size": "of l
 _NAMES: Final = ("$exact", "$object")
 
 
-class Unlike(NamedTuple):
+class FieldDifference(NamedTuple):
     """One place, what should be there, and what is."""
 
-    place: str
+    location: str
     expected: Json
-    came: Json
+    actual: Json
 
 
-def differences(wanted: Message, came: MsgReceived, scope: Scope) -> Iterator[Unlike]:
+def differences(wanted: Message, came: MsgReceived, scope: Scope) -> Iterator[FieldDifference]:
     """Yield every difference; an unexpected error hides what else would be said."""
     received = Received(came, "")
     status = status_of(came.headers)
     if status is not None and wanted.status is ABSENT:
-        yield Unlike("", gist(wanted), f"NATS/1.0 {status[0]} {status[1]}")
+        yield FieldDifference("", expected_summary(wanted), f"NATS/1.0 {status[0]} {status[1]}")
         return
     for name, read in FACETS.items():
         pattern: Json = getattr(wanted, name)
@@ -72,11 +72,11 @@ def example(pattern: Json) -> Json:
         return ".".join(str(example(token)) for token in tokens)
     if "$unordered" in pattern:
         return example(pattern["$unordered"])
-    told = next((words.format(pattern[name]) for name, words in _WORDS.items() if name in pattern), None)
-    return told or "anything"
+    described = next((words.format(pattern[name]) for name, words in _WORDS.items() if name in pattern), None)
+    return described or "anything"
 
 
-def _errors(pattern: Json, actual: Object, scope: Scope) -> Iterator[Unlike]:
+def _errors(pattern: Json, actual: Object, scope: Scope) -> Iterator[FieldDifference]:
     """Compare answers of which one at least is an error: nothing else counts then."""
     asked = members_of(pattern)
     wanted = asked.get("error", ABSENT)
@@ -84,33 +84,33 @@ def _errors(pattern: Json, actual: Object, scope: Scope) -> Iterator[Unlike]:
     came = actual.get("error", ABSENT)
     if isinstance(wanted, Absent) or isinstance(came, Absent):
         if type(wanted) is not type(came):
-            told = {} if isinstance(wanted, Absent) else {"error": example(wanted)}
-            yield Unlike("json", told, dict(actual))
+            described = {} if isinstance(wanted, Absent) else {"error": example(wanted)}
+            yield FieldDifference("json", described, dict(actual))
     elif match(wanted, came, scope) is not None:
-        yield Unlike("json", {"error": example(wanted)}, {"error": came})
+        yield FieldDifference("json", {"error": example(wanted)}, {"error": came})
 
 
-def _unlike(pattern: Json, actual: object, place: str, scope: Scope) -> Iterator[Unlike]:
+def _unlike(pattern: Json, actual: object, location: str, scope: Scope) -> Iterator[FieldDifference]:
     exact = isinstance(pattern, dict) and "$exact" in pattern
     asked = members_of(pattern)
     if not isinstance(actual, dict) or not (asked or exact):
         if match(pattern, actual, scope) is not None:
-            yield Unlike(place, example(pattern), None if isinstance(actual, Absent) else actual)
+            yield FieldDifference(location, example(pattern), None if isinstance(actual, Absent) else actual)
         return
     missing = [name for name, each in asked.items() if name not in actual and match(each, ABSENT, scope) is not None]
     further = [name for name in actual if name not in asked] if exact else []
     if missing:
-        yield Unlike(place, {name: example(asked[name]) for name in missing}, {})
+        yield FieldDifference(location, {name: example(asked[name]) for name in missing}, {})
     if further:
-        yield Unlike(place, {}, {name: actual[name] for name in further})
+        yield FieldDifference(location, {}, {name: actual[name] for name in further})
     for name, each in asked.items():
         if name in actual:
-            yield from _unlike(each, actual[name], f"{place}.{name}", scope)
+            yield from _unlike(each, actual[name], f"{location}.{name}", scope)
 
 
-def gist(wanted: Message) -> Json:
+def expected_summary(wanted: Message) -> Json:
     """Return what a message should say, as a value to be read."""
-    told = next(
+    described = next(
         (getattr(wanted, name) for name in ("json", "text") if getattr(wanted, name) is not ABSENT), "a message"
     )
-    return example(told)
+    return example(described)

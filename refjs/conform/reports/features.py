@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conform.interpreter import NOTHING_CAME, Failure
+from refjs.conform.interpreter import NOTHING_RECEIVED, Failure
 from refjs.conform.reports.contrast import endpoint
 from refjs.conform.traces.trace import Request, Step
 
@@ -28,8 +28,8 @@ _NO_RESPONDERS: Final = b"NATS/1.0 503"
 
 def feature_of(step: Step | None, failure: Failure) -> str:
     """Return what a server may not have at all that leaves a request without an answer; empty else."""
-    silent = failure.came is None and failure.actual == NOTHING_CAME
-    nobody = failure.came is not None and failure.came.headers.startswith(_NO_RESPONDERS)
+    silent = failure.received_message is None and failure.actual == NOTHING_RECEIVED
+    nobody = failure.received_message is not None and failure.received_message.headers.startswith(_NO_RESPONDERS)
     return feature_in(step) if silent or nobody else ""
 
 

@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 import msgspec
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.interpreter import NOTHING_CAME, Failure
+from refjs.conform.interpreter import NOTHING_RECEIVED, Failure
 from refjs.conform.matching import Json
 from refjs.conform.releases import known
-from refjs.conform.reports.attribution import clues_of, ranked
+from refjs.conform.reports.attribution import keywords_of, ranked
 from refjs.conform.reports.contrast import Kind, contrast_of, endpoint, step_of
-from refjs.conform.reports.differences import differences, gist
+from refjs.conform.reports.differences import differences, expected_summary
 from refjs.conform.reports.features import feature_in, feature_of
 from refjs.conform.reports.vector_steps import steps_of
 from refjs.conform.run import Outcome, Report, Verdict
@@ -28,7 +28,7 @@ _RULES: Final = 3
 _FEW: Final = 5
 _ENDED: Final = "the server "
 _ANSWER: Final = "[0].json."
-_TELLING: Final = ".messages"
+_DISTINCTIVE: Final = ".messages"
 """How the place ends that says most where everything in an answer differs."""
 
 
@@ -49,12 +49,12 @@ def deviations_of(report: Report, cases: Mapping[str, Case]) -> Sequence[Deviati
             for deviation in _of_vector(outcome, cases.get(outcome.entry.vector.id), served):
                 alike[cause_of(deviation)].append(_Found(deviation, outcome))
     tried = Counter(rule for each in report.outcomes if each.verdict is not Verdict.SKIPPED for rule in _rules(each))
-    told: dict[tuple[str, ...], Deviation] = {}
+    deviations: dict[tuple[str, ...], Deviation] = {}
     for cause, found in _folded(alike).items():
         for each in _parted(found):
             alone = each[0].outcome.entry.vector.id, each[0].deviation.lane  # what one answer says is told once
-            told.setdefault(alone if len(each) == 1 else cause, _merged(each, tried))
-    return list(told.values())
+            deviations.setdefault(alone if len(each) == 1 else cause, _merged(each, tried))
+    return list(deviations.values())
 
 
 def _folded(alike: Mapping[tuple[str, ...], Sequence[_Found]]) -> Mapping[tuple[str, ...], Sequence[_Found]]:
@@ -65,7 +65,7 @@ def _folded(alike: Mapping[tuple[str, ...], Sequence[_Found]]) -> Mapping[tuple[
         together[answers if _is_state(found[0].deviation) else cause].append(cause)
     folded: dict[tuple[str, ...], Sequence[_Found]] = {}
     for causes in together.values():
-        first = min(causes, key=lambda cause: not alike[cause][0].deviation.place.endswith(_TELLING))
+        first = min(causes, key=lambda cause: not alike[cause][0].deviation.place.endswith(_DISTINCTIVE))
         also = [alike[cause][0].deviation.place.removeprefix(_ANSWER) for cause in causes if cause != first]
         folded[first] = [
             each._replace(deviation=msgspec.structs.replace(each.deviation, also=also)) for each in alike[first]
@@ -96,7 +96,7 @@ def _of_vector(outcome: Outcome, case: Case | None, served: Collection[str]) -> 
     earlier = steps_of(vector)
     steps = {getattr(step, "lane", ""): step for step in earlier}
     trace = None if case is None else case.trace
-    told = Deviation(
+    deviation = Deviation(
         rules=vector.requirements,
         title=vector.title,
         vector=vector.id,
@@ -108,36 +108,40 @@ def _of_vector(outcome: Outcome, case: Case | None, served: Collection[str]) -> 
         step = steps.get(_lane(failure))
         feature = feature_of(step, failure)
         if feature and feature not in served:
-            yield msgspec.structs.replace(told, title=feature, step=step, missing=True)
+            yield msgspec.structs.replace(deviation, title=feature, step=step, missing=True)
             return
-        yield from _of_failure(told, failure, step, outcome)
+        yield from _of_failure(deviation, failure, step, outcome)
 
 
 def _lane(failure: Failure) -> str:
     name = getattr(failure.asked, "sub", "")
-    return failure.place if not isinstance(name, str) or not name else name
+    return failure.location if not isinstance(name, str) or not name else name
 
 
-def _of_failure(told: Deviation, failure: Failure, step: Step | None, outcome: Outcome) -> Iterator[Deviation]:
+def _of_failure(deviation: Deviation, failure: Failure, step: Step | None, outcome: Outcome) -> Iterator[Deviation]:
     token = str(outcome.names.get("u", ""))
-    told = msgspec.structs.replace(told, step=step, lane=failure.place)
-    if failure.came is None or failure.wanted is None:
-        expected, came = _absent(failure)
-        answer = [came] if came else []
-        told = msgspec.structs.replace(told, place=f"({failure.step})")
+    deviation = msgspec.structs.replace(deviation, step=step, lane=failure.location)
+    if failure.received_message is None or failure.wanted is None:
+        expected, actual = _absent(failure)
+        answer = [actual] if actual else []
+        deviation = msgspec.structs.replace(deviation, place=f"({failure.step})")
         yield msgspec.structs.replace(
-            told, expected=_neutral(expected, token), came=_neutral(came, token), answer=answer
+            deviation, expected=_neutral(expected, token), came=_neutral(actual, token), answer=answer
         )
         return
     found = False
-    for place, expected, came in differences(failure.wanted, failure.came, outcome.names):
+    for location, expected, actual in differences(failure.wanted, failure.received_message, outcome.names):
         yield msgspec.structs.replace(
-            told, place=f"[0].{place}", expected=_neutral(expected, token), came=_neutral(came, token), answer=[came]
+            deviation,
+            place=f"[0].{location}",
+            expected=_neutral(expected, token),
+            came=_neutral(actual, token),
+            answer=[actual],
         )
         found = True
     if not found:
         yield msgspec.structs.replace(
-            told, expected=_neutral(failure.expected, token), came=failure.actual, answer=["?"]
+            deviation, expected=_neutral(failure.expected, token), came=failure.actual, answer=["?"]
         )
 
 
@@ -147,9 +151,9 @@ def _absent(failure: Failure) -> tuple[Json, Json]:
     if isinstance(step, Silent):
         return [], [failure.actual]
     if isinstance(step, Expect) and not failure.actual.startswith(_ENDED):
-        return [gist(each) for each in step.messages], [] if failure.actual == "none" else [failure.actual]
-    if isinstance(step, Request) and failure.actual == NOTHING_CAME:
-        return [gist(step.expect)], []
+        return [expected_summary(each) for each in step.messages], [] if failure.actual == "none" else [failure.actual]
+    if isinstance(step, Request) and failure.actual == NOTHING_RECEIVED:
+        return [expected_summary(step.expect)], []
     return failure.expected, failure.actual
 
 
@@ -169,12 +173,12 @@ def cause_of(deviation: Deviation) -> tuple[str, ...]:
     if deviation.missing:
         return "missing", deviation.title
     contrast = contrast_of(deviation)
-    place = _INDEX.sub("", deviation.place)
+    location = _INDEX.sub("", deviation.place)
     if contrast.kind in {Kind.MISSING, Kind.FURTHER}:
-        return contrast.kind, place, endpoint(step_of(deviation)).partition(".")[0]
-    asked = "" if ".config" in place else endpoint(step_of(deviation))
-    told = str(contrast.came).partition(" ")[0] if contrast.kind in {Kind.REFUSED, Kind.OTHER_ERROR} else ""
-    return contrast.kind, asked, place, told
+        return contrast.kind, location, endpoint(step_of(deviation)).partition(".")[0]
+    asked = "" if ".config" in location else endpoint(step_of(deviation))
+    deviations = str(contrast.actual).partition(" ")[0] if contrast.kind in {Kind.REFUSED, Kind.OTHER_ERROR} else ""
+    return contrast.kind, asked, location, deviations
 
 
 def _merged(found: Sequence[_Found], tried: Mapping[str, int]) -> Deviation:
@@ -187,10 +191,10 @@ def _merged(found: Sequence[_Found], tried: Mapping[str, int]) -> Deviation:
         return msgspec.structs.replace(chosen, rules=chosen.rules[:_RULES], explains=len(vectors))
     steps = steps_of(shortest.outcome.entry.vector)
     lane = _lane_of(chosen)
-    likely = ranked(clues_of(steps, lane, chosen.place, chosen.expected, chosen.came))
-    places = {rule: place for place, rule in enumerate(likely)}
+    likely = ranked(keywords_of(steps, lane, chosen.place, chosen.expected, chosen.came))
+    positions = {rule: index for index, rule in enumerate(likely)}
     # A rule all of whose vectors fail is likelier than one that is met elsewhere; of those the one that is spoken of.
-    rules = sorted({*failed, *likely[:_RULES]}, key=lambda rule: _unlikeliness(rule, failed, tried, places))
+    rules = sorted({*failed, *likely[:_RULES]}, key=lambda rule: _distance(rule, failed, tried, positions))
     return msgspec.structs.replace(
         chosen, rules=rules[:_RULES], explains=len(vectors), **_union(chosen, [each.deviation for each in found])
     )
@@ -200,9 +204,9 @@ def _lane_of(deviation: Deviation) -> str:
     return str(getattr(deviation.step, "lane", deviation.lane))
 
 
-def _unlikeliness(rule: str, failed: Mapping[str, int], tried: Mapping[str, int], places: Mapping[str, int]) -> float:
+def _distance(rule: str, failed: Mapping[str, int], tried: Mapping[str, int], positions: Mapping[str, int]) -> float:
     share = failed.get(rule, 0) / max(tried.get(rule, 1), 1)
-    return places.get(rule, len(places)) * (1.0 if share else 2.0) + 10 * (1 - share)
+    return positions.get(rule, len(positions)) * (1.0 if share else 2.0) + 10 * (1 - share)
 
 
 def _union(chosen: Deviation, others: Sequence[Deviation]) -> dict[str, Json]:
@@ -210,8 +214,8 @@ def _union(chosen: Deviation, others: Sequence[Deviation]) -> dict[str, Json]:
     if contrast_of(chosen).kind not in {Kind.MISSING, Kind.FURTHER}:
         return {}
     expected: dict[str, Json] = {}
-    came: dict[str, Json] = {}
+    actual: dict[str, Json] = {}
     for each in others:
         expected |= each.expected if isinstance(each.expected, dict) else {}
-        came |= each.came if isinstance(each.came, dict) else {}
-    return {"expected": expected, "came": came}
+        actual |= each.came if isinstance(each.came, dict) else {}
+    return {"expected": expected, "came": actual}

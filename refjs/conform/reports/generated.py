@@ -62,11 +62,11 @@ def writing(cases: Sequence[Case], wanted: Profile = DEFAULT) -> Iterator[tuple[
 def _entries(
     cases: Sequence[Case], written: Iterable[dict[str, Json] | None], by_id: dict[str, Case]
 ) -> Iterator[Entry]:
-    for case, told in zip(cases, written, strict=True):
-        if told is not None:
+    for case, described in zip(cases, written, strict=True):
+        if described is not None:
             area, _, name = case.name.partition("/")
             with suppress(PatternError):
-                entry = Entry(area, name, vector.build(told))
+                entry = Entry(area, name, vector.build(described))
                 by_id[entry.vector.id] = case
                 yield entry
 
@@ -80,13 +80,13 @@ def export(folder: Path, wanted: Profile, progress: Progress) -> int:
     cases = choose((), (), wanted)
     progress.update(completed=count, total=count + len(cases))
     with _written(cases, wanted.release) as written:
-        for case, told in zip(cases, written, strict=True):
+        for case, described in zip(cases, written, strict=True):
             progress.advance()
-            if told is not None:
+            if described is not None:
                 area, _, name = case.name.partition("/")
-                number = str(told["id"]).rpartition("/")[2]
+                number = str(described["id"]).rpartition("/")[2]
                 file = f"{_UNUSUAL.sub('-', name)[:_LONGEST]}-{number}.json"
-                _write(folder / area / file, json.dumps(told, ensure_ascii=False) + "\n")
+                _write(folder / area / file, json.dumps(described, ensure_ascii=False) + "\n")
                 count += 1
     return count
 
@@ -102,14 +102,14 @@ def _written(cases: Sequence[Case], release: str) -> Iterator[Iterable[dict[str,
         yield (_write_one(case, profile(release)) for case in cases)
         return
     chunks = [cases[at : at + _CHUNK] for at in range(0, len(cases), _CHUNK)]
-    pool = ProcessPoolExecutor(cpu_count(), mp_context=get_context("spawn"), initializer=_give_way)
+    pool = ProcessPoolExecutor(cpu_count(), mp_context=get_context("spawn"), initializer=_lower_priority)
     try:
         yield chain.from_iterable(pool.map(_write_some, chunks, [release] * len(chunks)))
     finally:
         pool.shutdown(cancel_futures=True)
 
 
-def _give_way() -> None:
+def _lower_priority() -> None:
     """Leave the processors to the server that is judged meanwhile, and to its judge."""
     if sys.platform != "win32":
         os.nice(_NICE)

@@ -130,8 +130,10 @@ def _write_files(
     shown = found[:_WITH_SCRIPTS] if args.json is not None or args.html is not None else []
     scripts = {identity(each): scripts_of(each) for each in shown if not each.missing}
     if args.json is not None:
-        told: Mapping[str, Json] = {"target": target} if verdicts is None else report.as_json(verdicts)
-        text = json.dumps({**told, "deviations": [deviation_json(each, excused, scripts) for each in found]}, indent=2)
+        described: Mapping[str, Json] = {"target": target} if verdicts is None else report.as_json(verdicts)
+        text = json.dumps(
+            {**described, "deviations": [deviation_json(each, excused, scripts) for each in found]}, indent=2
+        )
         args.json.write_text(text + "\n", encoding="utf-8")
     if args.junit is not None:
         args.junit.write_text(report.as_junit(target, verdicts, _suite(found, excused)), encoding="utf-8")
@@ -150,8 +152,8 @@ def _suite(found: Sequence[Deviation], excused: Mapping[str, str]) -> ET.Element
     for deviation in found:
         name = identity(deviation)
         case = ET.SubElement(suite, "testcase", {"classname": "deviations", "name": report.xml_text(name)})
-        kind, told = ("skipped", excused[name]) if name in excused else ("failure", sentence(deviation))
-        ET.SubElement(case, kind, {"message": report.xml_text(told)})
+        kind, described = ("skipped", excused[name]) if name in excused else ("failure", sentence(deviation))
+        ET.SubElement(case, kind, {"message": report.xml_text(described)})
     return suite
 
 

@@ -49,15 +49,15 @@ def as_page(
 
 
 def _lead(wrong: Sequence[Deviation], missing: Sequence[Deviation], verdicts: Report | None) -> str:
-    told = f"{counted(len(wrong), 'deviation')} from nats-server's behaviour"
-    told += ", most urgent first." if len(wrong) > 1 else "."
+    text = f"{counted(len(wrong), 'deviation')} from nats-server's behaviour"
+    text += ", most urgent first." if len(wrong) > 1 else "."
     if not wrong:
-        told = "No deviations from nats-server's behaviour."
+        text = "No deviations from nats-server's behaviour."
     if missing:
-        told += f" The server lacks {counted(len(missing), 'feature')}."
+        text += f" The server lacks {counted(len(missing), 'feature')}."
     if verdicts is not None:
-        told += f" {verdicts.count(Verdict.PASSED):,} of {counted(len(verdicts.outcomes), 'vector')} passed."
-    return told
+        text += f" {verdicts.count(Verdict.PASSED):,} of {counted(len(verdicts.outcomes), 'vector')} passed."
+    return text
 
 
 def _article(number: int, deviation: Deviation, scripts: Scripts | None) -> str:
@@ -78,16 +78,16 @@ def _article(number: int, deviation: Deviation, scripts: Scripts | None) -> str:
 
 
 def _facts(deviation: Deviation) -> str:
-    told = [identity(deviation), f"explains {counted(deviation.explains, 'failure')}"]
+    described = [identity(deviation), f"explains {counted(deviation.explains, 'failure')}"]
     if deviation.also:
-        told.append(f"also differs: {', '.join(deviation.also)}")
+        described.append(f"also differs: {', '.join(deviation.also)}")
     if deviation.title:
-        told.append(f"test: {title_of(deviation)}")
+        described.append(f"test: {title_of(deviation)}")
     if deviation.needs:
-        told.append(f"needs {deviation.needs}")
+        described.append(f"needs {deviation.needs}")
     if deviation.releases:
-        told.append(f"nats-server {', '.join(deviation.releases)} had the same bug")
-    return "; ".join(told)
+        described.append(f"nats-server {', '.join(deviation.releases)} had the same bug")
+    return "; ".join(described)
 
 
 def _scripts(scripts: Scripts) -> Iterator[str]:

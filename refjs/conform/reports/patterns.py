@@ -58,7 +58,7 @@ class Patterns:
     def __init__(self, recording: Recording) -> None:
         self._prefix = recording.prefix
         self._servers = {**recording.server_names, recording.release: None}
-        self._variables = {name: f"name{place}" for place, name in enumerate(recording.names.values(), 1)}
+        self._variables = {name: f"name{index}" for index, name in enumerate(recording.names.values(), 1)}
         self._lanes = recording.names
         self._saved: dict[str, None] = {}
         self._pin = ""
@@ -147,8 +147,8 @@ class Patterns:
             return pattern
         if any(len(each) > 1 for each in values.values()):
             return {**pattern, "headers": {name: [self.text(one) for one in each] for name, each in values.items()}}
-        told = {name: self._header(name, each[0]) for name, each in values.items()}
-        return {**pattern, "headers": {"$exact": told}}
+        described = {name: self._header(name, each[0]) for name, each in values.items()}
+        return {**pattern, "headers": {"$exact": described}}
 
     def _header(self, name: str, value: str) -> Json:
         if name == "Nats-Pin-Id" and value in self._variables:
@@ -159,8 +159,8 @@ class Patterns:
 
     def _payload(self, message: MsgReceived, subject: str) -> Object:
         text = text_of(message.payload)
-        told = subject.startswith(("_INBOX.", *_API_EVENT)) and text.startswith("{")
-        value = _parsed(text) if told else None
+        described = subject.startswith(("_INBOX.", *_API_EVENT)) and text.startswith("{")
+        value = _parsed(text) if described else None
         if value is not None:
             return {"json": self._answer(value)}
         if not _is_utf8(message.payload):
@@ -173,10 +173,10 @@ class Patterns:
         for noise in NOISE:
             noise(kept)
         noisy = {name: {"$any": True} for name in value if name not in kept}
-        told = {name: self._value(each, name) for name, each in kept.items()}
-        return {"$exact": {**told, **noisy, **self._place(value)}}
+        described = {name: self._value(each, name) for name, each in kept.items()}
+        return {"$exact": {**described, **noisy, **self._consumer_position(value)}}
 
-    def _place(self, value: Object) -> Object:
+    def _consumer_position(self, value: Object) -> Object:
         """Return where a consumer is that has delivered nothing: open but where it begins.
 
         It depends on what woke the server how far that has looked for messages in vain (CON-POS-014).
@@ -190,8 +190,8 @@ class Patterns:
 
     def _value(self, value: Json, name: str = "") -> Json:
         if isinstance(value, list):
-            told = [self._value(each, "source" if name == "sources" else "") for each in value]
-            return {"$unordered": told} if name == "sources" and len(told) > 1 else told
+            described = [self._value(each, "source" if name == "sources" else "") for each in value]
+            return {"$unordered": described} if name == "sources" and len(described) > 1 else described
         if isinstance(value, dict):
             return self._object(value, name)
         if name in _OPEN:
@@ -206,10 +206,10 @@ class Patterns:
         return self._encoded(value) if name in {"hdrs", "data"} else self.text(value)
 
     def _object(self, value: Object, name: str) -> Json:
-        told = {key.replace(self._prefix, "{{u}}"): self._value(each, key) for key, each in value.items()}
+        described = {key.replace(self._prefix, "{{u}}"): self._value(each, key) for key, each in value.items()}
         # An empty stream on a disk may tell what it does not have, and a source what it tries: others may stand there.
         loose = (name == "state" and value.get("messages") == 0) or name in {"source", "mirror"}
-        return {"$object": told} if loose else {"$exact": told}
+        return {"$object": described} if loose else {"$exact": described}
 
     def _encoded(self, value: str) -> Json:
         data = base64.b64decode(value)

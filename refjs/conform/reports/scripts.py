@@ -50,14 +50,14 @@ def _script(deviation: Deviation) -> Object | None:
             return None if written_by_hand is None else _up_to(written_by_hand, deviation.lane)
         if step_index(deviation.lane) is not None:  # a generated vector's own words
             return _up_to(as_vector(deviation.trace), deviation.lane)
-        return as_vector(deviation.trace, judged={deviation.lane})
+        return as_vector(deviation.trace, checked={deviation.lane})
     except NoVectorError:
         return None
 
 
-def _up_to(script: Object, place: str) -> Object:
-    """Return a vector that ends with the step at ``place``, and asks little of those before it."""
-    last = step_index(place)
+def _up_to(script: Object, location: str) -> Object:
+    """Return a vector that ends with the step at ``location``, and asks little of those before it."""
+    last = step_index(location)
     steps = script["steps"]
     if last is None or not isinstance(steps, list):
         return script

@@ -33,7 +33,7 @@ def identity(deviation: Deviation) -> str:
     contrast = contrast_of(deviation)
     about = ",".join(contrast.members[:_FEW])
     if contrast.kind in {Kind.REFUSED, Kind.OTHER_ERROR}:
-        about = code_of(str(contrast.came))
+        about = code_of(str(contrast.actual))
     return ":".join(filter(None, (rule, endpoint(step_of(deviation)), contrast.kind.value, about)))
 
 
@@ -47,7 +47,7 @@ def sentence(deviation: Deviation) -> str:
     if step is None and deviation.lane != "-ERR":
         return f"Vector failed: {title_of(deviation).removesuffix('.')}." if deviation.vector else title_of(deviation)
     request = _request(step)
-    return plain(_told(request, _before(deviation, step), contrast_of(deviation)))
+    return plain(_describe_step(request, _before(deviation, step), contrast_of(deviation)))
 
 
 def title_of(deviation: Deviation) -> str:
@@ -60,8 +60,8 @@ def plain(text: str) -> str:
     return _MARK.sub("", text)
 
 
-def _told(request: str, before: str, contrast: Contrast) -> str:
-    expected, came = contrast.expected, contrast.came
+def _describe_step(request: str, before: str, contrast: Contrast) -> str:
+    expected, actual = contrast.expected, contrast.actual
     names = ", ".join(f"`{name}`" for name in contrast.members[:_FEW])
     more = len(contrast.members) - _FEW
     names += f" and {more} more" if more > 0 else ""
@@ -72,20 +72,20 @@ def _told(request: str, before: str, contrast: Contrast) -> str:
     match contrast.kind:
         case Kind.CLOSED:
             what = f" on {request}" if request and not is_subscriber else ""
-            return f"The server unexpectedly closes the connection{what}{before}: {_value(came)}."
+            return f"The server unexpectedly closes the connection{what}{before}: {_value(actual)}."
         case Kind.NO_ANSWER:
             nothing = "receives no message" if is_subscriber else "gets no response"
-            return f"{_first(request)} {nothing}{before}; expected {_gist(expected)}."
+            return f"{_first(request)} {nothing}{before}; expected {_expected_summary(expected)}."
         case Kind.REFUSED:
-            return f"{_first(request)} fails with {came}{before}, but it should succeed."
+            return f"{_first(request)} fails with {actual}{before}, but it should succeed."
         case Kind.ACCEPTED:
             return f"{_first(request)} succeeds{before}, but it should fail with {expected}."
         case Kind.OTHER_ERROR:
-            return f"{_first(request)} fails with {came}{before}, but the error should be {expected}."
+            return f"{_first(request)} fails with {actual}{before}, but the error should be {expected}."
         case Kind.TOO_FEW:
-            return f"{_first(request)} gets too few messages{before}; expected {_gist(expected)}."
+            return f"{_first(request)} gets too few messages{before}; expected {_expected_summary(expected)}."
         case Kind.TOO_MANY:
-            return f"{_first(request)} gets an unexpected message{before}: {_gist(came)}."
+            return f"{_first(request)} gets an unexpected message{before}: {_expected_summary(actual)}."
         case Kind.MISSING:
             return f"{_first(response)}{before} lacks {names}; expected {_value(expected)}."
         case Kind.FURTHER:
@@ -93,8 +93,8 @@ def _told(request: str, before: str, contrast: Contrast) -> str:
         case Kind.ORDER:
             return f"{_first(response)}{before} orders its JSON fields differently from nats-server."
         case Kind.VALUE:
-            place = names or "the content"
-            return f"In {response}{before}, {place} is {_value(came)} but should be {_value(expected)}."
+            location = names or "the content"
+            return f"In {response}{before}, {location} is {_value(actual)} but should be {_value(expected)}."
 
 
 def _request(step: Step | None) -> str:
@@ -105,10 +105,10 @@ def _request(step: Step | None) -> str:
         return f"an ack `{short(step.text, _SHOWN)}`"
     if not isinstance(step, Request):
         return words
-    told = [*_members(step.json), *(f"{header}: {short(value, _SHOWN)}" for header, value in step.headers.items())]
-    if len(told) > _FEW:
-        told = [*told[:_FEW], "..."]
-    return f"{words} with {', '.join(told)}" if told else words
+    parts = [*_members(step.json), *(f"{header}: {short(value, _SHOWN)}" for header, value in step.headers.items())]
+    if len(parts) > _FEW:
+        parts = [*parts[:_FEW], "..."]
+    return f"{words} with {', '.join(parts)}" if parts else words
 
 
 def _members(body: Json) -> Iterator[str]:
@@ -140,16 +140,16 @@ def _setting(steps: Sequence[Step]) -> str:
     """Return what is special about the stream and the consumer that were created last."""
     for step in reversed(steps):
         if isinstance(step, Request) and endpoint(step) in _CREATES:
-            told = list(_members(step.json))[:_SETTINGS]
-            if told:
-                return f" ({endpoint(step).partition('.')[0].lower()} with {' and '.join(told)})"
+            parts = list(_members(step.json))[:_SETTINGS]
+            if parts:
+                return f" ({endpoint(step).partition('.')[0].lower()} with {' and '.join(parts)})"
     return ""
 
 
-def _gist(answer: Json) -> str:
+def _expected_summary(answer: Json) -> str:
     """Return what an answer says, in a few words."""
     if isinstance(answer, list) and answer:
-        return _gist(answer[0])
+        return _expected_summary(answer[0])
     error = error_of(answer)
     if error or not isinstance(answer, dict):
         return error or _value(answer)

@@ -10,7 +10,7 @@ from refjs.conform.reports.contrast import Kind, contrast_of
 from refjs.conform.reports.sentence import identity
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(Kind)}
-_GRAVE: Final = _RANKS[Kind.MISSING]
+_SEVERE: Final = _RANKS[Kind.MISSING]
 """Before it are differences that change what a client does next."""
 
 
@@ -21,5 +21,5 @@ def by_urgency(deviations: Sequence[Deviation]) -> list[Deviation]:
 
 def _key(deviation: Deviation) -> tuple[bool, bool, bool, int, int, str]:
     rank = _RANKS[contrast_of(deviation).kind]
-    grave = rank < _GRAVE
+    grave = rank < _SEVERE
     return not deviation.fatal, deviation.missing, not grave, -deviation.explains, rank, identity(deviation)

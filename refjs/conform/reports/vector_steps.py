@@ -25,7 +25,7 @@ def steps_of(vector: Vector) -> Sequence[Step]:
         step.sub: asked[step.subject] for step in vector.steps if isinstance(step, Sub) and step.subject in asked
     }
     answered = {id(step): name for name, step in inboxes.items()}
-    renamed = {f"steps[{place}]": answered[id(step)] for place, step in enumerate(vector.steps) if id(step) in answered}
+    renamed = {f"steps[{index}]": answered[id(step)] for index, step in enumerate(vector.steps) if id(step) in answered}
     kept = (step for step in steps if not (isinstance(step, Subscribe) and step.lane in inboxes))
     return [_on_lane(step, renamed) for step in kept]
 
@@ -36,9 +36,9 @@ def _on_lane(step: Step, renamed: Mapping[str, str]) -> Step:
     return msgspec.structs.replace(step, lane=lane) if lane and isinstance(step, Request | Ack) else step
 
 
-def _steps(steps: Sequence[VectorStep], place: str) -> Iterator[Step]:
+def _steps(steps: Sequence[VectorStep], location: str) -> Iterator[Step]:
     for number, step in enumerate(steps):
-        lane, at = f"{place}[{number}]", number * _PACE
+        lane, at = f"{location}[{number}]", number * _PACE
         if isinstance(step, Repeat):
             yield from _steps(step.steps, f"{lane} #1")
         elif isinstance(step, Pub | VectorRequest):

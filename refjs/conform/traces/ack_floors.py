@@ -61,7 +61,7 @@ def _lowered(described: Json, delivered: dict[str, list[int]], reset: Container[
     return {**described, "json": value}
 
 
-def _below(seqs: Sequence[int], place: Json) -> int:
-    """Return the last of ``seqs`` that is not above ``place``, 0 where there is none."""
-    at = bisect_right(seqs, place) if isinstance(place, int) else 0
+def _below(seqs: Sequence[int], location: Json) -> int:
+    """Return the last of ``seqs`` that is not above ``location``, 0 where there is none."""
+    at = bisect_right(seqs, location) if isinstance(location, int) else 0
     return seqs[at - 1] if at else 0

@@ -102,12 +102,12 @@ class TraceBuilder:
         self.wait(ms)
         self.look(name, REST)
 
-    def publish_fast(self, subject: str, text: str, place: str, *, headers: Mapping[str, str] | None = None) -> str:
+    def publish_fast(self, subject: str, text: str, location: str, *, headers: Mapping[str, str] | None = None) -> str:
         """Publish a message of a fast batch.
 
-        ``place`` goes into the reply subject: ``<batch id>.<flow>.<gap mode>.<sequence>.<operation>`` (STR-FST-001).
+        ``location`` goes into the reply subject: ``<batch id>.<flow>.<gap mode>.<sequence>.<operation>`` (STR-FST-001).
         """
-        return self.request(f"{self.lane('fast')}.{place}.$FI", subject, text, headers)
+        return self.request(f"{self.lane('fast')}.{location}.$FI", subject, text, headers)
 
     def ack(self, consumer: str, nth: int, text: str = "+ACK", *, confirmed: bool = True) -> None:
         """Acknowledge a delivery of ``consumer`` (``<stream>.<name>``).  ``nth`` counts by consumer sequence."""

@@ -41,7 +41,7 @@ ANY_TIME: Final = 1 << 62
 
 _EVENTS: Final = ("io.nats.jetstream.advisory.", "io.nats.jetstream.metric.")
 _MOMENT: Final = re.compile(r"@(-?\d+)")
-_COMPLAINT: Final = re.compile(r"(?:json: cannot unmarshal|Time\.UnmarshalJSON:)[^\r]*")
+_ERROR_TEXT: Final = re.compile(r"(?:json: cannot unmarshal|Time\.UnmarshalJSON:)[^\r]*")
 """Of a value of a wrong type."""
 
 
@@ -99,8 +99,8 @@ def compare(ours: Observations, theirs: Observations, tolerance: int) -> Mismatc
     for lane in [*ours, *(lane for lane in theirs if lane not in ours)]:
         found = _compare(list(ours.get(lane, [])), list(theirs.get(lane, [])), "", tolerance)
         if found is not None:
-            place, our_value, their_value = found
-            return Mismatch(lane, place, our_value, their_value)
+            location, our_value, their_value = found
+            return Mismatch(lane, location, our_value, their_value)
     return None
 
 
@@ -135,7 +135,7 @@ def _describe(heard: Heard, recording: Recording) -> Json:
     if message.reply:
         described["reply"] = _neutral(text_of(message.reply), recording)
     if message.headers:
-        described["headers"] = _COMPLAINT.sub("~", _neutral(text_of(message.headers), recording))
+        described["headers"] = _ERROR_TEXT.sub("~", _neutral(text_of(message.headers), recording))
     return {**described, **_payload(message, recording)}
 
 
@@ -236,7 +236,7 @@ def _decoder_words(value: dict[str, Json]) -> None:
     """Leave out how the JSON decoder complains: the words are those of the Go release that built the server."""
     error = value.get("error")
     if isinstance(error, dict) and "description" in error:
-        error["description"] = _COMPLAINT.sub("~", str(error["description"]))
+        error["description"] = _ERROR_TEXT.sub("~", str(error["description"]))
 
 
 def _pause_remaining(value: dict[str, Json]) -> None:
@@ -259,24 +259,24 @@ NOISE: Final = (_account_usage, _advisory_id, _phantom, _sources, _pause_remaini
 # -- comparing
 
 
-def _compare(ours: Json, theirs: Json, place: str, tolerance: int) -> tuple[str, Json, Json] | None:
+def _compare(ours: Json, theirs: Json, location: str, tolerance: int) -> tuple[str, Json, Json] | None:
     if isinstance(ours, dict) and isinstance(theirs, dict):
         if list(ours) != list(theirs):
-            return place, ours, theirs
-        pairs = [(f"{place}.{key}", ours[key], theirs[key]) for key in ours]
+            return location, ours, theirs
+        pairs = [(f"{location}.{key}", ours[key], theirs[key]) for key in ours]
     elif isinstance(ours, list) and isinstance(theirs, list):
-        pairs = [(f"{place}[{index}]", *pair) for index, pair in enumerate(zip(ours, theirs, strict=False))]
+        pairs = [(f"{location}[{index}]", *pair) for index, pair in enumerate(zip(ours, theirs, strict=False))]
     elif isinstance(ours, str) and isinstance(theirs, str):
-        return None if _same_text(ours, theirs, tolerance) else (place, ours, theirs)
+        return None if _same_text(ours, theirs, tolerance) else (location, ours, theirs)
     else:
-        return None if ours == theirs and type(ours) is type(theirs) else (place, ours, theirs)
+        return None if ours == theirs and type(ours) is type(theirs) else (location, ours, theirs)
     for each, our_value, their_value in pairs:
         found = _compare(our_value, their_value, each, tolerance)
         if found is not None:
             return found
     if isinstance(ours, list) and isinstance(theirs, list) and len(ours) != len(theirs):
         at = min(len(ours), len(theirs))
-        return f"{place}[{at}]", ours[at:], theirs[at:]
+        return f"{location}[{at}]", ours[at:], theirs[at:]
     return None
 
 

@@ -166,7 +166,7 @@ def _create(draft: ConsumerDraft) -> None:
         subscribe(draft)
 
 
-def _mend(draft: ConsumerDraft, config: Object) -> None:
+def _repair(draft: ConsumerDraft, config: Object) -> None:
     """Make most configurations acceptable, and none that suffers from a fault of nats-server."""
     policy = config.get("deliver_policy")
     if draft.removes and (policy == "last_per_subject" or config["ack_policy"] in ("all", "flow_control")):
@@ -189,7 +189,7 @@ def _mend(draft: ConsumerDraft, config: Object) -> None:
     if "filter_subjects" in config:
         config.pop("filter_subject", None)
     if "deliver_subject" in config:
-        _mend_push(config)
+        _repair_push(config)
 
 
 def _loses(config: Object) -> bool:
@@ -200,7 +200,7 @@ def _loses(config: Object) -> bool:
     return policy == "by_start_time" and "filter_subjects" in config
 
 
-def _mend_push(config: Object) -> None:
+def _repair_push(config: Object) -> None:
     for key in ("max_waiting", "max_batch", "max_bytes", "max_expires"):
         config.pop(key, None)
     if config["ack_policy"] == "none":
@@ -216,7 +216,7 @@ def _mend_push(config: Object) -> None:
 
 def put_consumer(draft: ConsumerDraft, name: str) -> None:
     """Send the current configuration of consumer ``name``, as a creation or an update."""
-    _mend(draft, draft.consumers[name])
+    _repair(draft, draft.consumers[name])
     config = {**draft.consumers[name], "durable_name": name}
     if config.get("priority_policy") == "pinned_client":
         draft.pinned.add(name)
@@ -326,8 +326,8 @@ def subscribe(draft: ConsumerDraft) -> None:
 
 def _confirm(draft: ConsumerDraft) -> None:
     if draft.pushes:
-        told = {"Nats-Last-Consumer": "{consumer}", "Nats-Last-Stream": "{stream}"}
-        draft.confirm(draft.chance.choice(draft.pushes), told)
+        described = {"Nats-Last-Consumer": "{consumer}", "Nats-Last-Stream": "{stream}"}
+        draft.confirm(draft.chance.choice(draft.pushes), described)
 
 
 def unsubscribe(draft: ConsumerDraft) -> None:

@@ -19,7 +19,7 @@ from refjs.conform.traces.trace import REST, Request, Trace
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
 _GAP_MAX: Final = SECOND
-_GLANCE: Final = 8 * MILLISECOND
+_POLL: Final = 8 * MILLISECOND
 """How often all players are looked at: those that heard nothing may have waited long enough."""
 
 
@@ -27,10 +27,10 @@ _GLANCE: Final = 8 * MILLISECOND
 class Pace(Performer):
     """One trace, and what it waits for.
 
-    An answer that is ``expected`` is waited for as long as ``patience``; ``silence`` stands for one that is not.
+    An answer that is ``expected`` is waited for as long as ``timeout``; ``silence`` stands for one that is not.
     """
 
-    def __init__(self, trace: Trace, prefix: str, expected: Observations, silence: Nanos, patience: Nanos) -> None:
+    def __init__(self, trace: Trace, prefix: str, expected: Observations, silence: Nanos, timeout: Nanos) -> None:
         self.player = Player(trace, prefix)
         self._lanes = [step.lane if isinstance(step, Request) else "" for step in trace.steps]
         self._starts = [*(step.at for step in trace.steps), ANY_TIME]
@@ -39,7 +39,7 @@ class Pace(Performer):
         self._missed: set[str] = set()
         """On which lanes something was waited for in vain."""
         self._silence = silence
-        self._longest = patience
+        self._longest = timeout
         self._next = 0
         self._awaited: dict[str, int] = {}
         self._since: Nanos = 0
@@ -47,17 +47,17 @@ class Pace(Performer):
         """The lane that is asked until it says what refjs said."""
         self._rests: bool | None = None
         self._asked: Nanos = 0
-        self._gap = _GLANCE
+        self._gap = _POLL
         """How long it takes until it is asked again: ever longer."""
-        self._patience = patience
+        self._timeout = timeout
 
     def turn(self, now: Nanos) -> bytes:
         return self._go_on(now) if self._may_go_on(now) else self._ask_again(now)
 
     def _may_go_on(self, now: Nanos) -> bool:
         """Tell whether the last step has had its answers, or its time."""
-        patience = self._patience if self._asks else self._longest
-        if now >= self._since + (patience if self._is_waiting() else self._silence):
+        timeout = self._timeout if self._asks else self._longest
+        if now >= self._since + (timeout if self._is_waiting() else self._silence):
             return True
         hurries = bool(self._awaited) and 0 < self._next < len(self._lanes) and not self._rests_next()
         return hurries and not self._is_waiting()
@@ -67,7 +67,7 @@ class Pace(Performer):
         return self._lanes[self._next].startswith(REST)
 
     def _is_waiting(self) -> bool:
-        return bool(self._behind()) or (bool(self._asks) and not self._is_at_rest())
+        return bool(self._lagging_lanes()) or (bool(self._asks) and not self._is_at_rest())
 
     def _is_at_rest(self) -> bool:
         """Tell whether the last answer says what refjs said; each is looked at once."""
@@ -90,13 +90,13 @@ class Pace(Performer):
         A player that waited in vain once differs, and waits no more on that lane, or for rest.
         """
         if self._asks and self._is_waiting():
-            self._patience = max(self._silence, _GLANCE)
+            self._timeout = max(self._silence, _POLL)
         self._since = self._asked = now
-        self._asks, self._rests, self._gap = "", None, _GLANCE
+        self._asks, self._rests, self._gap = "", None, _POLL
         if self._next == len(self._lanes):
             self.player.finished = True
             return b""
-        self._missed |= self._behind()
+        self._missed |= self._lagging_lanes()
         self._awaited = self._answers_to(self._next)
         lane = self._lanes[self._next]
         self._next += 1
@@ -104,13 +104,13 @@ class Pace(Performer):
             self._asks = lane
         return self.player.act(now)
 
-    def _answers_to(self, place: int) -> dict[str, int]:
-        """Return on which lanes refjs heard something after the step at ``place``, and how much until the next one."""
-        start, end = self._starts[place], self._starts[place + 1]
+    def _answers_to(self, location: int) -> dict[str, int]:
+        """Return how many messages refjs received on each lane between the step at ``location`` and the next."""
+        start, end = self._starts[location], self._starts[location + 1]
         counts = {lane: bisect_left(times, end) for lane, times in self._times.items() if lane not in self._missed}
         return {lane: count for lane, count in counts.items() if count > bisect_left(self._times[lane], start)}
 
-    def _behind(self) -> set[str]:
+    def _lagging_lanes(self) -> set[str]:
         """Return on which lanes less came than was waited for."""
         lanes = self.player.recording.lanes
         return {lane for lane, count in self._awaited.items() if len(lanes.get(lane, ())) < count}

@@ -44,15 +44,15 @@ def said(observations: Observations, *, restarts: bool = False) -> Observations:
 
 def _once(heard: Sequence[Json]) -> list[Json]:
     """Leave out of ``heard`` what tells again that a consumer's pending message was deleted."""
-    told: set[tuple[str, str]] = set()
+    described: set[tuple[str, str]] = set()
     left: list[Json] = []
     for each in heard:
         value = body_of(each)
         if value.get("reason") == _DELETED:
             message = str(value.get("consumer")), str(value.get("stream_seq"))
-            if message in told:
+            if message in described:
                 continue
-            told.add(message)
+            described.add(message)
         left.append(each)
     return left
 
@@ -64,7 +64,7 @@ def _is_never_pinned(described: Json) -> bool:
 
 def _without_echoes(heard: Sequence[Json]) -> list[Json]:
     return [
-        each for place, each in enumerate(heard) if not place or each != heard[place - 1] or not _is_heartbeat(each)
+        each for index, each in enumerate(heard) if not index or each != heard[index - 1] or not _is_heartbeat(each)
     ]
 
 

@@ -43,8 +43,8 @@ _CREATE: Final = "$JS.API.STREAM.CREATE."
 _UNHURRIED: Final = ("$JS.API.CONSUMER.MSG.NEXT.", "$JS.API.CONSUMER.RESET.", "$JS.API.DIRECT.GET.")
 """What may be answered late, or never, although it is part of the API."""
 
-_PATIENCE: Final = 5 * SECOND
-_GREETING_PATIENCE: Final = 60 * SECOND
+_TIMEOUT: Final = 5 * SECOND
+_GREETING_TIMEOUT: Final = 60 * SECOND
 """A busy machine may need long to let so many in, and out."""
 _DISTANCE: Final = 12 * MILLISECOND
 _LEAD: Final = 20 * MILLISECOND
@@ -141,8 +141,8 @@ class Player:
 
     def due(self) -> Nanos:
         """Return when to act next: at the step's time, or later where an answer is still awaited."""
-        patience = _PATIENCE if self._awaited or self.pending_answers else self._distance()
-        return max(self._scheduled(), self._acted + patience)
+        timeout = _TIMEOUT if self._awaited or self.pending_answers else self._distance()
+        return max(self._scheduled(), self._acted + timeout)
 
     def _scheduled(self) -> Nanos:
         steps = self._trace.steps
@@ -222,11 +222,11 @@ class Player:
         if step.lane not in self._flows:
             return b""
         consumer_seq, seq = self._last.get(step.lane, ("0", "0"))
-        told = {
+        described = {
             name: value.replace("{consumer}", consumer_seq).replace("{stream}", seq)
             for name, value in step.headers.items()
         }
-        return self._publish(self._flows[step.lane], "", _block_of(told), b"")
+        return self._publish(self._flows[step.lane], "", _block_of(described), b"")
 
     def _publish(self, subject: bytes, lane: str, block: bytes, payload: bytes) -> bytes:
         data, reply = b"", b""
@@ -273,7 +273,7 @@ class Player:
         assert isinstance(step, Restart)
         return step
 
-    def come_back(self, left: Nanos, now: Nanos, login: Mapping[str, str]) -> bytes:
+    def reconnect(self, left: Nanos, now: Nanos, login: Mapping[str, str]) -> bytes:
         """Note that the server was away since ``left``; return what the new connection begins with."""
         self._parser = ClientParser()
         if not self.finished:
@@ -292,7 +292,7 @@ class Player:
         self.pending_answers, self._lost = 1, False
         return client.connect(json.dumps({**_OPTIONS, **login}, separators=(",", ":")).encode()) + client.PING
 
-    def farewell(self) -> bytes:
+    def cleanup(self) -> bytes:
         """Return what removes the streams of the trace."""
         created = [step.subject for step in self._trace.steps if isinstance(step, Request)]
         streams = dict.fromkeys(subject for subject in created if subject.startswith(_CREATE))
@@ -334,9 +334,9 @@ class Player:
         if message.headers:
             self._note_pin(lane, message.headers)
         if message.reply.startswith(_ACK):
-            place = text_of(message.reply).split(".")
-            self._last[lane] = (place[_CONSUMER_SEQ], place[_CONSUMER_SEQ - 1])
-            self._deliveries.setdefault(".".join(place[2:4]), {})[message.reply] = None
+            location = text_of(message.reply).split(".")
+            self._last[lane] = (location[_CONSUMER_SEQ], location[_CONSUMER_SEQ - 1])
+            self._deliveries.setdefault(".".join(location[2:4]), {})[message.reply] = None
         elif message.reply.startswith(_FLOW):
             self._flows[lane] = message.reply
         if lane == self._awaited:
@@ -401,14 +401,14 @@ def play(
     for name, player in players.items():
         link.open(name)
         link.send(name, player.greeting(link.login))
-    await_pongs(link, players, _GREETING_PATIENCE)
+    await_pongs(link, players, _GREETING_TIMEOUT)
     start = link.now() + _LEAD
     for index, player in enumerate(players.values()):
         player.begin(start + index * _STAGGER, ahead)
-    _Ensemble(link, players, restart).perform()
+    _PlayerGroup(link, players, restart).perform()
     for name, player in players.items():
-        link.send(name, player.farewell())
-    await_pongs(link, players, _GREETING_PATIENCE)
+        link.send(name, player.cleanup())
+    await_pongs(link, players, _GREETING_TIMEOUT)
     for name in players:
         link.close(name)
     return [player.recording for player in players.values()]
@@ -418,7 +418,7 @@ _TAKEN: Final = -1
 
 
 @final
-class _Ensemble:
+class _PlayerGroup:
     """Many players on one server, each acting when it is due."""
 
     def __init__(self, link: Link, players: Mapping[str, Player], restart: Restarter | None) -> None:
@@ -426,8 +426,8 @@ class _Ensemble:
         self._players = players
         self._restart = restart
         self._due = {name: player.due() for name, player in players.items()}
-        self._agenda = [(due, name) for name, due in self._due.items()]
-        heapify(self._agenda)
+        self._queue = [(due, name) for name, due in self._due.items()]
+        heapify(self._queue)
         self._held: dict[str, None] = {}
         """The players that have come to a restart, and wait for the others."""
 
@@ -435,14 +435,14 @@ class _Ensemble:
         """Play until every trace has finished."""
         while self._due or self._held:
             if not self._due:
-                self._start_anew()
-            while self._agenda and self._agenda[0][0] <= self._link.now():
-                due, name = heappop(self._agenda)
+                self._restart_server()
+            while self._queue and self._queue[0][0] <= self._link.now():
+                due, name = heappop(self._queue)
                 if self._due.get(name) == due:
                     self._due[name] = _TAKEN  # the next step may be due at the same time
                     self._act(name)
             if self._due:
-                for name in hear(self._link, self._players, self._agenda[0][0]):
+                for name in hear(self._link, self._players, self._queue[0][0]):
                     if name in self._due:
                         self._note(name)
 
@@ -464,9 +464,9 @@ class _Ensemble:
             del self._due[name]
         elif self._due.get(name) != player.due():
             self._due[name] = player.due()
-            heappush(self._agenda, (self._due[name], name))
+            heappush(self._queue, (self._due[name], name))
 
-    def _start_anew(self) -> None:
+    def _restart_server(self) -> None:
         """Restart the server now that all players have come so far, and connect them again."""
         assert self._restart is not None, "nobody can restart this server"
         left = self._link.now()
@@ -478,16 +478,16 @@ class _Ensemble:
             player.recording.killed |= kill
             self._link.close(name)
             self._link.open(name)
-            self._link.send(name, player.come_back(left, now, self._link.login))
-        await_pongs(self._link, self._players, _GREETING_PATIENCE)
+            self._link.send(name, player.reconnect(left, now, self._link.login))
+        await_pongs(self._link, self._players, _GREETING_TIMEOUT)
         held, self._held = self._held, {}
         for name in held:
             self._note(name)
 
 
-def await_pongs(link: Link, players: Mapping[str, Player], patience: Nanos) -> None:
-    """Wait until every PING is answered; raise ``TargetError`` where that takes longer than ``patience``."""
-    until = link.now() + patience
+def await_pongs(link: Link, players: Mapping[str, Player], timeout: Nanos) -> None:
+    """Wait until every PING is answered; raise ``TargetError`` where that takes longer than ``timeout``."""
+    until = link.now() + timeout
     while any(player.pending_answers for player in players.values()):
         if link.now() >= until:
             raise TargetError("The target does not answer.")

@@ -48,7 +48,7 @@ def find(
     if mismatch is None:
         return None
     others = chain(
-        (hastened(played, time) for time in _LATE_TIMERS),
+        (shifted_earlier(played, time) for time in _LATE_TIMERS),
         (shifted(played, number, _EARLY, _LATE) for number in range(_SHIFTS)),
     )
     if jitter and any(differs(each)[1] is None for each in others):
@@ -56,7 +56,7 @@ def find(
     return Finding(trace, mismatch, ours, theirs)
 
 
-def hastened(trace: Trace, time: int) -> Trace:
+def shifted_earlier(trace: Trace, time: int) -> Trace:
     """Return ``trace`` with each step a ms earlier for every ``time`` ms: the effect of timers that drift."""
     steps = [msgspec.structs.replace(step, at=step.at - step.at // time) for step in trace.steps]
     return Trace(steps=steps, end=trace.end - trace.end // time)

@@ -52,9 +52,9 @@ def restart_trace(seed: int, number: int) -> Trace:
     if overdue and _gives_up(trace.steps):
         steps = [_placed(step) for step in steps]
     count = len(steps)
-    for nth, place in enumerate(sorted(chance.sample(range(4, count), chance.choice((1, 1, 2))))):
+    for nth, location in enumerate(sorted(chance.sample(range(4, count), chance.choice((1, 1, 2))))):
         restart = Restart(at=0, kill=bool(seed >> nth & 1))
-        steps = _interrupted(steps, place + len(steps) - count, restart, overdue=overdue)
+        steps = _interrupted(steps, location + len(steps) - count, restart, overdue=overdue)
     steps = list(_without_late_answers(steps))
     first = next(step.at for step in steps if isinstance(step, Restart))
     steps = _delayed(steps, 0, max(_MEETING - first, 0))
@@ -159,9 +159,9 @@ def _adapted_config(config: dict[str, Json], *, overdue: bool) -> dict[str, Json
     return {**config, "ack_wait": _FAR}
 
 
-def _interrupted(steps: Sequence[Step], place: int, restart: Restart, *, overdue: bool) -> Sequence[Step]:
-    """Put ``restart`` before the step at ``place``; it and all behind it come later."""
-    before, at = steps[:place], steps[place].at
+def _interrupted(steps: Sequence[Step], location: int, restart: Restart, *, overdue: bool) -> Sequence[Step]:
+    """Put ``restart`` before the step at ``location``; it and all behind it come later."""
+    before, at = steps[:location], steps[location].at
     leaving = [Unsubscribe(at=0, lane=lane) for lane in _heard(before)] if overdue else []
     coming = [
         msgspec.structs.replace(step, lane=f"{step.lane}{_AGAIN}")
@@ -179,7 +179,7 @@ def _interrupted(steps: Sequence[Step], place: int, restart: Restart, *, overdue
     for again in coming:
         inserted.append(msgspec.structs.replace(again, at=now))
         now += _PACE
-    return [*before, *inserted, *_delayed(steps[place:], at, now - at)]
+    return [*before, *inserted, *_delayed(steps[location:], at, now - at)]
 
 
 def _heard(steps: Sequence[Step]) -> Sequence[str]:

@@ -20,7 +20,7 @@ _ORIGINS: Final = ("%S", "%T")
 _SUBJECTS: Final = {"%S": ["%.>"], "%T": ["t%.>", "%z.a"]}
 _QUIET: Final = 30
 """Ms in which refjs has copied what there is."""
-_TOLD: Final = 1_500
+_REPORTED: Final = 1_500
 """Ms in which an origin has heard that it may let go of what was copied."""
 
 _ORIGIN: Final[Choices] = {
@@ -86,7 +86,7 @@ def _rest(draft: Draft) -> None:
     """Wait until everything is copied, and origins that wait for it know."""
     waits = draft.configs["%S"]["retention"] != "limits"
     for name in (_COPY, "%S") if waits else (_COPY,):
-        draft.rest(name, _TOLD if waits else _QUIET)
+        draft.rest(name, _REPORTED if waits else _QUIET)
 
 
 def _create(draft: Draft) -> None:
@@ -148,7 +148,7 @@ def _delete(draft: Draft) -> None:
     draft.gone[_COPY] = None
     draft.ask(f"STREAM.DELETE.{_COPY}", kind="delete")
     if draft.configs["%S"]["retention"] != "limits":
-        draft.rest("%S", _TOLD)
+        draft.rest("%S", _REPORTED)
     _create(draft)
 
 

@@ -12,9 +12,9 @@ from refjs.conform.traces.play import Player, Recording, hear
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
-_GLANCE: Final = 8 * MILLISECOND
+_POLL: Final = 8 * MILLISECOND
 """How often all are looked at: those that heard nothing may have waited long enough."""
-_PATIENCE: Final = 60 * SECOND
+_TIMEOUT: Final = 60 * SECOND
 """A busy machine may need long to let so many in, and out."""
 
 
@@ -68,12 +68,12 @@ class Stage:
         """
         now = self.link.now()
         if now >= self._look:
-            self._heard, self._look = dict.fromkeys([*self._parts, *self._leaving]), now + _GLANCE
+            self._heard, self._look = dict.fromkeys([*self._parts, *self._leaving]), now + _POLL
         ended = {name: self._parts[name] for name in self._heard if name in self._parts and self._go_on(name, now)}
         for name, part in ended.items():
             del self._parts[name]
             self._leaving[name] = part.performer.player
-            self.link.send(name, part.performer.player.farewell())
+            self.link.send(name, part.performer.player.cleanup())
         for name in [name for name in self._heard if name in self._leaving]:
             if not self._leaving[name].pending_answers:
                 self.link.close(name)
@@ -88,7 +88,7 @@ class Stage:
         player = part.performer.player
         if not part.begun and not player.finished:
             if player.pending_answers:
-                if now > part.since + _PATIENCE:
+                if now > part.since + _TIMEOUT:
                     raise TargetError("The target does not answer.")
                 return False
             part.begun = True
@@ -99,9 +99,9 @@ class Stage:
                 self.link.send(name, data)
         return player.finished
 
-    def clear(self, patience: Nanos = _PATIENCE) -> None:
+    def clear(self, timeout: Nanos = _TIMEOUT) -> None:
         """End what is still played and wait until the server has removed the streams of all traces."""
-        until = self.link.now() + patience
+        until = self.link.now() + timeout
         for part in self._parts.values():
             part.performer.player.finished = True
         while (self._parts or self._leaving) and self.link.now() < until:

@@ -59,7 +59,7 @@ class ApiQueue(Worker):
         engine, system = self._engine, self._engine.accounts.system
         dropped, self._dropped = self._dropped, 0
         text = f"JetStream API queue limit reached, dropping {dropped} requests"
-        engine.tell_seldom(Level.WARN, text, about="JetStream API queue limit")
+        engine.log_rate_limited(Level.WARN, text, about="JetStream API queue limit")
         if system.has_interest(_SUBJECT):
             members = begin_event(_TYPE, engine.rng, engine.now)
             members.text("server", engine.options.server_id or engine.options.server_name)

@@ -103,8 +103,8 @@ _Endpoints: TypeAlias = tuple[_Endpoint, ...]
 _FOR_META: Final[_Endpoints] = (_INFO, *_OF_ALL_STREAMS, *_OF_KEEPERS, *_OF_OPERATORS)
 _FOR_STREAM: Final[_Endpoints] = (*_OF_ONE_STREAM, *_OF_LEADERS)
 """Whom a cluster's requests are for: the leader of the metadata, or that of the stream."""
-_FOR_META_ALONE: Final[_Endpoints] = (_INFO, *_OF_ALL_STREAMS, *_OF_CLUSTERS)
-_FOR_STREAM_ALONE: Final[_Endpoints] = _OF_ONE_STREAM
+_FOR_META_ONLY: Final[_Endpoints] = (_INFO, *_OF_ALL_STREAMS, *_OF_CLUSTERS)
+_FOR_STREAM_ONLY: Final[_Endpoints] = _OF_ONE_STREAM
 
 
 @final
@@ -115,7 +115,7 @@ class ApiService:
         self._engine = engine
         self._hears_all = engine.profile.api_always_heard
         self._meta = meta
-        self._is_alone = engine.cluster_view.is_alone
+        self._is_standalone = engine.cluster_view.is_standalone
         """Whether requests for clusters are refused, and no other server has to send any here."""
         self._streams = streams
         self._enabled = enabled
@@ -125,13 +125,13 @@ class ApiService:
         self._for_meta: _Endpoints = (_INFO,)
         self._for_stream: _Endpoints = ()
         if streams.account is not engine.accounts.system:  # which has no streams, and refuses everything else
-            self._for_meta = _FOR_META_ALONE if self._is_alone else _FOR_META
+            self._for_meta = _FOR_META_ONLY if self._is_standalone else _FOR_META
             newer = engine.profile.newer_requests
-            known = _FOR_STREAM_ALONE if self._is_alone else _FOR_STREAM
+            known = _FOR_STREAM_ONLY if self._is_standalone else _FOR_STREAM
             self._for_stream = tuple(each for each in known if ".".join(each.words) not in newer) if newer else known
         self._subscriptions: list[Subscription] = []
         self._subscribe(Subscription(_WHOLE, sink=self.receive, local=True))
-        if not self._is_alone:
+        if not self._is_standalone:
             self._attract()
         if engine.options.domain:
             domain = f"$JS.{engine.options.domain}.API.>".encode()
@@ -216,7 +216,7 @@ class ApiService:
                 request.refuse(table.NOT_ENABLED_FOR_ACCOUNT)
         elif refusal is not None:
             request.refuse(refusal)
-        elif self._is_alone and endpoint in _OF_CLUSTERS:
+        elif self._is_standalone and endpoint in _OF_CLUSTERS:
             request.refuse(table.CLUSTER_REQUIRED)
         else:
             if self._handlers is None:

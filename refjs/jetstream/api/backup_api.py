@@ -68,7 +68,7 @@ class BackupApi:
             return
         client = self._engine.audit.client_of(request.account)
         subject = new_upload_subject(config.name, self._engine.rng)
-        if not self._engine.cluster_view.is_alone:  # its log has members only once the metadata name them
+        if not self._engine.cluster_view.is_standalone:  # its log has members only once the metadata name them
             self._assign(request, config, Upload(request.reply, subject, client))
             return
         restore_target = LocalRestore(self._engine, self._meta, self._streams, config)

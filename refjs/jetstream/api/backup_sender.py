@@ -7,7 +7,7 @@ from typing import Final, final
 from refjs.account.subscription import Subscription
 from refjs.api_json.backup import SnapshotRequest
 from refjs.engine.engine import Engine, Worker
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.jetstream.backups.backup_content import BackupWriter
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.streams.stream_host import StreamHost
@@ -60,21 +60,21 @@ class BackupSender(Worker):
         self._buffer = bytearray()
         self._read_all = False
         self._begun = False
-        self._alarm = Alarm(self._ring)
+        self._timer = Timer(self._on_timeout)
         self._prefix = b"$JS.SNAPSHOT.ACK.%b.%b.%d." % (host.name.encode(), engine.rng.token(_ID_SIZE), self._chunk)
         self._acks = Subscription(self._prefix + b"*", sink=self._acknowledged)
 
     def start(self) -> None:
         """Wait for a subscription on this very subject, but not long: many clients make it once they are answered."""
-        self._engine.tell(Level.INFO, f"Starting snapshot for stream {self._label}")
+        self._engine.log(Level.INFO, f"Starting snapshot for stream {self._label}")
         self._account.subscribe(self._acks)
         self._engine.listen_for_interest(self._target, self)
-        self._engine.timers.set(self._alarm, self._engine.now + _INTEREST_WAIT)
+        self._engine.timers.set(self._timer, self._engine.now + _INTEREST_WAIT)
         self._engine.wake(self)
 
     def work(self) -> None:
         """Begin, go on, or end where no client listens any more."""
-        if self._alarm.dropped:
+        if self._timer.dropped:
             return
         if not self._begun:
             route = self._account.route(self._target)
@@ -89,13 +89,13 @@ class BackupSender(Worker):
     def _acknowledged(self, _message: Message) -> bool:
         self._slots += 1
         if self._engine.incremental:  # one part a turn, however many are acknowledged in it
-            self._engine.timers.set(self._alarm, self._engine.now + 1)
+            self._engine.timers.set(self._timer, self._engine.now + 1)
         else:
-            self._engine.timers.set(self._alarm, None)
+            self._engine.timers.set(self._timer, None)
             self._engine.wake(self)
         return True
 
-    def _ring(self, _now: Nanos) -> None:
+    def _on_timeout(self, _now: Nanos) -> None:
         """Time has passed: the client did not answer, none came, or others have had their turn."""
         self._begun = True
         if self._slots == 0:
@@ -121,7 +121,7 @@ class BackupSender(Worker):
             self._post(self._prefix + b"%d" % self._sent, bytes(self._buffer[: self._chunk]))
             del self._buffer[: self._chunk]
         wait = _FLOW_WAIT if self._slots == 0 else 1
-        self._engine.timers.set(self._alarm, self._engine.now + wait)
+        self._engine.timers.set(self._timer, self._engine.now + wait)
 
     def _fill(self) -> None:
         """Read what the next chunk needs, or as much of it as is read in a turn."""
@@ -144,7 +144,7 @@ class BackupSender(Worker):
             self._post(b"", b"")
         took = format_duration(self._engine.now - self._started)
         size = friendly_size(self._size)
-        self._engine.tell(Level.INFO, f"Completed snapshot of {size} for stream {self._label} in {took}")
+        self._engine.log(Level.INFO, f"Completed snapshot of {size} for stream {self._label} in {took}")
         self._close("")
 
     def _end(self, status: str) -> None:
@@ -152,7 +152,7 @@ class BackupSender(Worker):
         self._close(status.partition(" ")[2].lower())
 
     def _close(self, error: str) -> None:
-        self._engine.timers.drop(self._alarm)
+        self._engine.timers.drop(self._timer)
         self._engine.stop_listening(self._target, self)
         self._account.unsubscribe(self._acks)
         self._advisories.snapshot_complete(self._started, self._client, error)

@@ -33,16 +33,16 @@ class ClusterApi:
 
     def step_down(self, request: ApiRequest) -> None:
         """Let another server lead a stream, and with it its consumers (CLU-CHG-006)."""
-        wish = decode_step_down(request.body, self._engine.profile)
+        priority_options = decode_step_down(request.body, self._engine.profile)
         host = self._streams.hosts.get(request.tokens[0])
-        if isinstance(wish, ApiError):
-            request.refuse(wish)
+        if isinstance(priority_options, ApiError):
+            request.refuse(priority_options)
         elif host is None:
             request.refuse(table.STREAM_NOT_FOUND)
         elif len(request.tokens) > 1 and request.tokens[1] not in host.consumers:
             request.refuse(table.CONSUMER_NOT_FOUND)
         else:
-            _answer(request, self._cluster_view.hand_over(host.assignment.group, wish))
+            _answer(request, self._cluster_view.hand_over(host.assignment.group, priority_options))
 
     # -- keeping --------------------------------------------------------------------------------------------------
 
@@ -85,8 +85,8 @@ class ClusterApi:
     def move(self, request: ApiRequest) -> None:
         """Let another server keep a stream of this account, as an operator may (CLU-CHG-009)."""
         if request.tokens[0] == self._streams.account.name:
-            wish = decode_move(request.body, self._engine.profile)
-            self._moves.move(self._streams, request.tokens[1], wish, request.answer)
+            priority_options = decode_move(request.body, self._engine.profile)
+            self._moves.move(self._streams, request.tokens[1], priority_options, request.answer)
 
     def cancel_own_move(self, request: ApiRequest) -> None:
         """Do for a stream of this account what an operator may."""

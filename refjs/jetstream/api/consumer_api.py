@@ -188,10 +188,10 @@ class ConsumerApi:
             stream.pending_changes.end(name)
 
         def propose() -> None:
-            create = CreateConsumer(name, encode_config(config), stream.stamp())
+            create = CreateConsumer(name, encode_config(config), stream.timestamp())
             if config.sourcing and name in stream.replica.consumers:
                 stream.propose(create)
-                stream.propose(ForConsumer(name, Reset(0, stream.stamp())), answer)  # CON-SRC-005
+                stream.propose(ForConsumer(name, Reset(0, stream.timestamp())), answer)  # CON-SRC-005
             else:
                 stream.propose(create, answer)
 
@@ -272,7 +272,7 @@ class ConsumerApi:
             request.answer(answers.consumer_paused(until, self._engine.now))
         else:
             stream.pending_changes.begin(name)
-            stream.propose(CreateConsumer(name, encode_config(config), stream.stamp()), answer)
+            stream.propose(CreateConsumer(name, encode_config(config), stream.timestamp()), answer)
 
     # -- finding --------------------------------------------------------------------------------------------------
 

@@ -70,7 +70,7 @@ class ConsumerControl:
             block = stream_identity.block(stream.assignment) if stream_identity.asked(request.block) else b""
             request.answer(answers.consumer_reset(host.info(), begin, self._engine.profile), block)
 
-        stream.propose(ForConsumer(host.name, Reset(seq, stream.stamp())), answer)
+        stream.propose(ForConsumer(host.name, Reset(seq, stream.timestamp())), answer)
 
 
 def _refusal(stream: StreamHost, host: ConsumerHost, seq: Seq) -> ApiError | None:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, final
 
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.jetstream.api.subject_counts import SubjectCounts
 from refjs.stream.incremental import MissingSeqs
 from refjs.stream.message_index import ROWS
@@ -24,7 +24,7 @@ _AT_ONCE: Final = 4096
 
 @final
 class InfoDetails:
-    """The messages of the ``subjects`` that are ``shown``, and what is ``missing``; ``tell`` gets both as JSON."""
+    """The messages of the ``subjects`` that are ``shown``, and what is ``missing``; ``reply`` gets both as JSON."""
 
     def __init__(
         self,
@@ -32,15 +32,15 @@ class InfoDetails:
         subjects: SubjectCounts | None,
         shown: range,
         missing: MissingSeqs | None,
-        tell: Callable[[str, str], None],
+        reply: Callable[[str, str], None],
     ) -> None:
         self._engine = engine
-        self._tell = tell
+        self._reply = reply
         self._subjects: list[str] = []
         self._deleted: list[str] = []
         self._spent = 0 if subjects is None else len(subjects)  # to note them was the first part
         self._parts = self._write(subjects, shown, missing)
-        self._alarm = Alarm(self._ring)
+        self._timer = Timer(self._on_timeout)
 
     def go_on(self) -> None:
         """Write some parts, and leave others for later."""
@@ -48,11 +48,11 @@ class InfoDetails:
             self._spent += cost
             if self._spent >= _AT_ONCE and self._engine.incremental:
                 self._spent = 0
-                self._engine.timers.set(self._alarm, self._engine.now + 1)
+                self._engine.timers.set(self._timer, self._engine.now + 1)
                 return
-        self._tell(",".join(self._subjects), ",".join(self._deleted))
+        self._reply(",".join(self._subjects), ",".join(self._deleted))
 
-    def _ring(self, _now: Nanos) -> None:
+    def _on_timeout(self, _now: Nanos) -> None:
         self.go_on()
 
     def _write(self, subjects: SubjectCounts | None, shown: range, missing: MissingSeqs | None) -> Iterator[int]:

@@ -22,10 +22,10 @@ from refjs.jetstream.api.metadata_log import Done, MetadataCompaction
 from refjs.jetstream.streams.api_level import why_unsupported
 from refjs.replica.metadata_entries import (
     AssignStream,
+    FinalizeStream,
     MetaEntry,
     ReassignStream,
     RemoveStream,
-    SettleStream,
     read_assignments,
     write_assignments,
 )
@@ -47,7 +47,7 @@ class JetStream(AccountWatcher):
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._quota = ServerQuota(engine.options.bounds, places=engine.cluster_view.is_alone)
+        self._quota = ServerQuota(engine.options.bounds, is_placing=engine.cluster_view.is_standalone)
         self.streams: dict[str, AccountStreams] = {}
         self._dormant: dict[tuple[str, str], AssignStream] = {}
         """Streams by account and name of accounts that do not have JetStream: kept, and not served."""
@@ -72,7 +72,7 @@ class JetStream(AccountWatcher):
         self.follow_meta()
         self._keeper.look()
         if self.meta.leads():
-            engine.logs.clear_unborn(self._known_groups())
+            engine.logs.clear_unassigned(self._known_groups())
 
     def _known_groups(self) -> set[str]:
         return {each.group for each in self.assignments()}
@@ -111,12 +111,12 @@ class JetStream(AccountWatcher):
         for name in list(self.streams):
             self._disable(self.streams[name].account)
 
-    def say_farewell(self) -> None:
+    def notify_shutdown(self) -> None:
         """Tell the clients that wait for messages of a consumer that the server stops (CON-PUL-021)."""
         for streams in self.streams.values():
             for host in streams.hosts.values():
                 for consumer in host.consumers.values():
-                    consumer.service.say_farewell()
+                    consumer.service.notify_shutdown()
 
     def bound(self, bounds: JetStreamBounds) -> None:
         """Hold all accounts together to ``bounds`` from now on (CFG-RLD-002)."""
@@ -153,8 +153,8 @@ class JetStream(AccountWatcher):
         self._quota.leave(streams.quota)
         self._services.pop(account.name).close()
         for assignment in streams.assignments.values():
-            self._engine.logs.placed(assignment, -1)
-            self._let_sleep(assignment)
+            self._engine.logs.count_assignment(assignment, -1)
+            self._make_dormant(assignment)
         for host in streams.hosts.values():
             self._asleep[host.assignment.group] = self._groups.pop(host.assignment.group)
             host.stop_serving()
@@ -260,7 +260,9 @@ class JetStream(AccountWatcher):
             elif streams.assignments[entry.name].revision < entry.revision:
                 self._change(streams, entry, decode_stream_config(entry.config), b"", "stream_update_response")
             elif entry.move is None:
-                self._settle(SettleStream(entry.account, entry.name, entry.group, entry.revision, entry.term))
+                self._finish_assignment(
+                    FinalizeStream(entry.account, entry.name, entry.group, entry.revision, entry.term)
+                )
 
     def size_of(self, group: str) -> int:
         """Return about how many bytes the state of the stream of ``group`` takes: those of its messages."""
@@ -281,8 +283,8 @@ class JetStream(AccountWatcher):
                 return self._assign(entry)
             case ReassignStream():
                 return self._reassign(entry)
-            case SettleStream():
-                return self._settle(entry)
+            case FinalizeStream():
+                return self._finish_assignment(entry)
             case RemoveStream():
                 return self._remove(entry)
             case _:
@@ -295,16 +297,16 @@ class JetStream(AccountWatcher):
         match entry:
             case AssignStream():
                 if known is None and not self._overlaps_dormant(entry):
-                    self._let_sleep(entry)
-                    self._let_go(entry)
+                    self._make_dormant(entry)
+                    self._remove_dormant_replica(entry)
             case ReassignStream():
                 if known is not None and not self._why_unchanged(known, entry) and not self._overlaps_dormant(entry):
                     self._forget_subjects(known)
-                    self._let_sleep(entry.applied_to(known))
-            case SettleStream():
-                if known is not None and entry.settles(known):
-                    self._dormant[key] = known.settled(entry.term)
-                    self._let_go(self._dormant[key])
+                    self._make_dormant(entry.applied_to(known))
+            case FinalizeStream():
+                if known is not None and entry.finalizes(known):
+                    self._dormant[key] = known.finalized(entry.term)
+                    self._remove_dormant_replica(self._dormant[key])
             case RemoveStream():
                 removed = self._dormant.pop(key, None) if known is not None and entry.means(known) else None
                 if removed is not None:
@@ -323,7 +325,7 @@ class JetStream(AccountWatcher):
         colliding = (taken.patterns_colliding(subject) for subject in _subjects_of(entry.config))
         return any(pattern not in ours for patterns in colliding for pattern in patterns)
 
-    def _let_sleep(self, assignment: AssignStream) -> None:
+    def _make_dormant(self, assignment: AssignStream) -> None:
         """Keep a stream that is not served, and note what it captures."""
         self._dormant[assignment.account, assignment.name] = assignment
         taken = self._taken.setdefault(assignment.account, Interest())
@@ -338,7 +340,7 @@ class JetStream(AccountWatcher):
         else:
             host.delete()
 
-    def _let_go(self, assignment: AssignStream) -> None:
+    def _remove_dormant_replica(self, assignment: AssignStream) -> None:
         """Remove the replica of a sleeping stream that others keep by now."""
         host = self._asleep.get(assignment.group)
         if host is not None and not self._engine.logs.keeps(assignment, host.replica.revision):
@@ -359,7 +361,9 @@ class JetStream(AccountWatcher):
             return table.STREAM_NAME_EXIST if known.config != entry.config else None
         from refjs.jetstream.api.stream_moves import is_placed_alike
 
-        is_free = self._engine.cluster_view.is_alone or len(entry.peers) > 0  # a lone server is all the choice there is
+        is_free = (
+            self._engine.cluster_view.is_standalone or len(entry.peers) > 0
+        )  # a lone server is all the choice there is
         if is_free or is_placed_alike(decode_stream_config(entry.config), decode_stream_config(known.config)):
             return None
         return table.STREAM_RECONFIGURE_IN_PROGRESS  # it was to stay where an update before it was not applied yet
@@ -377,7 +381,7 @@ class JetStream(AccountWatcher):
         if streams.overlaps(config):
             return table.STREAM_SUBJECT_OVERLAP
         streams.assign(entry, config)
-        self._engine.logs.placed(entry, 1)
+        self._engine.logs.count_assignment(entry, 1)
         self._take_up(streams, entry, config)
         return None
 
@@ -412,7 +416,7 @@ class JetStream(AccountWatcher):
         elif reason:
             streams.offline[config.name] = reason
             text = f"Detected unsupported stream '{streams.account.name} > {config.name}': {reason}"
-            self._engine.tell(Level.WARN, text)
+            self._engine.log(Level.WARN, text)
         else:
             host.follow_log()
 
@@ -439,19 +443,19 @@ class JetStream(AccountWatcher):
         self._change(streams, entry.applied_to(known), config, entry.reply, entry.kind if entry.update else "")
         return None
 
-    def _settle(self, entry: SettleStream) -> ApiError | None:
+    def _finish_assignment(self, entry: FinalizeStream) -> ApiError | None:
         """Note that a stream has arrived on its servers; who kept it before forgets it."""
         streams = self.streams[entry.account]
         known = streams.assignments.get(entry.name)
-        if known is None or not entry.settles(known):
+        if known is None or not entry.finalizes(known):
             return table.STREAM_NOT_FOUND
-        settled = known.settled(entry.term)
-        streams.assign(settled, streams.configs[entry.name])
+        final = known.finalized(entry.term)
+        streams.assign(final, streams.configs[entry.name])
         host = streams.hosts.get(entry.name)
         if host is not None:
-            host.assignment = settled
-            if self._engine.logs.keeps(settled, host.replica.revision):
-                self._engine.logs.follow(settled)
+            host.assignment = final
+            if self._engine.logs.keeps(final, host.replica.revision):
+                self._engine.logs.follow(final)
             else:
                 self._forget(streams, host)
         return None
@@ -467,8 +471,8 @@ class JetStream(AccountWatcher):
         self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig, reply: Subject, kind: str
     ) -> None:
         """Put an assignment into the place of the known one; ``kind`` is that of the answer to an update, or empty."""
-        self._engine.logs.placed(streams.assignments[assignment.name], -1)
-        self._engine.logs.placed(assignment, 1)
+        self._engine.logs.count_assignment(streams.assignments[assignment.name], -1)
+        self._engine.logs.count_assignment(assignment, 1)
         streams.assign(assignment, config)
         host = streams.hosts.get(assignment.name)
         if host is None:
@@ -486,7 +490,7 @@ class JetStream(AccountWatcher):
         if known is None or not entry.means(known):
             return table.STREAM_NOT_FOUND
         streams.remove(entry.name)
-        self._engine.logs.placed(known, -1)
+        self._engine.logs.count_assignment(known, -1)
         host = streams.hosts.pop(entry.name, None)
         if host is not None:
             del self._groups[host.assignment.group]
@@ -497,10 +501,10 @@ class JetStream(AccountWatcher):
 
     # -- looking ------------------------------------------------------------------------------------------------
 
-    def room(self) -> dict[StorageKind, int]:
+    def free_space(self) -> dict[StorageKind, int]:
         """Return how many bytes are left for new streams, by storage; ``NO_LIMIT`` where there is no bound."""
         hosts = [host for streams in self.streams.values() for host in streams.hosts.values()]
-        return self._quota.room([host.replica.stream.config for host in hosts])
+        return self._quota.free_space([host.replica.stream.config for host in hosts])
 
     def know(self, account: str, about: str) -> list[tuple[str, bytes]]:
         """Return what this server knows of the streams of ``account`` that it leads."""

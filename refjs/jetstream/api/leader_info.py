@@ -6,7 +6,7 @@ from typing import Final, final
 
 from refjs.api_json import answers
 from refjs.consumer.config import exceeds
-from refjs.engine.cluster_view import Told
+from refjs.engine.cluster_view import ReplyCallback
 from refjs.engine.engine import Engine
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.streams.stream_host import StreamHost
@@ -69,14 +69,14 @@ def read_usage(text: bytes) -> AccountUsage:
     return AccountUsage(reader.u64(), reader.u64())
 
 
-def gather(engine: Engine, streams: AccountStreams, about: str, names: list[str], told: Told) -> None:
-    """Call ``told`` with what the leaders of the streams ``names`` know; a lone server knows it all at once.
+def gather(engine: Engine, streams: AccountStreams, about: str, names: list[str], reported: ReplyCallback) -> None:
+    """Call ``reported`` with what the leaders of the streams ``names`` know; a lone server knows it all at once.
 
     Streams whose servers are all gone are not waited for.
     """
     cluster_view = engine.cluster_view
-    if cluster_view.is_alone:  # and tells also of streams that it cannot lead
-        told({name: of(streams.hosts[name], about) for name in names if name in streams.hosts})
+    if cluster_view.is_standalone:  # and tells also of streams that it cannot lead
+        reported({name: of(streams.hosts[name], about) for name in names if name in streams.hosts})
         return
     there = [name for name in names if not cluster_view.all_offline(streams.assignments[name])]
-    cluster_view.ask(streams.account.name, about, there, told)
+    cluster_view.ask(streams.account.name, about, there, reported)

@@ -10,9 +10,9 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
-from refjs.jetstream.backups.restore import RestoreTarget, Told
+from refjs.jetstream.backups.restore import OnDone, RestoreTarget
 from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.replica.entries import Refill
+from refjs.replica.entries import RestorePart
 from refjs.replica.metadata_entries import AssignStream
 from refjs.stream.store import MessageStore
 from refjs.types.config import StreamConfig
@@ -35,8 +35,8 @@ class LocalRestore(RestoreTarget):
     def store(self) -> MessageStore:
         return self._make_host().replica.stream.store
 
-    def take(self, part: Refill, kept: Told) -> None:
-        self._make_host().refill(part)
+    def take(self, part: RestorePart, kept: OnDone) -> None:
+        self._make_host().restore_part(part)
         kept()
 
     def _make_host(self) -> StreamHost:
@@ -48,7 +48,7 @@ class LocalRestore(RestoreTarget):
             assignment = AssignStream(
                 streams.account.name, config.name, encode_config(config), group, servers, b"", engine.now
             )
-            engine.logs.announce_unborn(assignment)
+            engine.logs.mark_unassigned(assignment)
             self._host = StreamHost(engine, streams.account, assignment, config, streams.quota)
         return self._host
 
@@ -66,13 +66,13 @@ class LocalRestore(RestoreTarget):
             refused = table.STREAM_SUBJECT_OVERLAP
         return None if refused is None else not_added(refused)
 
-    def finish(self, last: Refill, told: Callable[[ApiError | None], None]) -> None:
+    def finish(self, last: RestorePart, reported: Callable[[ApiError | None], None]) -> None:
         host = self._make_host()
-        host.refill(last)
+        host.restore_part(last)
         self._streams.restored[host.assignment.group] = host
-        self._meta.propose(host.assignment, told)
+        self._meta.propose(host.assignment, reported)
 
-    def drop(self, dropped: Told) -> None:
+    def drop(self, dropped: OnDone) -> None:
         if self._host is not None:
             self._host.discard()
             self._host = None

@@ -55,4 +55,4 @@ class MetadataCompaction(Worker):
         try:
             self._log.compact(self._snapshot())
         except DiskError as error:
-            self._engine.tell_seldom(Level.WARN, f"JetStream metadata cannot be compacted: {error}", "meta")
+            self._engine.log_rate_limited(Level.WARN, f"JetStream metadata cannot be compacted: {error}", "meta")

@@ -25,7 +25,7 @@ from refjs.jetstream.api import leader_info
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.stream_moves import Post, StreamMoves
-from refjs.jetstream.streams.leader_advisories import tell_rescue
+from refjs.jetstream.streams.leader_advisories import publish_rescue
 from refjs.types.log_line import Level
 from refjs.types.message import Message
 
@@ -113,13 +113,17 @@ class MetadataRequests:
         before = self._cluster_view.quorum_override(quorum)
         if isinstance(before, ApiError):
             return answers.rescue_refusal(before, name, server_id)
-        engine.tell(Level.WARN, f"JetStream metadata: unsafe quorum rescue applied, {quorum} instead of {before}")
-        tell_rescue(engine, before, quorum)
+        engine.log(Level.WARN, f"JetStream metadata: unsafe quorum rescue applied, {quorum} instead of {before}")
+        publish_rescue(engine, before, quorum)
         return answers.rescued(name, server_id, before, quorum)
 
     def _step_down(self, body: bytes, answer: _Answer) -> None:
-        wish = decode_step_down(body, self._engine.profile)
-        answer(wish if isinstance(wish, ApiError) else self._cluster_view.hand_over_meta(wish))
+        priority_options = decode_step_down(body, self._engine.profile)
+        answer(
+            priority_options
+            if isinstance(priority_options, ApiError)
+            else self._cluster_view.hand_over_meta(priority_options)
+        )
 
     def _remove(self, body: bytes, answer: _Answer) -> None:
         """Answer once the removal is committed (CLU-MET-007)."""

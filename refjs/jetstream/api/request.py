@@ -42,11 +42,11 @@ class ApiRequest:
 
     def ignore(self) -> None:
         """Say nothing: what would answer is not there."""
-        self._audit.let_go(self.account, self.reply)
+        self._audit.forget(self.account, self.reply)
 
     def answer_uncounted(self, text: bytes) -> None:
         """Send the answer, and neither count nor tell it: a message that was found (STR-API-016, EVT-ADV-001)."""
-        self._audit.let_go(self.account, self.reply)
+        self._audit.forget(self.account, self.reply)
         self._send(text)
 
     def refuse(self, error: ApiError) -> None:

@@ -102,10 +102,10 @@ class StreamApi:
     def _ask_for_violators(self, request: ApiRequest, config: StreamConfig) -> None:
         """Go on with an update when it is known which consumers its limits would be too low for (STR-CFG-028)."""
 
-        def told(known: dict[str, bytes]) -> None:
+        def on_leader_reply(known: dict[str, bytes]) -> None:
             self.update(request, known.get(config.name, b""))
 
-        gather(self._engine, self._streams, beyond(config.consumer_limits), [config.name], told)
+        gather(self._engine, self._streams, beyond(config.consumer_limits), [config.name], on_leader_reply)
 
     def _read_create(self, request: ApiRequest) -> StreamConfig | ApiError:
         """Return the configuration of a new stream, or why it can be none (STR-CRT-001)."""
@@ -155,9 +155,9 @@ class StreamApi:
             update = request.kind == "stream_update_response"
             peers = self._engine.cluster_view.peers_after(known, config) if update else []
             entry = ReassignStream(
-                account, name, encoded, known.group, reply, update=update, peers=peers, stamp=self._engine.now
+                account, name, encoded, known.group, reply, update=update, peers=peers, timestamp=self._engine.now
             )
-            if update and not self._engine.cluster_view.is_alone:  # another one may be committed before this
+            if update and not self._engine.cluster_view.is_standalone:  # another one may be committed before this
                 entry.basis = known.revision
         else:
             chosen = self._engine.logs.choose(config, [])
@@ -183,7 +183,9 @@ class StreamApi:
             request.refuse(table.NOT_EMPTY_REQUEST)
         elif name not in self._streams.assignments:
             request.refuse(table.STREAM_NOT_FOUND)
-        elif self._streams.is_hidden(name) and self._engine.cluster_view.is_alone:  # its files would stay on the disk
+        elif (
+            self._streams.is_hidden(name) and self._engine.cluster_view.is_standalone
+        ):  # its files would stay on the disk
             request.refuse(table.STREAM_OFFLINE_REASON.filled(self._streams.offline[name]))
         else:
 
@@ -215,13 +217,13 @@ class StreamApi:
             return
         page, names = page_of(self._streams.names(asked.subject), asked.offset, LIST_PAGE)
 
-        def told(known: dict[str, bytes]) -> None:
+        def on_leader_reply(known: dict[str, bytes]) -> None:
             offline = {name: reason for name, reason in self._streams.offline.items() if name in names}
             missing = [name for name in names if name not in known or name in offline]
             items = [known[name] for name in names if name not in missing]
             request.answer(answers.stream_list(items, page, missing, offline))
 
-        gather(self._engine, self._streams, ITEM, names, told)
+        gather(self._engine, self._streams, ITEM, names, on_leader_reply)
 
     def info(self, request: ApiRequest) -> None:
         """Answer with a stream's configuration and state (STR-INF)."""
@@ -234,11 +236,11 @@ class StreamApi:
             return
         info = host.info()
         page, subjects = _subjects(host, asked) if asked.subjects_filter else (answers.NO_PAGE, None)
-        if not self._engine.cluster_view.is_alone:  # nats-server shows them in clusters only
+        if not self._engine.cluster_view.is_standalone:  # nats-server shows them in clusters only
             info.alternates = self._streams.alternates(info.config.name)
         order, client, options = self._streams.request_order, request.client, self._engine.options
 
-        def tell(subjects: str, deleted: str) -> None:
+        def reply_with_info(subjects: str, deleted: str) -> None:
             info.state.subjects, info.state.deleted = subjects, deleted
             request.answer(
                 answers.stream_info(info, page, options.profile, leader=options.server_name, domain=options.domain)
@@ -246,12 +248,12 @@ class StreamApi:
             order.release(client)
 
         if subjects is None and not asked.deleted_details:
-            tell("", "")
+            reply_with_info("", "")
             return
         order.hold(client)
         missing = MissingSeqs(host.replica.stream.store) if asked.deleted_details else None
         shown = range(asked.offset, asked.offset + SUBJECTS_PAGE)
-        InfoDetails(self._engine, subjects, shown, missing, tell).go_on()
+        InfoDetails(self._engine, subjects, shown, missing, reply_with_info).go_on()
 
     # -- messages -------------------------------------------------------------------------------------------------
 
@@ -271,7 +273,7 @@ class StreamApi:
             elif isinstance(outcome, Removed):
                 request.answer(answers.stream_purge(outcome.count))
 
-        purge(host, Purge(asked.filter.encode(), asked.seq, asked.keep, host.stamp()), answer)
+        purge(host, Purge(asked.filter.encode(), asked.seq, asked.keep, host.timestamp()), answer)
 
     def get_message(self, request: ApiRequest) -> None:
         """Answer with one stored message (STR-MGET)."""
@@ -312,7 +314,7 @@ class StreamApi:
             else:  # what the store refuses is counted as served (STR-API-016)
                 request.answer(answers.refusal(request.kind, outcome.error))
 
-        host.propose(DeleteMessage(asked.seq, host.stamp(), erases=not asked.no_erase), answer)
+        host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=not asked.no_erase), answer)
 
 
 def _subjects(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:

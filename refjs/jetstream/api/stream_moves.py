@@ -23,20 +23,22 @@ Post: TypeAlias = Callable[[bytes], None]
 """Sends an answer to the client that waits for it."""
 
 
-def moved(known: AssignStream, config: bytes, peers: list[str], stamp: Nanos) -> ReassignStream:
+def moved(known: AssignStream, config: bytes, peers: list[str], timestamp: Nanos) -> ReassignStream:
     """Return the entry by which ``peers`` keep a stream from now on, for which no request waits."""
-    entry = ReassignStream(known.account, known.name, config, known.group, b"", update=True, peers=peers, stamp=stamp)
+    entry = ReassignStream(
+        known.account, known.name, config, known.group, b"", update=True, peers=peers, timestamp=timestamp
+    )
     entry.basis = known.revision
     return entry
 
 
-def moved_back(known: AssignStream, stamp: Nanos) -> ReassignStream | ApiError:
+def moved_back(known: AssignStream, timestamp: Nanos) -> ReassignStream | ApiError:
     """Return the entry that leaves a stream where it was before it was told to move (CLU-CHG-004)."""
     if known.move is None:
         return table.STREAM_RECONFIGURE_NOT_IN_PROGRESS
     before = decode_stream_config(known.move.config)
     config = replace(decode_stream_config(known.config), num_replicas=before.num_replicas, placement=before.placement)
-    return moved(known, encode_config(config), known.move.origin[: before.num_replicas], stamp)
+    return moved(known, encode_config(config), known.move.origin[: before.num_replicas], timestamp)
 
 
 def why_it_stays(assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
@@ -68,14 +70,14 @@ class StreamMoves:
         self._meta = meta
         self._cluster_view = engine.cluster_view
 
-    def move(self, streams: AccountStreams, name: str, wish: MoveRequest | ApiError, post: Post) -> None:
+    def move(self, streams: AccountStreams, name: str, priority_options: MoveRequest | ApiError, post: Post) -> None:
         """Let another server keep a stream in the place of the one that is named, or of any (CLU-CHG-009)."""
         known = streams.assignments.get(name)
         found: ReassignStream | ApiError = table.STREAM_NOT_FOUND
-        if isinstance(wish, ApiError):
-            found = wish
+        if isinstance(priority_options, ApiError):
+            found = priority_options
         elif known is not None:
-            found = self._elsewhere(known, wish)
+            found = self._elsewhere(known, priority_options)
         self._carry_out(streams, name, found, leader_info.MOVED, post)
 
     def cancel(self, streams: AccountStreams, name: str, post: Post) -> None:
@@ -109,18 +111,22 @@ class StreamMoves:
         if peers:
             self._meta.propose(moved(known, known.config, peers, self._engine.now), done)
 
-    def _elsewhere(self, known: AssignStream, wish: MoveRequest) -> ReassignStream | ApiError:
+    def _elsewhere(self, known: AssignStream, priority_options: MoveRequest) -> ReassignStream | ApiError:
         config = decode_stream_config(known.config)
         if known.move is not None:
             scales = decode_stream_config(known.move.config).num_replicas != config.num_replicas
             return table.STREAM_RECONFIGURE_IN_PROGRESS if scales else table.STREAM_MOVE_IN_PROGRESS
-        gone = self._cluster_view.find(wish.server) if wish.server else self._least_needed(known)
+        gone = (
+            self._cluster_view.find(priority_options.server) if priority_options.server else self._least_needed(known)
+        )
         if not gone:
             return table.CLUSTER_SERVER_NOT_MEMBER
         if gone not in known.peers:
             return table.CLUSTER_PEER_NOT_MEMBER
         left = [peer for peer in known.peers if peer != gone]
-        chosen = self._engine.logs.choose(_one_more(config, wish.tags), [], without=known.peers, beside=left)
+        chosen = self._engine.logs.choose(
+            _one_more(config, priority_options.tags), [], without=known.peers, beside=left
+        )
         if isinstance(chosen, ApiError):
             return chosen
         return moved(known, known.config, left + chosen, self._engine.now)
@@ -139,9 +145,9 @@ class StreamMoves:
             if refused is not None:
                 post(answers.refusal(kind, refused))
             else:
-                leader_info.gather(self._engine, streams, kind, [name], told)
+                leader_info.gather(self._engine, streams, kind, [name], on_leader_reply)
 
-        def told(known: dict[str, bytes]) -> None:
+        def on_leader_reply(known: dict[str, bytes]) -> None:
             if name in known:
                 post(known[name])
 

@@ -14,7 +14,7 @@ from refjs.consumer import config as rules
 from refjs.consumer.consumer import Consumer, Start
 from refjs.consumer.snapshot import write_consumer
 from refjs.errors.table import ApiError
-from refjs.replica.entries import Refill
+from refjs.replica.entries import RestorePart
 from refjs.replica.replica import Replica
 from refjs.storage import archive, s2
 from refjs.storage.archive import ArchiveReader, ArchiveRecord
@@ -174,8 +174,8 @@ class BackupReader:
         backup = read_consumer(record.data)
         if isinstance(backup, str):
             raise CorruptData(f"consumer {name}: {backup}")
-        for place in (backup.delivered, backup.ack_floor):
-            _check_reach(max(place.consumer_seq, place.stream_seq))
+        for position in (backup.delivered, backup.ack_floor):
+            _check_reach(max(position.consumer_seq, position.stream_seq))
         _check_reach(max(backup.redelivered.values(), default=0))
         if not rules.may_have_replicas(backup.config, self._config):  # the stream was scaled, or is restored to others
             backup.config.num_replicas = 0
@@ -187,18 +187,18 @@ class BackupReader:
         backup.config = config
         self._consumers.append((name, backup))
 
-    def take_part(self, now: Nanos) -> Refill | None:
+    def take_part(self, now: Nanos) -> RestorePart | None:
         """Return, once, messages for the new stream, as soon as there are enough for an entry of its log."""
         if self._size < _PART:
             return None
         messages, self._messages, self._size = self._messages, [], 0
-        return Refill(messages, messages[-1].seq, [], now, more=True)
+        return RestorePart(messages, messages[-1].seq, [], now, more=True)
 
-    def last_part(self, store: MessageStore, now: Nanos) -> Refill:
+    def last_part(self, store: MessageStore, now: Nanos) -> RestorePart:
         """Return what is left, and the consumers of the stream that has all before in its ``store``."""
         stored = {message.seq for message in self._messages}
         consumers = [_encoded(name, backup, store, stored, now) for name, backup in self._consumers]
-        return Refill(self._messages, self._last_seq, consumers, now, more=False)
+        return RestorePart(self._messages, self._last_seq, consumers, now, more=False)
 
 
 def _check_reach(seq: Seq) -> None:

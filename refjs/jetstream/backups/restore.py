@@ -10,13 +10,13 @@ from refjs.account.account import Account
 from refjs.account.subscription import Subscription
 from refjs.api_json import answers
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.backups.backup_content import BackupReader
 from refjs.jetstream.consumers.advisories import Advisories
-from refjs.replica.entries import Refill
+from refjs.replica.entries import RestorePart
 from refjs.stream.store import MessageStore
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.log_line import Level
@@ -27,7 +27,7 @@ from refjs.types.sizes import friendly_size
 from refjs.types.time_text import format_duration
 from refjs.types.units import SECOND, Nanos, Subject
 
-_PATIENCE: Final[Nanos] = 5 * SECOND
+_TIMEOUT: Final[Nanos] = 5 * SECOND
 _ID_SIZE: Final = 22
 _KIND: Final = "stream_create_response"
 
@@ -37,7 +37,7 @@ def new_upload_subject(stream: str, rng: Rng) -> str:
     return f"$JS.SNAPSHOT.RESTORE.{stream}.{rng.token(_ID_SIZE).decode()}"
 
 
-Told: TypeAlias = Callable[[], None]
+OnDone: TypeAlias = Callable[[], None]
 """Called once it is so, at once or later."""
 
 
@@ -49,7 +49,7 @@ class RestoreTarget(ABC):
         """Return what was kept so far."""
 
     @abstractmethod
-    def take(self, part: Refill, kept: Told) -> None:
+    def take(self, part: RestorePart, kept: OnDone) -> None:
         """Keep a part of the backup; ``kept`` is called once that is safe."""
 
     @abstractmethod
@@ -57,11 +57,11 @@ class RestoreTarget(ABC):
         """Return why there can be no such stream now; ``fault`` is what is wrong with the backup, or empty."""
 
     @abstractmethod
-    def finish(self, last: Refill, told: Callable[[ApiError | None], None]) -> None:
-        """Let the stream be, with the ``last`` part; ``told`` gets None then, or why it cannot be."""
+    def finish(self, last: RestorePart, on_done: Callable[[ApiError | None], None]) -> None:
+        """Let the stream be, with the ``last`` part; ``on_done`` gets None then, or why it cannot be."""
 
     @abstractmethod
-    def drop(self, dropped: Told) -> None:
+    def drop(self, dropped: OnDone) -> None:
         """Keep nothing; ``dropped`` is called once nothing is left."""
 
     @abstractmethod
@@ -103,30 +103,30 @@ class Restore:
         """Where the end is waited for."""
         self._refused: ApiError | None = None
         self._listening = False
-        self._alarm = Alarm(self._give_up)
+        self._timer = Timer(self._give_up)
         self._chunks = Subscription(subject.encode(), sink=self._receive)
 
     def start(self) -> None:
         """Wait for the first chunk."""
-        self._engine.tell(Level.INFO, f"Starting restore for stream {self._label}")
+        self._engine.log(Level.INFO, f"Starting restore for stream {self._label}")
         self._listening = True
         self._account.subscribe(self._chunks)
-        self._engine.timers.set(self._alarm, self._engine.now + _PATIENCE)
+        self._engine.timers.set(self._timer, self._engine.now + _TIMEOUT)
 
     def close(self) -> None:
         """Wait for nothing any more."""
         if self._listening:
             self._listening = False
-            self._engine.timers.drop(self._alarm)
+            self._engine.timers.drop(self._timer)
             self._account.unsubscribe(self._chunks)
 
     def _receive(self, message: Message) -> bool:
         reply, body = message.reply, message.body
         if not reply:
             text = f"restore for stream {self._label} requires reply subject for each chunk"
-            self._engine.tell(Level.WARN, text)
+            self._engine.log(Level.WARN, text)
             self._give_up(self._engine.now)
-            self._tell_end(done=False)
+            self._report_end(done=False)
         elif body:
             self._received += len(body)
             self._replies.append(reply)
@@ -160,7 +160,7 @@ class Restore:
     def _go_on(self) -> None:
         """Ask for more once all that came is kept, and wait for it; or finish."""
         if self._open:
-            self._engine.timers.set(self._alarm, None)  # it is not the client that lets us wait
+            self._engine.timers.set(self._timer, None)  # it is not the client that lets us wait
             return
         replies, self._replies = self._replies, []
         for reply in replies:
@@ -168,7 +168,7 @@ class Restore:
         if self._end:
             self._finish(self._end)
         else:
-            self._engine.timers.set(self._alarm, self._engine.now + _PATIENCE)
+            self._engine.timers.set(self._timer, self._engine.now + _TIMEOUT)
 
     def _finish(self, reply: Subject) -> None:
         self._backup.end()
@@ -180,7 +180,7 @@ class Restore:
         self._restore_target.finish(last, lambda error: self._answer(reply, error))
 
     def _answer(self, reply: Subject, refused: ApiError | None) -> None:
-        self._tell_end(done=refused is None)
+        self._report_end(done=refused is None)
         if refused is not None:
             text = answers.refusal(_KIND, refused)
         else:
@@ -192,11 +192,11 @@ class Restore:
         self.close()
         self._restore_target.drop(lambda: None)
 
-    def _tell_end(self, *, done: bool) -> None:
+    def _report_end(self, *, done: bool) -> None:
         took = format_duration(self._engine.now - self._started)
         size = friendly_size(self._received)
         if done:
-            self._engine.tell(Level.INFO, f"Completed restore of {size} for stream {self._label} in {took}")
+            self._engine.log(Level.INFO, f"Completed restore of {size} for stream {self._label} in {took}")
         else:
-            self._engine.tell(Level.WARN, f"Restore failed for {size} for stream {self._label} in {took}")
+            self._engine.log(Level.WARN, f"Restore failed for {size} for stream {self._label} in {took}")
         self._advisories.restore_complete(self._started, self._received, self._client)

@@ -7,9 +7,9 @@ from typing import Final, TypeAlias, final
 
 from refjs.account.account import Account
 from refjs.api_json.delivery_requests import decode_nak_delay
-from refjs.consumer.entries import Acknowledge, ConsumerEntry, Extend, Refuse, Terminate
+from refjs.consumer.entries import Acknowledge, ConsumerEntry, InProgress, Nak, Terminate
 from refjs.engine.router import Router
-from refjs.jetstream.consumers.reply_subjects import Place, clients_number
+from refjs.jetstream.consumers.reply_subjects import AckPosition, clients_number
 from refjs.replica.outcomes import GroupOutcome
 from refjs.types.units import Nanos, Subject
 from refjs.wire import headers
@@ -34,11 +34,11 @@ class Ack:
         self.next = next_
 
 
-def place_of_flow(block: bytes) -> Place | None:
+def flow_control_position(block: bytes) -> AckPosition | None:
     """Return the delivery up to which an answer to a flow-control request acknowledges (CON-PSH-007)."""
     consumer_seq = clients_number(headers.get(block, b"Nats-Last-Consumer") or b"")
     seq = clients_number(headers.get(block, b"Nats-Last-Stream") or b"")
-    return None if seq is None or consumer_seq is None else Place(seq, consumer_seq)
+    return None if seq is None or consumer_seq is None else AckPosition(seq, consumer_seq)
 
 
 def is_plain(payload: bytes) -> bool:
@@ -46,23 +46,23 @@ def is_plain(payload: bytes) -> bool:
     return payload in (b"+ACK", b"", b"+OK")
 
 
-def settles(payload: bytes) -> bool:
+def is_final_ack(payload: bytes) -> bool:
     """Tell whether ``payload`` says that a message is done with; only of one that was delivered is that confirmed."""
     return is_plain(payload) or payload.startswith(TERM)
 
 
-def parse_ack(payload: bytes, place: Place, stamp: Nanos) -> Ack:
-    """Return what ``payload`` says of the delivery at ``place``; unknown words change nothing (CON-ACK-001)."""
+def parse_ack(payload: bytes, position: AckPosition, timestamp: Nanos) -> Ack:
+    """Return what ``payload`` says of the delivery at ``position``; unknown words change nothing (CON-ACK-001)."""
     if is_plain(payload):
-        return Ack(Acknowledge(place.seq, place.consumer_seq, stamp))
+        return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp))
     if payload.startswith(NEXT):
-        return Ack(Acknowledge(place.seq, place.consumer_seq, stamp), next_=True)
+        return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp), next_=True)
     if payload.startswith(NAK):
-        return Ack(Refuse(place.seq, decode_nak_delay(payload[len(NAK) :]), stamp))
+        return Ack(Nak(position.seq, decode_nak_delay(payload[len(NAK) :]), timestamp))
     if payload == PROGRESS:
-        return Ack(Extend(place.seq, stamp))
+        return Ack(InProgress(position.seq, timestamp))
     if payload.startswith(TERM):
-        return Ack(Terminate(place.seq, place.consumer_seq, stamp))
+        return Ack(Terminate(position.seq, position.consumer_seq, timestamp))
     return Ack(None)
 
 

@@ -15,17 +15,17 @@ from refjs.consumer.consumer import Applied, Consumer, Delivery
 from refjs.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
+    AdvanceTime,
     ConsumerEntry,
     Deliver,
-    GiveUp,
-    PassTime,
-    PutBack,
-    Refuse,
+    ExhaustDeliveries,
+    Nak,
+    Requeue,
     Reset,
     Skip,
 )
 from refjs.engine.engine import Engine, Worker
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.jetstream.consumers import acks
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.consumers.delivery import Changes, Decision, DeliveryService
@@ -38,13 +38,13 @@ from refjs.jetstream.consumers.push_delivery import PushDelivery
 from refjs.jetstream.consumers.reply_subjects import (
     ACK,
     FLOW,
-    Place,
+    AckPosition,
     deliveries_of,
     in_old_form,
     is_whole,
     new_form,
     old_form,
-    parse_place,
+    parse_position,
     sent_form,
 )
 from refjs.replica.entries import ForConsumer, GroupEntry
@@ -67,15 +67,15 @@ class PendingChanges:
     On a lone server what is proposed is applied at once, and nothing ever waits.
     """
 
-    __slots__ = ("_under_way", "_waiting")
+    __slots__ = ("_in_flight", "_waiting")
 
     def __init__(self) -> None:
-        self._under_way: dict[str, int] = {}
+        self._in_flight: dict[str, int] = {}
         self._waiting: deque[Callable[[], None]] = deque()
 
     def busy(self, name: str = "") -> bool:
         """Tell whether anything is under way, or, where there is a ``name``, whether it is for that."""
-        return name in self._under_way if name else bool(self._under_way)
+        return name in self._in_flight if name else bool(self._in_flight)
 
     def wait(self, request: Callable[[], None]) -> None:
         """Let ``request`` be judged once nothing is under way any more."""
@@ -83,20 +83,20 @@ class PendingChanges:
 
     def begin(self, name: str) -> None:
         """Note that a change was proposed."""
-        self._under_way[name] = self._under_way.get(name, 0) + 1
+        self._in_flight[name] = self._in_flight.get(name, 0) + 1
 
     def end(self, name: str) -> None:
         """Note that it was applied, and take up the requests that wait, until one proposes something in turn."""
-        if self._under_way[name] > 1:
-            self._under_way[name] -= 1
+        if self._in_flight[name] > 1:
+            self._in_flight[name] -= 1
         else:
-            del self._under_way[name]
-        while self._waiting and not self._under_way:
+            del self._in_flight[name]
+        while self._waiting and not self._in_flight:
             self._waiting.popleft()()
 
     def clear(self) -> None:
         """Forget everything: another server leads now."""
-        self._under_way.clear()
+        self._in_flight.clear()
         self._waiting.clear()
 
 
@@ -121,11 +121,11 @@ class StreamGroup(ABC):
         """Say that the disk has lost a message, and go on without it."""
 
     @abstractmethod
-    def stamp(self) -> Nanos:
+    def timestamp(self) -> Nanos:
         """Return the time for a new entry."""
 
     @abstractmethod
-    def place(self) -> GroupInfo | None:
+    def cluster_info(self) -> GroupInfo | None:
         """Return where it is kept; None on a lone server."""
 
 
@@ -147,7 +147,7 @@ class ConsumerHost(Worker):
         )
         self._ack_prefix = sent_form(ACK, engine.options, account.name, group.name, self.name)
         self._numbers_at = len(old_form(ACK, group.name, self.name))
-        self._alarm = Alarm(self._ring)
+        self._timer = Timer(self._on_timeout)
         self._subscriptions: list[Subscription] = []
         self._watched: Subject = b""
         """The deliver subject whose interest wakes the host; empty for none."""
@@ -162,7 +162,7 @@ class ConsumerHost(Worker):
         self._max_ack_pending = 0
         """The limit by which it is served."""
         self._time_passes = False  # that it has is proposed, and not yet committed
-        self._settled: list[Seq] = []  # acknowledged in this turn, and not proposed yet
+        self._acked: list[Seq] = []  # acknowledged in this turn, and not proposed yet
         self._idle = Inactivity(consumer, engine.now)
         self._pause = ConsumerPause(consumer, group.advisories)
 
@@ -220,10 +220,10 @@ class ConsumerHost(Worker):
         self._watch(b"")
         decision, self._in_flight = self._in_flight, None
         if decision is not None:  # requests that were to have their fill wait again, and are told like the others
-            for place in range(len(decision.messages)):
-                self.service.give_back(decision, place)
+            for index in range(len(decision.messages)):
+                self.service.give_back(decision, index)
         self.service.close(reason)
-        self.engine.timers.set(self._alarm, None)
+        self.engine.timers.set(self._timer, None)
 
     def delete(self, answer: acks.Answer | None = None) -> None:
         """Propose that the consumer goes; another of its name is made only then, lest it gets what was for this one."""
@@ -243,28 +243,28 @@ class ConsumerHost(Worker):
         return self._take_ack(message.subject, message.reply, message.payload())
 
     def _take_ack(self, subject: Subject, reply: Subject, payload: bytes) -> bool:
-        place = parse_place(subject[self._numbers_at :])
-        if place is None:
+        index = parse_position(subject[self._numbers_at :])
+        if index is None:
             return is_whole(subject)
         self._idle.since = self.engine.now
         self._changes.anything = True
-        if not reply and acks.is_plain(payload) and self._may_hold(place.seq):
-            if not self._settled:
-                self.engine.router.defer(self._propose_settled)
-            self._settled.append(place.seq)
+        if not reply and acks.is_plain(payload) and self._may_hold(index.seq):
+            if not self._acked:
+                self.engine.router.defer(self._propose_acks)
+            self._acked.append(index.seq)
             return True
         self.engine.router.propose_deferred()
-        if payload.startswith(acks.NAK) and not self._may_refuse(place.consumer_seq):
+        if payload.startswith(acks.NAK) and not self._may_refuse(index.consumer_seq):
             self._confirm(reply)
             return True
-        self._advise(subject, place, payload)
-        if self._is_ahead(place.seq):
+        self._advise(subject, index, payload)
+        if self._is_ahead(index.seq):
             if payload.startswith(acks.NEXT):
                 self._ask(reply, payload[len(acks.NEXT) :].strip())
-            elif not acks.settles(payload):
+            elif not acks.is_final_ack(payload):
                 self._confirm(reply)
             return True
-        ack = acks.parse_ack(payload, place, self.group.stamp())
+        ack = acks.parse_ack(payload, index, self.group.timestamp())
         if ack.entry is None:
             self._confirm(reply)
         else:
@@ -293,30 +293,30 @@ class ConsumerHost(Worker):
         config = self.consumer.config
         return config.ack_policy is AckPolicy.EXPLICIT and not config.sample_freq and seq in self.consumer.pending
 
-    def _propose_settled(self) -> None:
+    def _propose_acks(self) -> None:
         """Propose what was acknowledged in this turn."""
-        settled, self._settled = self._settled, []
+        acked, self._acked = self._acked, []
         if self._subscriptions:
-            self._propose(AcknowledgeEach(settled, self.group.stamp()))
+            self._propose(AcknowledgeEach(acked, self.group.timestamp()))
             self.wake()
 
-    def _advise(self, subject: Subject, place: Place, payload: bytes) -> None:
+    def _advise(self, subject: Subject, index: AckPosition, payload: bytes) -> None:
         """Say what the client made of a delivery: that it is terminated is said again and again (EVT-ADV-007)."""
         name, say, config = self.name, self.group.advisories, self.consumer.config
         if payload.startswith(acks.TERM):
             reason = payload[len(acks.TERM) :].strip().decode("utf-8", "replace")
-            say.terminated(name, place.seq, place.consumer_seq, deliveries_of(subject), reason)
+            say.terminated(name, index.seq, index.consumer_seq, deliveries_of(subject), reason)
             return
-        pending = self.consumer.pending.get(place.seq)
+        pending = self.consumer.pending.get(index.seq)
         if pending is None:
             return
         if payload.startswith(acks.NAK):
-            say.nak(name, place.seq, place.consumer_seq, deliveries_of(subject))
+            say.nak(name, index.seq, index.consumer_seq, deliveries_of(subject))
         elif config.sample_freq and payload != acks.PROGRESS and config.ack_policy is AckPolicy.EXPLICIT:
-            since = pending.deadline - self.consumer.ack_wait(self.consumer.deliveries.get(place.seq, 1))
+            since = pending.deadline - self.consumer.ack_wait(self.consumer.deliveries.get(index.seq, 1))
             percent = int(config.sample_freq.removesuffix("%"))
             count = deliveries_of(subject)
-            say.acknowledged(name, place.seq, place.consumer_seq, count, self.engine.now - since, percent)
+            say.acknowledged(name, index.seq, index.consumer_seq, count, self.engine.now - since, percent)
 
     def _confirm(self, reply: Subject) -> None:
         if reply:
@@ -342,9 +342,9 @@ class ConsumerHost(Worker):
     def _receive_flow(self, message: Message) -> bool:
         service = self.service
         if isinstance(service, PushDelivery) and service.confirmed(message.subject):
-            place = acks.place_of_flow(message.headers())
-            if place is not None and self.consumer.config.ack_policy is AckPolicy.FLOW_CONTROL:
-                self._propose(Acknowledge(place.seq, place.consumer_seq, self.group.stamp()))
+            index = acks.flow_control_position(message.headers())
+            if index is not None and self.consumer.config.ack_policy is AckPolicy.FLOW_CONTROL:
+                self._propose(Acknowledge(index.seq, index.consumer_seq, self.group.timestamp()))
             self.wake()
         return True
 
@@ -375,11 +375,11 @@ class ConsumerHost(Worker):
         if self._in_flight is None:
             self._pass_time()
             self._carry_out(self._look())
-        self._set_alarm()
+        self._set_timer()
 
     def _is_late(self) -> bool:
         """Tell whether the alarm is about to ring."""
-        return self._alarm.deadline is not None and self._alarm.deadline <= self.engine.now
+        return self._timer.deadline is not None and self._timer.deadline <= self.engine.now
 
     def _look(self) -> Decision:
         """Decide what goes out now."""
@@ -397,16 +397,16 @@ class ConsumerHost(Worker):
             self.group.lose(loss)
         self.service.scanned = max(self.service.scanned, order.scanned)
         for seq in order.exhausted:
-            self._propose(GiveUp(seq, self.group.stamp()))
+            self._propose(ExhaustDeliveries(seq, self.group.timestamp()))
         if decision.messages:
             self._in_flight = decision
             seqs = [message.seq for message in decision.messages]
-            self._propose(Deliver(seqs, self.group.stamp(), self.consumer.revision))
+            self._propose(Deliver(seqs, self.group.timestamp(), self.consumer.revision))
         else:
             self._finish(decision)
             self._skip(order.scanned, dismissed=decision.dismissed)
         if decision.put_back:
-            self._propose(PutBack(decision.put_back, self.group.stamp()))
+            self._propose(Requeue(decision.put_back, self.group.timestamp()))
 
     def _skip(self, scanned: Seq, *, dismissed: bool) -> None:
         """Begin behind what a request, or a new subscriber, was looked for in vain (CON-POS-014)."""
@@ -417,13 +417,13 @@ class ConsumerHost(Worker):
         elif self._searches:
             self._searches = False
             if scanned > self.consumer.delivered.stream_seq:
-                self._propose(Skip(scanned + 1, self.group.stamp(), self.consumer.revision))
+                self._propose(Skip(scanned + 1, self.group.timestamp(), self.consumer.revision))
 
     def _pass_time(self) -> None:
         due = self._next_passing()
         if due is not None and due <= self.engine.now:
             self._time_passes = True
-            self._propose(PassTime(self.engine.now))
+            self._propose(AdvanceTime(self.engine.now))
 
     def _next_passing(self) -> Nanos | None:
         """Return when the consumer must learn of the time, None where that is on its way already."""
@@ -436,32 +436,32 @@ class ConsumerHost(Worker):
         """Send what an applied entry delivers, say what it gave up, and see what may be delivered now."""
         for seq in outcome.exhausted:
             self.group.advisories.max_deliver(self.name, seq, self.consumer.deliveries[seq])
-        if isinstance(entry, PassTime):
+        if isinstance(entry, AdvanceTime):
             self._time_passes = False
         elif isinstance(entry, Reset):
             self.service.scanned = 0
             self._searches = True
-        if self._changes.note_applied(self.consumer, entry, outcome) and isinstance(entry, (PassTime, Refuse)):
+        if self._changes.note_applied(self.consumer, entry, outcome) and isinstance(entry, (AdvanceTime, Nak)):
             self._idle.note_due(self.engine.now)
         decision = self._in_flight
         if isinstance(entry, Deliver) and decision is not None:
             self._in_flight = None
             self._deliver(decision, outcome.deliveries)
         if self.service.rests():
-            self._set_alarm()
+            self._set_timer()
         else:
             self.wake()
 
     def _deliver(self, decision: Decision, deliveries: list[Delivery]) -> None:
         """Send what was delivered: the messages decided on, but for those that were settled, or gone, by then."""
         made = 0
-        for place, message in enumerate(decision.messages):
+        for index, message in enumerate(decision.messages):
             if made < len(deliveries) and deliveries[made].seq == message.seq:
-                pin = decision.pins[place] if decision.pins else None
-                self._send(message, deliveries[made], decision.targets[place], pin)
+                pin = decision.pins[index] if decision.pins else None
+                self._send(message, deliveries[made], decision.targets[index], pin)
                 made += 1
             else:
-                self.service.give_back(decision, place)
+                self.service.give_back(decision, index)
         assert made == len(deliveries), "what is delivered was planned, in this order"
         self.service.finished()
         self._finish(decision)
@@ -505,20 +505,20 @@ class ConsumerHost(Worker):
             num_waiting=self.service.waiting(),
             num_pending=consumer.num_pending,
             ts=self.engine.now,
-            cluster=self._place(),
+            cluster=self._pick_servers(),
             push_bound=bool(consumer.config.deliver_subject) and self.service.active(),
             pause_remaining=max((consumer.config.pause_until or 0) - self.engine.now, 0),
             pinned=self.service.pinned(),
         )
 
-    def _place(self) -> GroupInfo | None:
+    def _pick_servers(self) -> GroupInfo | None:
         """Return as many of the stream's servers as the consumer asked for, though all of them keep it."""
-        place, stream = self.group.place(), self.group.replica.stream.config
-        return None if place is None else place.limited_to(replicas_of(self.consumer.config, stream))
+        index, stream = self.group.cluster_info(), self.group.replica.stream.config
+        return None if index is None else index.limited_to(replicas_of(self.consumer.config, stream))
 
     # -- time ---------------------------------------------------------------------------------------------------
 
-    def _ring(self, now: Nanos) -> None:
+    def _on_timeout(self, now: Nanos) -> None:
         self._changes.anything = True
         if self._is_abandoned(now):
             self.delete()
@@ -531,7 +531,7 @@ class ConsumerHost(Worker):
             self._idle.since = now
         return self._idle.is_over(now)
 
-    def _set_alarm(self) -> None:
+    def _set_timer(self) -> None:
         if not self._subscriptions:
             return
         deadlines = [self._idle.deadline()]
@@ -540,4 +540,4 @@ class ConsumerHost(Worker):
             deadlines.append(None if self._pace is None else self._pace.next_at)
         deadlines.append(self._pause.deadline())
         known = [deadline for deadline in deadlines if deadline is not None]
-        self.engine.timers.set(self._alarm, max(min(known), self.engine.now) if known else None)
+        self.engine.timers.set(self._timer, max(min(known), self.engine.now) if known else None)

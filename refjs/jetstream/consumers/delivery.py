@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from typing import Final, TypeAlias, final
 
 from refjs.consumer.consumer import Applied, Consumer
-from refjs.consumer.entries import ConsumerEntry, Deliver, PassTime, Refuse
+from refjs.consumer.entries import AdvanceTime, ConsumerEntry, Deliver, Nak
 from refjs.consumer.request_queue import PullRequest
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.stream.search import next_matching
@@ -53,20 +53,20 @@ class Changes:
         """Note what ``entry`` did; return whether it gives what is due another chance (CON-DLV-010)."""
         if not consumer.pending.count_due():
             return False
-        if isinstance(entry, Refuse):
+        if isinstance(entry, Nak):
             retry = entry.delay <= 0
         else:
-            settled, limit = len(outcome.settled), consumer.config.max_ack_pending
-            makes_room = settled > 0 and 0 < limit <= len(consumer.pending) + settled
-            retry = makes_room or isinstance(entry, (Deliver, PassTime))
+            acked, limit = len(outcome.removed), consumer.config.max_ack_pending
+            makes_room = acked > 0 and 0 < limit <= len(consumer.pending) + acked
+            retry = makes_room or isinstance(entry, (Deliver, AdvanceTime))
         self.retry |= retry
         return retry
 
     def are_any(self, consumer: Consumer, store: MessageStore) -> bool:
         """Tell whether anything has happened: then a message that no request could have goes behind the others."""
-        return self.request_due or self.pin_over or self.are_news(consumer, store)
+        return self.request_due or self.pin_over or self.any_relevant(consumer, store)
 
-    def are_news(self, consumer: Consumer, store: MessageStore) -> bool:
+    def any_relevant(self, consumer: Consumer, store: MessageStore) -> bool:
         """Tell whether a request joined, a wanted message was stored, or ``retry`` has one of its reasons."""
         if self.request_joined or self.retry:
             return True
@@ -141,8 +141,8 @@ class DeliveryService(ABC):
         """Note that a new turn has begun."""
 
     @abstractmethod
-    def give_back(self, decision: Decision, place: int) -> None:
-        """Note that a message did not go out: it was settled, or gone; ``place`` counts those of the batch from 0."""
+    def give_back(self, decision: Decision, position: int) -> None:
+        """Note that a message was not sent because it was acknowledged or removed.  ``position`` counts from 0."""
 
     @abstractmethod
     def next_deadline(self) -> Nanos | None:
@@ -160,7 +160,7 @@ class DeliveryService(ABC):
     def waiting(self) -> int:
         """Return how many requests wait."""
 
-    def say_farewell(self) -> None:  # noqa: B027 - push consumers just end
+    def notify_shutdown(self) -> None:  # noqa: B027 - push consumers just end
         """Tell the clients that wait that the server stops (CON-PUL-021)."""
 
     @abstractmethod
@@ -175,8 +175,8 @@ def delivered_size(message: StoredMessage) -> int:
 
 def idle_heartbeat(consumer: Consumer, scanned: Seq, extra: list[tuple[bytes, bytes]] | None = None) -> bytes:
     """Return the heartbeat that tells where the consumer stands, and its search (CON-PUL-010, CON-PSH-003)."""
-    place = [
+    position = [
         (b"Nats-Last-Consumer", b"%d" % consumer.delivered.consumer_seq),
         (b"Nats-Last-Stream", b"%d" % max(consumer.delivered.stream_seq, scanned)),
     ]
-    return headers.build(b"100 Idle Heartbeat", place + (extra or []))
+    return headers.build(b"100 Idle Heartbeat", position + (extra or []))

@@ -114,7 +114,7 @@ class DeliveryOrder:
         self._candidate = None
         self._taken += 1
 
-    def place_size(self) -> int:
+    def ack_numbers_size(self) -> int:
         """Return the size of the numbers in the ack subject of the message last peeked at (CON-DLV-001)."""
         message, consumer = self._candidate, self.consumer
         assert message is not None

@@ -24,7 +24,7 @@ class FlowControl:
         self._unconfirmed = 0
         self._asked_bytes = 0
 
-    def room(self) -> int:
+    def credit(self) -> int:
         """Return how many bytes may still go out; the consumer is held where there are none."""
         return self._window - self._unconfirmed
 

@@ -11,7 +11,7 @@ from typing import Final, final
 from refjs.api_json.delivery_requests import PullDemand
 from refjs.consumer.consumer import Consumer
 from refjs.consumer.priority_order import LAST_PRIORITY, Overflow, Pinned, Prioritized
-from refjs.consumer.request_queue import PullRequest, WaitQueue, Wish
+from refjs.consumer.request_queue import PriorityOptions, PullRequest, WaitQueue
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.types.config import PriorityPolicy
 from refjs.types.records import PinnedClient
@@ -39,9 +39,9 @@ def policy_of(consumer: Consumer, pin: Pin) -> PriorityPolicy:
     return PriorityPolicy.PINNED_CLIENT if pin.name else consumer.config.priority_policy
 
 
-def wish_of(demand: PullDemand) -> Wish:
+def priority_options_of(demand: PullDemand) -> PriorityOptions:
     """Return what a request says of itself, in case the policy asks for it, now or later (CON-PRI-007)."""
-    return Wish(
+    return PriorityOptions(
         demand.group,
         min_pending=demand.min_pending,
         min_ack_pending=demand.min_ack_pending,
@@ -68,7 +68,7 @@ class PriorityGroups:
 
     # -- asking -------------------------------------------------------------------------------------------------
 
-    def is_stranger(self, demand: PullDemand, now: Nanos) -> bool:
+    def has_wrong_pin(self, demand: PullDemand, now: Nanos) -> bool:
         """Tell whether a request names another client than the pinned one, and note that the pinned one asks."""
         if self._pinned is None or not self._pinned.pin or not demand.id:
             return False
@@ -88,20 +88,20 @@ class PriorityGroups:
         if self._overflow is not None:
             self._overflow.pending, self._overflow.ack_pending = order.backlog()
 
-    def take_strangers(self) -> list[PullRequest]:
+    def take_unpinned_requests(self) -> list[PullRequest]:
         """Return, once, the requests that were met under a name that no client has any more."""
-        if self._pinned is None or not self._pinned.strangers:
+        if self._pinned is None or not self._pinned.unpinned_requests:
             return []
-        strangers, self._pinned.strangers = self._pinned.strangers, []
-        return strangers
+        unpinned_requests, self._pinned.unpinned_requests = self._pinned.unpinned_requests, []
+        return unpinned_requests
 
     def choose_pinned(self, head: PullRequest, now: Nanos) -> PinnedClient | None:
         """Pin the client of ``head``, the next to be served, if none is pinned and it belongs to a group."""
         pinned = self._pinned
-        if pinned is None or pinned.pin or not head.wish.group or not self._pins():
+        if pinned is None or pinned.pin or not head.priority_options.group or not self._pins():
             return None
         pinned.choose(self._rng.token(_PIN_SIZE).decode())
-        self._pin.name, self._pin.group, self._pin.since = pinned.pin, head.wish.group, now
+        self._pin.name, self._pin.group, self._pin.since = pinned.pin, head.priority_options.group, now
         self._keep(now)
         return PinnedClient(self._pin.group, pinned.pin, now)
 

@@ -87,7 +87,7 @@ class Waiting:
             self.groups.release()
         self.pin.name = ""
 
-    def drop_deserted(self) -> None:
+    def drop_abandoned(self) -> None:
         """Forget the requests whose inbox has no listener (CON-PUL-013)."""
         for request in self.queue.all():
             if not self.listens(request.reply):
@@ -100,9 +100,9 @@ def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
     if len(queue):
         is_over = _serve(decision, order, waiting)
         if is_over and not order.will_go_on():
-            _send_impatient_away(decision, order, waiting, changes)
+            _end_no_wait_requests(decision, order, waiting, changes)
         if (changes.request_due or changes.request_joined) and _needs_room(order.consumer, queue):
-            waiting.drop_deserted()
+            waiting.drop_abandoned()
         if order.refused() and _goes_back(decision, order, queue, changes):
             decision.put_back = order.refused()
     return decision
@@ -127,7 +127,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
             decision.after.append((request.reply, status(b"409 Message Size Exceeds MaxBytes", request)))
             continue
         if groups is not None:
-            _tell_pin(decision, groups, request, order.now)
+            _assign_pin(decision, groups, request, order.now)
         order.take()
         decision.messages.append(message)
         decision.targets.append(request.reply)
@@ -152,14 +152,14 @@ def _whose_turn(
         queue.drop(request)
         request = queue.head()
     if groups is not None:
-        for stranger in groups.take_strangers():
+        for unknown in groups.take_unpinned_requests():
             decision.dismissed = True
-            queue.drop(stranger)
-            decision.before.append((stranger.reply, status(b"423 Nats-Wrong-Pin-Id", stranger)))
+            queue.drop(unknown)
+            decision.before.append((unknown.reply, status(b"423 Nats-Wrong-Pin-Id", unknown)))
     return request
 
 
-def _tell_pin(decision: Decision, groups: PriorityGroups, request: PullRequest, now: Nanos) -> None:
+def _assign_pin(decision: Decision, groups: PriorityGroups, request: PullRequest, now: Nanos) -> None:
     """Pin the client of ``request`` where none is pinned, and let the next message say which one is (CON-PRI-003)."""
     chosen = groups.choose_pinned(request, now)
     if chosen is not None:
@@ -177,19 +177,19 @@ def _goes_back(decision: Decision, order: DeliveryOrder, queue: WaitQueue, chang
 def _size(message: StoredMessage, order: DeliveryOrder, waiting: Waiting) -> int:
     """Return what a message counts against a request's ``max_bytes`` (CON-PUL-009)."""
     body = without_payload(message)[1] if order.consumer.config.headers_only else message.body
-    return len(message.subject) + waiting.ack_prefix_size + order.place_size() + len(body)
+    return len(message.subject) + waiting.ack_prefix_size + order.ack_numbers_size() + len(body)
 
 
 def _may_wait_for_acks(order: DeliveryOrder, changes: Changes) -> bool:
     """Tell whether only open acks stand in the way, and nothing has happened that ends the wait for them."""
     if changes.request_due or not order.is_full():
         return False
-    return not (order.paused and changes.are_news(order.consumer, order.store))
+    return not (order.paused and changes.any_relevant(order.consumer, order.store))
 
 
-def _send_impatient_away(decision: Decision, order: DeliveryOrder, waiting: Waiting, changes: Changes) -> None:
+def _end_no_wait_requests(decision: Decision, order: DeliveryOrder, waiting: Waiting, changes: Changes) -> None:
     """Answer the requests that do not wait for messages, or not any longer (CON-PUL-007, CON-PUL-008)."""
-    impatient = waiting.queue.impatient()
+    impatient = waiting.queue.no_wait()
     for_acks = bool(impatient) and _may_wait_for_acks(order, changes)
     for request in impatient:
         if for_acks or (request.expires and not request.delivered):

@@ -15,7 +15,7 @@ from refjs.engine.engine import Engine
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.consumers.delivery import Changes, Decision, DeliveryService, idle_heartbeat
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.jetstream.consumers.priority_groups import wish_of
+from refjs.jetstream.consumers.priority_groups import priority_options_of
 from refjs.jetstream.consumers.pull_plan import Waiting, plan, status
 from refjs.jetstream.consumers.reply_subjects import ACK, sent_form
 from refjs.types.config import ConsumerConfig, PriorityPolicy
@@ -88,16 +88,16 @@ class PullRequests(DeliveryService):
             self._post(reply, headers.build(refusal, []))
             return False
         groups = self._waiting.follow_policy()
-        if groups is not None and groups.is_stranger(demand, self._engine.now):
+        if groups is not None and groups.has_wrong_pin(demand, self._engine.now):
             self._post(reply, headers.build(b"423 Nats-Pin-Id mismatch", []))
             return False
         if demand.no_wait:
-            refusal = self._hopeless(demand)
+            refusal = self._no_wait_status(demand)
             if refusal:
                 self._post(reply, headers.build(refusal, []))
                 return False
         if len(self._queue) >= self._consumer.config.max_waiting and self._engine.now - self._last_move >= SECOND:
-            self._waiting.drop_deserted()
+            self._waiting.drop_abandoned()
         if len(self._queue) >= self._consumer.config.max_waiting:
             if not (demand.idle_heartbeat and self._engine.profile.max_waiting_heartbeat_silent):
                 self._post(reply, headers.build(b"409 Exceeded MaxWaiting", []))
@@ -112,18 +112,18 @@ class PullRequests(DeliveryService):
                 bytes_left=demand.max_bytes or UNBOUNDED,
                 heartbeat=max(demand.idle_heartbeat, SHORTEST_WAIT_NS) if demand.idle_heartbeat > 0 else 0,
                 now=now,
-                wish=wish_of(demand),
+                priority_options=priority_options_of(demand),
                 ranked=self._consumer.config.priority_policy is PriorityPolicy.PRIORITIZED,
             )
         )
         self._changes.request_joined = True
         return demand.expires != 0 or not demand.no_wait
 
-    def _hopeless(self, demand: PullDemand) -> bytes:
+    def _no_wait_status(self, demand: PullDemand) -> bytes:
         """Return why a request that does not wait gets nothing: none is there, or others want all (CON-PUL-007)."""
         there = self._consumer.num_pending + self._consumer.pending.count_due()
         if self._queue.wanted > there > 0:
-            self._waiting.drop_deserted()
+            self._waiting.drop_abandoned()
         if there:
             return b"408 Requests Pending" if self._queue.wanted > there else b""
         return b"" if demand.expires else b"404 No Messages"
@@ -167,10 +167,10 @@ class PullRequests(DeliveryService):
     def sent(self, message: StoredMessage, target: Subject) -> None:
         self._queue.heard(target, self._engine.now)
 
-    def give_back(self, decision: Decision, place: int) -> None:
-        request = decision.requests[place]
+    def give_back(self, decision: Decision, position: int) -> None:
+        request = decision.requests[position]
         if not 0 < request.expires <= self._engine.now:
-            self._queue.give_back(request, decision.sizes[place])
+            self._queue.give_back(request, decision.sizes[position])
 
     def next_deadline(self) -> Nanos | None:
         waiting = self._queue.next_deadline()
@@ -200,11 +200,11 @@ class PullRequests(DeliveryService):
         return groups.state()
 
     def waiting(self) -> int:
-        self._waiting.drop_deserted()
+        self._waiting.drop_abandoned()
         self._changes.anything = True
         return len(self._queue)
 
-    def say_farewell(self) -> None:
+    def notify_shutdown(self) -> None:
         last = {request.reply: request for request in self._queue.clear()}
         for reply, request in last.items():
             self._post(reply, status(b"409 Server Shutdown", request))

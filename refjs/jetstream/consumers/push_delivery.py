@@ -39,7 +39,7 @@ class PushDelivery(DeliveryService):
             prefix = sent_form(FLOW, engine.options, account.name, stream, consumer.name)
             self._flow_control = FlowControl(prefix, engine.rng)
         self._last_sent: Nanos = engine.now
-        self._is_alone = False
+        self._is_standalone = False
         """Whether there was no subscriber when something was to be sent last."""
         self._more = False
         self._sent = 0
@@ -62,12 +62,12 @@ class PushDelivery(DeliveryService):
         target = self.target
         self._more = False
         if not self.active():
-            self._is_alone = True
+            self._is_standalone = True
             return decision
-        if self._is_alone:
-            self._is_alone = False
+        if self._is_standalone:
+            self._is_standalone = False
             self._pass_beats()
-        size, room = 0, None if self._flow_control is None else self._flow_control.room()
+        size, room = 0, None if self._flow_control is None else self._flow_control.credit()
         rate_limit = self._consumer.config.rate_limit_bps
         while (room is None or size < room) and self._next_at <= self._engine.now:
             message = order.peek()
@@ -141,7 +141,7 @@ class PushDelivery(DeliveryService):
             block = headers.build(b"100 FlowControl Request", [])
             self._engine.router.post(self._account, self.target, self._flow_control.ask(), len(block), block)
 
-    def give_back(self, decision: Decision, place: int) -> None:
+    def give_back(self, decision: Decision, position: int) -> None:
         """Nothing is owed: no request asked for a number of messages."""
 
     def confirmed(self, subject: Subject) -> bool:

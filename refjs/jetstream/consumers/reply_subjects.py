@@ -27,7 +27,7 @@ _LAST_TS: Final = (1 << 63) - 1
 
 
 @final
-class Place:
+class AckPosition:
     """Which delivery an ack subject names."""
 
     __slots__ = ("consumer_seq", "seq")
@@ -80,17 +80,17 @@ def is_whole(subject: Subject) -> bool:
     return subject.count(b".") == _TOKENS - 1
 
 
-def parse_place(numbers: bytes) -> Place | None:
+def parse_position(numbers: bytes) -> AckPosition | None:
     """Return the delivery that an ack subject names by its ``numbers``, which stand behind the old form."""
     tokens = numbers.split(b".")
     if len(tokens) != _NUMBERS:
         return None
     seq, consumer_seq = clients_number(tokens[1]), clients_number(tokens[2])
-    return None if seq is None or consumer_seq is None else Place(seq, consumer_seq)
+    return None if seq is None or consumer_seq is None else AckPosition(seq, consumer_seq)
 
 
 def deliveries_of(subject: Subject) -> int:
-    """Return which delivery of its message an ack subject names; it has been read by ``parse_place``."""
+    """Return which delivery of its message an ack subject names; it has been read by ``parse_position``."""
     return clients_number(subject.split(b".")[_NUMBERS_AT]) or 0
 
 

@@ -23,7 +23,7 @@ def without_level(message: Publish) -> Publish:
     if not block or not headers.get(block, _LEVEL):
         return message
     kept = headers.without(block, [_LEVEL])
-    return Publish(message.subject, len(kept), kept + message.body[len(block) :], message.stamp)
+    return Publish(message.subject, len(kept), kept + message.body[len(block) :], message.timestamp)
 
 
 def why_unsupported(metadata: dict[str, str], profile: Profile) -> str:

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias, final
 from refjs.api_json import answers
 from refjs.engine.engine import Engine
 from refjs.engine.server_quota import bound
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.consumers.advisories import Advisories
@@ -60,7 +60,7 @@ class AtomicBatches:
         self._commit = commit
         self._post = post
         self._open: dict[bytes, _Batch] = {}
-        self._alarm = Alarm(self._ring)
+        self._timer = Timer(self._on_timeout)
         limits = engine.options.bounds.batches
         self._per_stream = bound(limits.per_stream, INFLIGHT_PER_STREAM_MAX)
         self._total = bound(limits.total, INFLIGHT_MAX)
@@ -71,7 +71,7 @@ class AtomicBatches:
         """Forget every batch: this server does not lead the stream any more, or it takes no batches now."""
         self._engine.batches_open -= len(self._open)
         self._open = {}
-        self._engine.timers.set(self._alarm, None)
+        self._engine.timers.set(self._timer, None)
 
     def receive(self, config: StreamConfig, message: Publish, reply: Subject) -> None:
         """Take a message whose headers name a batch (STR-BAT-001); the checks come in the order of STR-BAT-005."""
@@ -92,7 +92,7 @@ class AtomicBatches:
             self._commit(batch_id, _sealed(batch.messages, by_end=commit == _END), reply)
             return
         batch.deadline = self._engine.now + self._idle_max
-        self._set_alarm()
+        self._set_timer()
         self._answer(reply, b"")
 
     def _answer(self, reply: Subject, text: bytes) -> None:
@@ -117,7 +117,7 @@ class AtomicBatches:
             error = self._check_first(sequence, commit)
             if error is not None:
                 return error
-        return self._check_place(block, batch_id, sequence, commit)
+        return self._check_sequence(block, batch_id, sequence, commit)
 
     def _check_first(self, sequence: int, commit: bytes | None) -> ApiError | None:
         """Check whether a message of an unknown batch may begin it; its sequence alone tells the size (STR-BAT-016)."""
@@ -129,7 +129,7 @@ class AtomicBatches:
             return table.ATOMIC_PUBLISH_TOO_MANY_INFLIGHT
         return None
 
-    def _check_place(self, block: bytes, batch_id: bytes, sequence: int, commit: bytes | None) -> ApiError | None:
+    def _check_sequence(self, block: bytes, batch_id: bytes, sequence: int, commit: bytes | None) -> ApiError | None:
         """Check what ends a batch that breaks it."""
         if commit is not None and commit not in (_STORED, _END):
             self._drop(batch_id)
@@ -156,18 +156,18 @@ class AtomicBatches:
     def _drop(self, batch_id: bytes) -> None:
         if self._open.pop(batch_id, None) is not None:
             self._engine.batches_open -= 1
-            self._set_alarm()
+            self._set_timer()
 
     def _abandon(self, batch_id: bytes, reason: str) -> None:
         self._drop(batch_id)
         self._advisories.batch_abandoned(batch_id.decode(errors="replace"), reason)
 
-    def _set_alarm(self) -> None:
+    def _set_timer(self) -> None:
         """Wake when the batch that waits longest was idle for too long (STR-BAT-011)."""
         deadlines = [batch.deadline for batch in self._open.values() if batch.deadline]
-        self._engine.timers.set(self._alarm, min(deadlines) if deadlines else None)
+        self._engine.timers.set(self._timer, min(deadlines) if deadlines else None)
 
-    def _ring(self, now: Nanos) -> None:
+    def _on_timeout(self, now: Nanos) -> None:
         for batch_id, batch in list(self._open.items()):
             if batch.deadline <= now:
                 self._abandon(batch_id, "timeout")
@@ -187,4 +187,4 @@ def _sealed(messages: list[Publish], *, by_end: bool) -> list[Publish]:
     last = messages[-1]
     block = headers.with_headers(last.body[: last.header_size], [(_COMMIT, _STORED)])
     body = block + last.body[last.header_size :]
-    return [*messages[:-1], Publish(last.subject, len(block), body, last.stamp)]
+    return [*messages[:-1], Publish(last.subject, len(block), body, last.timestamp)]

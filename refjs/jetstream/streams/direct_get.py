@@ -10,7 +10,7 @@ from refjs.account.account import Account
 from refjs.account.subscription import Receiver, Subscription
 from refjs.api_json.delivery_requests import DirectGetRequest, decode_direct_get, decode_direct_last
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.jetstream.streams.api_level import demands_too_much
 from refjs.stream.search import count_from, next_matching, select, seq_at
 from refjs.stream.stream import Stream
@@ -46,7 +46,7 @@ class DirectGet:
         self._stream = stream
         self._lose = lose
         self._waiting: deque[tuple[Subject, DirectGetRequest]] = deque()
-        self._alarm = Alarm(self._ring)
+        self._timer = Timer(self._on_timeout)
         self._turn: Nanos = 0
         self._turn_bytes = 0
         """How much went out in answers of many messages at the time of ``_turn``."""
@@ -74,7 +74,7 @@ class DirectGet:
                 self._turn, self._turn_bytes = self._engine.now, 0
             if self._waiting or self._turn_bytes >= _TURN_BYTES:  # until what went out before is written
                 self._waiting.append((reply, request))
-                self._engine.timers.set(self._alarm, self._engine.now + 1)
+                self._engine.timers.set(self._timer, self._engine.now + 1)
             else:
                 self._answer_many(reply, request)
         else:
@@ -93,7 +93,7 @@ class DirectGet:
         else:
             self._answer_batch(reply, request)
 
-    def _ring(self, now: Nanos) -> None:
+    def _on_timeout(self, now: Nanos) -> None:
         """Answer the next waiting request, if its reply subject still has a subscriber."""
         self._turn, self._turn_bytes = now, 0
         if self._stream.store.is_gone:
@@ -103,7 +103,7 @@ class DirectGet:
             if self._account.has_interest(reply):
                 self._answer_many(reply, request)
         if self._waiting:
-            self._engine.timers.set(self._alarm, now + 1)
+            self._engine.timers.set(self._timer, now + 1)
 
     # -- batches --------------------------------------------------------------------------------------------------
 
@@ -194,13 +194,13 @@ class DirectGet:
         if request.no_hdr and self._engine.profile.direct_get_no_hdr:
             self._engine.router.post(self._account, reply, b"", 0, message.payload())
             return
-        place = [
+        position = [
             (b"Nats-Stream", self._stream.config.name.encode()),
             (b"Nats-Subject", message.subject),
             (b"Nats-Sequence", b"%d" % message.seq),
             (b"Nats-Time-Stamp", format_time(message.ts).encode()),
         ]
-        block = headers.with_headers(message.headers(), place + more)
+        block = headers.with_headers(message.headers(), position + more)
         self._engine.router.post(self._account, reply, b"", len(block), block + message.payload())
 
     def _status(self, reply: Subject, status: bytes, pairs: list[tuple[bytes, bytes]]) -> None:

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias, final
 from refjs.api_json import answers
 from refjs.engine.engine import Engine
 from refjs.engine.server_quota import bound
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.consumers.acks import Answer
@@ -73,8 +73,8 @@ def read_step(reply: Subject) -> _Step | None:
     seq, kind = read_u64(digits), _OPERATIONS.get(operation)
     if seq is None or seq == 0 or kind is None or mode not in _GAP_MODES:
         return None
-    out_of_place = {_START: seq != 1, _APPEND: seq == 1, _END: seq == 1}.get(kind, False)
-    if out_of_place:
+    out_of_sequence = {_START: seq != 1, _APPEND: seq == 1, _END: seq == 1}.get(kind, False)
+    if out_of_sequence:
         return None
     wanted = min(read_u64(flow) or _FLOW_DEFAULT, _FLOW_MAX)
     return _Step(batch_id, wanted, seq, kind, fails=mode == b"fail")
@@ -117,7 +117,7 @@ class FastBatches:
         self._post = post
         self._acknowledge = acknowledge
         self._open: dict[bytes, _Batch] = {}
-        self._alarm = Alarm(self._ring)
+        self._timer = Timer(self._on_timeout)
         limits = engine.options.bounds.batches
         self._per_stream = bound(limits.per_stream, INFLIGHT_PER_STREAM_MAX)
         self._total = bound(limits.total, INFLIGHT_MAX)
@@ -127,7 +127,7 @@ class FastBatches:
         """Forget every batch: this server does not lead the stream any more, or it takes no batches now."""
         self._engine.fast_batches_open -= len(self._open)
         self._open = {}
-        self._engine.timers.set(self._alarm, None)
+        self._engine.timers.set(self._timer, None)
 
     def receive(self, config: StreamConfig, message: Publish, reply: Subject) -> None:
         """Take a message whose reply subject says that it belongs to a batch."""
@@ -143,8 +143,8 @@ class FastBatches:
         self._touch(batch)
         if batch.end:
             if step.operation == _PING:
-                self._tell(reply, batch)
-        elif self._is_in_place(batch, step, reply):
+                self._send_reply(reply, batch)
+        elif self._is_in_sequence(batch, step, reply):
             self._take(batch, step, message, reply)
 
     def _check(self, config: StreamConfig, message: Publish, step: _Step | None) -> ApiError | None:
@@ -178,17 +178,17 @@ class FastBatches:
         self._open[step.batch_id] = batch
         self._engine.fast_batches_open += 1
         if step.operation == _START and not silent:
-            self._tell(reply, batch)
+            self._send_reply(reply, batch)
         return batch
 
-    def _is_in_place(self, batch: _Batch, step: _Step, reply: Subject) -> bool:
+    def _is_in_sequence(self, batch: _Batch, step: _Step, reply: Subject) -> bool:
         """Tell of a gap; one that the publisher does not want, or a step back, ends the batch (STR-FST-006)."""
-        came = step.seq + 1 if step.operation == _PING else step.seq
+        actual = step.seq + 1 if step.operation == _PING else step.seq
         expected = batch.seq + 1
-        if came == expected or (step.operation == _PING and came < expected):
+        if actual == expected or (step.operation == _PING and actual < expected):
             return True
-        self._post(reply, b'{"type":"gap","last_seq":%d,"seq":%d}' % (expected, came))
-        if batch.fails or came < expected:
+        self._post(reply, b'{"type":"gap","last_seq":%d,"seq":%d}' % (expected, actual))
+        if batch.fails or actual < expected:
             self._end(batch, reply)
             return False
         return True
@@ -212,7 +212,7 @@ class FastBatches:
             batch.seq = batch.passed = seq
         if not batch.undecided:
             self._advance(batch, batch.passed)
-        self._tell(reply, batch)
+        self._send_reply(reply, batch)
 
     def _decided(self, batch: _Batch, step: _Step, reply: Subject, outcome: GroupOutcome) -> None:
         """Go on with what became of a message; if the batch has ended meanwhile, all is said."""
@@ -228,7 +228,7 @@ class FastBatches:
             return
         is_last = step.operation == _COMMIT
         if (not is_last or isinstance(outcome, Duplicate)) and self._advance(batch, step.seq):
-            self._tell(reply, batch)
+            self._send_reply(reply, batch)
         if is_last and step.seq == 1 and batch.fails and isinstance(outcome, Duplicate):
             self._drop(batch)
             self._acknowledge(reply, batch.batch_id, outcome.seq, batch.seq, True)  # noqa: FBT003 - a callback
@@ -258,7 +258,7 @@ class FastBatches:
         batch.window = min(2 * batch.window, batch.flow)
         return True
 
-    def _tell(self, reply: Subject, batch: _Batch) -> None:
+    def _send_reply(self, reply: Subject, batch: _Batch) -> None:
         self._post(reply, b'{"type":"ack","seq":%d,"msgs":%d}' % (batch.acked, batch.window))
 
     def _end(self, batch: _Batch, reply: Subject) -> None:
@@ -275,7 +275,7 @@ class FastBatches:
     def _drop(self, batch: _Batch) -> None:
         del self._open[batch.batch_id]
         self._engine.fast_batches_open -= 1
-        self._set_alarm()
+        self._set_timer()
 
     # -- idle -----------------------------------------------------------------------------------------------------
 
@@ -283,13 +283,13 @@ class FastBatches:
         """Move ``batch`` to the end of those that wait, which are in the order of their deadlines."""
         batch.deadline = self._engine.now + self._idle_max
         self._open[batch.batch_id] = self._open.pop(batch.batch_id)
-        self._set_alarm()
+        self._set_timer()
 
-    def _set_alarm(self) -> None:
+    def _set_timer(self) -> None:
         first = next(iter(self._open.values()), None)
-        self._engine.timers.set(self._alarm, None if first is None else first.deadline)
+        self._engine.timers.set(self._timer, None if first is None else first.deadline)
 
-    def _ring(self, now: Nanos) -> None:
+    def _on_timeout(self, now: Nanos) -> None:
         for batch in list(self._open.values()):
             if batch.deadline <= now:
                 self._drop(batch)

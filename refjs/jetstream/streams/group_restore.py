@@ -15,20 +15,20 @@ from typing import Final, final
 from refjs.account.account import Account
 from refjs.api_json import answers
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
-from refjs.jetstream.backups.restore import Restore, RestoreTarget, Told
+from refjs.jetstream.backups.restore import OnDone, Restore, RestoreTarget
 from refjs.jetstream.streams.sources import SourcingGroup
-from refjs.replica.entries import Adopt, Refill
+from refjs.replica.entries import Adopt, RestorePart
 from refjs.replica.metadata_entries import AssignStream, Upload
 from refjs.stream.store import MessageStore
 from refjs.types.log_line import Level
 from refjs.types.records import StreamInfo
 from refjs.types.units import SECOND, Nanos
 
-_INSISTENCE: Final[Nanos] = SECOND
+_RETRY_INTERVAL: Final[Nanos] = SECOND
 """How often the metadata are asked to forget the stream, until they do."""
 
 
@@ -53,8 +53,8 @@ class GroupRestore(RestoreTarget):
         self._account = account
         self._group = group
         self._upload = upload
-        self._alarm = Alarm(self._insist)
-        self._dropped: Told | None = None
+        self._timer = Timer(self._retry)
+        self._dropped: OnDone | None = None
         self._restore = Restore(
             engine,
             account,
@@ -68,12 +68,14 @@ class GroupRestore(RestoreTarget):
     def start(self) -> None:
         """Ask for the backup once the group has agreed to take it, unless it has a part of one already."""
         replica = self._group.replica
-        if replica.refilling or replica.consumers or len(replica.stream.store):
+        if replica.restoring or replica.consumers or len(replica.stream.store):
             label = f"'{self._account.name} > {self._group.name}'"
-            self._engine.tell(Level.WARN, f"Restore failed for stream {label}: who led it before is gone")
+            self._engine.log(Level.WARN, f"Restore failed for stream {label}: who led it before is gone")
             self.drop(lambda: None)
         else:
-            self._group.propose(Refill([], 0, [], self._group.stamp(), more=True), lambda _outcome: self._invite())
+            self._group.propose(
+                RestorePart([], 0, [], self._group.timestamp(), more=True), lambda _outcome: self._invite()
+            )
 
     def _invite(self) -> None:
         """Tell the client where the backup is awaited."""
@@ -87,7 +89,7 @@ class GroupRestore(RestoreTarget):
     def stop(self) -> None:
         """Do nothing more: this server leads the group no more, or the stream is gone, or born."""
         self._restore.close()
-        self._engine.timers.drop(self._alarm)
+        self._engine.timers.drop(self._timer)
         if self._dropped is not None:
             self._dropped()
 
@@ -96,24 +98,26 @@ class GroupRestore(RestoreTarget):
     def store(self) -> MessageStore:
         return self._group.replica.stream.store
 
-    def take(self, part: Refill, kept: Told) -> None:
+    def take(self, part: RestorePart, kept: OnDone) -> None:
         self._group.propose(part, lambda _outcome: kept())
 
     def why_not(self, fault: str) -> ApiError | None:
         return table.STREAM_RESTORE.filled(fault) if fault else None
 
-    def finish(self, last: Refill, told: Callable[[ApiError | None], None]) -> None:
+    def finish(self, last: RestorePart, reported: Callable[[ApiError | None], None]) -> None:
         self._group.propose(last)
         known = self._group.assignment
-        self._group.propose(Adopt(known.config, known.revision, self._group.stamp()), lambda _outcome: told(None))
+        self._group.propose(
+            Adopt(known.config, known.revision, self._group.timestamp()), lambda _outcome: reported(None)
+        )
 
-    def drop(self, dropped: Told) -> None:
+    def drop(self, dropped: OnDone) -> None:
         self._dropped = dropped
-        self._insist(self._engine.now)
+        self._retry(self._engine.now)
 
-    def _insist(self, now: Nanos) -> None:
+    def _retry(self, now: Nanos) -> None:
         self._engine.cluster_view.abandon(self._group.assignment)
-        self._engine.timers.set(self._alarm, now + _INSISTENCE)
+        self._engine.timers.set(self._timer, now + _RETRY_INTERVAL)
 
     def info(self) -> StreamInfo:
         info = self._group.info()

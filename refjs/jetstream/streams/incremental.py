@@ -9,7 +9,7 @@ request                        steps                                      last e
 =============================  =========================================  ==================
 purge                          ``PurgeRange``                             ``Purge``
 lower a limit                  ``TrimRange``, ``TrimPerSubject``          ``Adopt``
-change to interest retention   ``LetGo``                                  ``Adopt``
+change to interest retention   ``RemoveUnneeded``                                  ``Adopt``
 delete a consumer              ``ReleaseForConsumer``                     ``DeleteConsumer``
 expire messages                ``Expire`` with an earlier timestamp       ``Expire``
 create a filtered consumer     a ``Tally``, which needs no log entry      ``CreateConsumer``
@@ -28,10 +28,10 @@ from typing import Final, assert_never, final
 
 from refjs.consumer.consumer import patterns_of
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.streams.group_restore import RestoringGroup
-from refjs.replica.entries import DeleteConsumer, GroupEntry, LetGo, ReleaseForConsumer
+from refjs.replica.entries import DeleteConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
 from refjs.replica.outcomes import GroupOutcome
 from refjs.replica.retention import becomes_interest, unneeded
 from refjs.replica.start_position import start_seq
@@ -89,11 +89,11 @@ class Sweep:
         last_seq = stream.replica.stream.store.last_seq
         self._end = min(end, last_seq + 1) if end else last_seq + 1
         self._count = 0
-        self._dense_part = _DENSE_PART if stream.engine.cluster_view.is_alone else PART
+        self._dense_part = _DENSE_PART if stream.engine.cluster_view.is_standalone else PART
         self._part = self._dense_part
         self._span = 0
         """The number of sequences in the last step."""
-        self._alarm = Alarm(self.step)
+        self._timer = Timer(self.step)
 
     def step(self, _now: Nanos) -> None:
         """Propose the next step, unless this server no longer leads the stream."""
@@ -114,7 +114,7 @@ class Sweep:
             self._count += outcome.count
             if self._span >= _DENSE_PART:  # The short rest of a page is too small a sample.
                 self._part = self._dense_part if 2 * outcome.count >= _DENSE_PART else PART
-            self._stream.engine.timers.set(self._alarm, self._stream.engine.now + 1)
+            self._stream.engine.timers.set(self._timer, self._stream.engine.now + 1)
         else:  # The step was refused, and the last entry will be refused too.
             self._finish(self._count)
 
@@ -133,13 +133,13 @@ def purge(stream: SweptStream, entry: Purge, answer: Answer) -> None:
     end = entry.seq if entry.seq or entry.keep else store.last_seq + 1  # Messages published from now on stay.
 
     def finish(count: int) -> None:
-        def tell(outcome: GroupOutcome) -> None:
+        def notify(outcome: GroupOutcome) -> None:
             answer(Removed(outcome.count + count) if isinstance(outcome, Removed) else outcome)
 
-        stream.propose(Purge(entry.subject, end, entry.keep, stream.stamp()), tell)
+        stream.propose(Purge(entry.subject, end, entry.keep, stream.timestamp()), notify)
 
     def make(start: Seq, end: Seq) -> GroupEntry:
-        return PurgeRange(entry.subject, start, end, stream.stamp())
+        return PurgeRange(entry.subject, start, end, stream.timestamp())
 
     Sweep(stream, make, lambda: len(store) - entry.keep, finish, entry.seq).step(stream.engine.now)
 
@@ -158,7 +158,7 @@ def _up_to_kept(store: MessageStore, entry: Purge) -> Purge:
             heappop(ahead)
         else:
             heapreplace(ahead, -older.seq)
-    return Purge(entry.subject, seq, 0, entry.stamp) if seq else entry
+    return Purge(entry.subject, seq, 0, entry.timestamp) if seq else entry
 
 
 def _are_few(store: MessageStore, entry: Purge) -> bool:
@@ -222,8 +222,8 @@ def _trim(stream: SweptStream, config: StreamConfig, limits: list[Limit], finish
 
     def make(start: Seq, end: Seq) -> GroupEntry:
         if limit is Limit.PER_SUBJECT:
-            return TrimPerSubject(start, end, config.max_msgs_per_subject, stream.stamp())
-        return TrimRange(start, end, stream.stamp())
+            return TrimPerSubject(start, end, config.max_msgs_per_subject, stream.timestamp())
+        return TrimRange(start, end, stream.timestamp())
 
     def left() -> int:  # The excess of a subject can be anywhere in the stream.
         return len(store) if limit is Limit.PER_SUBJECT else _excess(stream, config, limit, PART)
@@ -242,7 +242,7 @@ def _release_unneeded(stream: SweptStream, config: StreamConfig, finish: Callabl
     replica, store = stream.replica, stream.replica.stream.store
     changes = becomes_interest(replica.stream.config.retention, config.retention)
     if changes and len(unneeded(replica.stream, replica.interested, FEW, unwanted=not replica.consumers)) > FEW:
-        Sweep(stream, LetGo, lambda: len(store), lambda _count: finish()).step(stream.engine.now)
+        Sweep(stream, RemoveUnneeded, lambda: len(store), lambda _count: finish()).step(stream.engine.now)
     else:
         finish()
 
@@ -299,7 +299,7 @@ def count_ahead(stream: SweptStream, config: ConsumerConfig, finish: Callable[[]
     """
     store, patterns = stream.replica.stream.store, patterns_of(config)
     if stream.engine.incremental and config.deliver_policy in _STARTS_INSIDE and patterns:
-        seq = start_seq(stream.replica.stream, config, stream.stamp())
+        seq = start_seq(stream.replica.stream, config, stream.timestamp())
         if is_much_to_count(store, patterns, seq):
             _CountAhead(stream, begin_tally(store, patterns, seq), finish).step(stream.engine.now)
             return
@@ -314,13 +314,13 @@ class _CountAhead:
         self._stream = stream
         self._tally = tally
         self._finish = finish
-        self._alarm = Alarm(self.step)
+        self._timer = Timer(self.step)
 
     def step(self, now: Nanos) -> None:
         """Count the next few pages, unless this server no longer leads the stream."""
         if not self._stream.leading:
             return
         if count_step(self._stream.replica.stream.store, self._tally):
-            self._stream.engine.timers.set(self._alarm, now + 1)
+            self._stream.engine.timers.set(self._timer, now + 1)
         else:
             self._finish()

@@ -23,7 +23,7 @@ _PREFIX: Final = "$JS.EVENT.ADVISORY."
 _TYPE: Final = "io.nats.jetstream.advisory.v1."
 
 
-def tell_metadata_leader(engine: Engine, leader: str, replicas: list[PeerInfo]) -> None:
+def publish_metadata_leader(engine: Engine, leader: str, replicas: list[PeerInfo]) -> None:
     """Say that the metadata has a new leader (EVT-ADV-015)."""
     subject, system = f"{_PREFIX}DOMAIN.LEADER_ELECTED".encode(), engine.accounts.system
     if not system.has_interest(subject):
@@ -36,7 +36,7 @@ def tell_metadata_leader(engine: Engine, leader: str, replicas: list[PeerInfo]) 
     engine.router.post(system, subject, b"", 0, members.done().encode())
 
 
-def tell_rescue(engine: Engine, before: int, quorum: int) -> None:
+def publish_rescue(engine: Engine, before: int, quorum: int) -> None:
     """Say that this server decides on the metadata with fewer others than before (EVT-ADV-016)."""
     subject, system, options = f"{_PREFIX}SERVER.META_RESCUE".encode(), engine.accounts.system, engine.options
     if not system.has_interest(subject):
@@ -67,15 +67,15 @@ class LeaderAdvisories:
         The log has one line for all, however many consumers there are: they are led together.
         """
         if self._replica.stream.config.num_replicas > 1:
-            self._engine.tell(Level.INFO, f"JetStream cluster new stream leader for {self._called()}")
-        self._tell("STREAM", "leader_elected", "", self._engine.options.server_name)
+            self._engine.log(Level.INFO, f"JetStream cluster new stream leader for {self._called()}")
+        self._publish("STREAM", "leader_elected", "", self._engine.options.server_name)
         for consumer in self._replica.consumers.values():
             self.won_consumer(consumer)
 
     def won_consumer(self, consumer: Consumer) -> None:
         """Say that this server leads a consumer (EVT-ADV-014)."""
         if self._is_replicated(consumer):
-            self._tell("CONSUMER", "leader_elected", consumer.name, self._engine.options.server_name)
+            self._publish("CONSUMER", "leader_elected", consumer.name, self._engine.options.server_name)
 
     def lost_quorum(self, *, again: bool) -> None:
         """Say that stream and consumers have no majority of their servers (EVT-ADV-013, EVT-ADV-014).
@@ -83,11 +83,11 @@ class LeaderAdvisories:
         The operator is told once, clients ``again`` and again.
         """
         if not again:
-            self._engine.tell(Level.WARN, f"JetStream cluster stream {self._called()} has NO quorum, stalled")
-        self._tell("STREAM", "quorum_lost", "", "")
+            self._engine.log(Level.WARN, f"JetStream cluster stream {self._called()} has NO quorum, stalled")
+        self._publish("STREAM", "quorum_lost", "", "")
         for consumer in self._replica.consumers.values():
             if self._is_replicated(consumer):
-                self._tell("CONSUMER", "quorum_lost", consumer.name, "")
+                self._publish("CONSUMER", "quorum_lost", consumer.name, "")
 
     def _called(self) -> str:
         return f"'{self._account.name} > {self._replica.stream.config.name}'"
@@ -96,7 +96,7 @@ class LeaderAdvisories:
         """Tell whether a consumer asks for several servers: nothing is said of others."""
         return replicas_of(consumer.config, self._replica.stream.config) > 1
 
-    def _tell(self, what: str, event: str, consumer: str, leader: str) -> None:
+    def _publish(self, what: str, event: str, consumer: str, leader: str) -> None:
         engine, stream = self._engine, self._replica.stream.config.name
         subject = f"{_PREFIX}{what}.{event.upper()}.{stream}{'.' if consumer else ''}{consumer}".encode()
         listeners = [each for each in (self._account, engine.accounts.system) if each.has_interest(subject)]

@@ -54,7 +54,7 @@ class PendingAnswers:
 
         self._pending_answers.append(say)
 
-    def settle(self, *, leading: bool) -> None:
+    def flush(self, *, leading: bool) -> None:
         """Say everything that is owed, where this replica is ``leading``; elsewhere the leader does."""
         pending_answers, self._pending_answers = self._pending_answers, []
         if leading:

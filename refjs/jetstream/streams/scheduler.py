@@ -10,7 +10,7 @@ from heapq import heapify, heappop, heappush
 from typing import Final, final
 
 from refjs.engine.engine import Engine
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.stream.cron import Offset
 from refjs.stream.entries import Fire
 from refjs.stream.schedules import ZONE, find_loss, next_text, pattern_of, target_of, zone_of
@@ -26,7 +26,7 @@ _PACE: Final = 250 * MILLISECOND
 
 @final
 class Scheduler:
-    """The schedules of one stream; ``propose`` lets one fire at a ``stamp``, ``stored_as`` is its transform.
+    """The schedules of one stream; ``propose`` lets one fire at a ``timestamp``, ``stored_as`` is its transform.
 
     ``lose`` is told of a message that the disk has lost.
     """
@@ -35,19 +35,19 @@ class Scheduler:
         self,
         engine: Engine,
         propose: Callable[[Fire], None],
-        stamp: Callable[[], Nanos],
+        timestamp: Callable[[], Nanos],
         stored_as: Callable[[Subject], Subject],
         lose: Callable[[LostMessage], None],
     ) -> None:
         self._lose = lose
         self._engine = engine
         self._propose = propose
-        self._stamp = stamp
+        self._timestamp = timestamp
         self._stored_as = stored_as
         self._due: list[tuple[Nanos, Seq]] = []
         self._waits_for: Nanos = 0
         """The time for which the alarm is set; 0: it is not."""
-        self._alarm = Alarm(self._ring)
+        self._timer = Timer(self._on_timeout)
         self._stream: Stream | None = None
 
     def start_serving(self, stream: Stream) -> None:
@@ -71,7 +71,7 @@ class Scheduler:
         self._stream = None
         self._due = []
         self._waits_for = 0
-        self._engine.timers.set(self._alarm, None)
+        self._engine.timers.set(self._timer, None)
 
     def stored(self, message: StoredMessage) -> None:
         """Note a schedule that was just stored, or fired."""
@@ -105,12 +105,12 @@ class Scheduler:
             heappop(self._due)
         if not self._due:
             self._waits_for = 0
-            self._engine.timers.set(self._alarm, None)
+            self._engine.timers.set(self._timer, None)
         elif not self._waits_for or self._due[0][0] < self._waits_for:
             self._waits_for = max(self._due[0][0], 1)
-            self._engine.timers.set(self._alarm, max(self._waits_for, self._engine.now + _PACE))
+            self._engine.timers.set(self._timer, max(self._waits_for, self._engine.now + _PACE))
 
-    def _ring(self, now: Nanos) -> None:
+    def _on_timeout(self, now: Nanos) -> None:
         self._waits_for = 0
         stream = self._stream
         while stream is not None and self._due and self._due[0][0] <= now:
@@ -128,10 +128,10 @@ class Scheduler:
         block = schedule.headers()
         pattern, offset = pattern_of(block), self._offset_of(block)
         assert pattern is not None, "only what has a pattern is due"
-        stamp = self._stamp()
-        following = pattern.next_after(stamp, offset)
+        timestamp = self._timestamp()
+        following = pattern.next_after(timestamp, offset)
         ahead = 0 if following is None else offset(following)
         target = target_of(schedule)
         stored_as = self._stored_as(target)
         renamed = stored_as if stored_as != target else b""
-        self._propose(Fire(schedule.seq, next_text(following, ahead), stamp, renamed))
+        self._propose(Fire(schedule.seq, next_text(following, ahead), timestamp, renamed))

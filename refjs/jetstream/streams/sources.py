@@ -18,7 +18,7 @@ from refjs.account.account import Account
 from refjs.account.subscription import Receiver, Subscription
 from refjs.api_json.source_requests import CopyAnswer, CopyRequest, decode_copy_answer
 from refjs.engine.engine import Engine, Worker
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.consumers.consumer_host import StreamGroup
@@ -40,7 +40,7 @@ from refjs.types.records import SourceInfo, StreamInfo
 from refjs.types.units import SECOND, Nanos, Seq, Subject
 from refjs.wire import headers
 
-_BEHIND_MAX: Final = 10
+_LAG_MAX: Final = 10
 """How many messages a mirror may lack, less one, and answer in the place of its origin (STR-MIR-012)."""
 IDENTITY: Final = b"Nats-Stream-Identity"
 """The header that tells an origin from an older one of its name (STR-SRC-008)."""
@@ -57,7 +57,7 @@ _LEVELS: Final = (b"5", b"4", b"")
 
 def _known_level(profile: Profile) -> int:
     """Return the place of the highest level that a release itself has."""
-    return next(place for place, level in enumerate(_LEVELS) if int(level or b"0") <= profile.api_level)
+    return next(index for index, level in enumerate(_LEVELS) if int(level or b"0") <= profile.api_level)
 
 
 class SourcingGroup(StreamGroup):
@@ -97,8 +97,8 @@ class SourceReader(Worker):
         hashed = short_hash(f"{group.name} {account.name}{' ' if key else ''}{key}")
         self._name = f"JS_{self._kind}_{hashed}"
         self._level = max(_known_level(engine.profile), 1 if key == MIRROR else 0)
-        self._alarm = Alarm(self._ring)
-        self._answering = Alarm(self._confirm)
+        self._timer = Timer(self._on_timeout)
+        self._answering = Timer(self._confirm)
         self._phase = _Phase.NOTHING
         self._subscriptions: list[Subscription] = []
         self._unheard: Subject = b""
@@ -106,7 +106,7 @@ class SourceReader(Worker):
         self._made = ""
         """The consumer that the origin made for us; empty while there is none."""
         self._identity = b""
-        self._anew = False  # the origin is another one than the one that was copied so far
+        self._is_new_origin = False  # the origin is another one than the one that was copied so far
         self._failures = 0
         self._error: ApiError | None = None
         self._heard: Nanos | None = None
@@ -135,7 +135,7 @@ class SourceReader(Worker):
         """Stop copying; ``for_good`` lets the origin forget us, too."""
         self._hang_up()
         self._phase = _Phase.NOTHING
-        self._engine.timers.set(self._alarm, None)
+        self._engine.timers.set(self._timer, None)
         self._engine.timers.set(self._answering, None)
         self._in_flight.clear()
         if for_good and self._made and self.source.consumer is None:
@@ -146,12 +146,12 @@ class SourceReader(Worker):
         """Return how the copying goes (STR-MIR-006, STR-SRC-006)."""
         position = self._group.replica.positions.find(self.key)
         active = -1 if self._heard is None else self._engine.now - self._heard
-        told = position is not None and self.key != MIRROR and self._engine.profile.sources_tell_origin
-        seq = position.seq if told and position is not None else 0
+        reports_origin = position is not None and self.key != MIRROR and self._engine.profile.sources_report_origin
+        seq = position.seq if reports_origin and position is not None else 0
         error = "" if self._error is None else self._error.to_json()
         return SourceInfo(self.source, self._lag, active, seq, error)
 
-    def behind(self) -> int:
+    def lag(self) -> int:
         """Return how many messages of the origin are missing here, as far as it is known."""
         return _UNKNOWN if self._heard is None else self._lag + len(self._in_flight)
 
@@ -172,7 +172,7 @@ class SourceReader(Worker):
 
     def _wait(self, phase: _Phase, duration: Nanos) -> None:
         self._phase = phase
-        self._engine.timers.set(self._alarm, self._engine.now + duration)
+        self._engine.timers.set(self._timer, self._engine.now + duration)
 
     def _again(self, duration: Nanos = 0) -> None:
         """Leave the consumer that there is, and ask for another one after ``duration``."""
@@ -185,7 +185,7 @@ class SourceReader(Worker):
         self._wait(_Phase.RETRY, min(_RETRY_FIRST << self._failures, _RETRY_MAX))
         self._failures = min(self._failures + 1, 16)
 
-    def _ring(self, _: Nanos) -> None:
+    def _on_timeout(self, _: Nanos) -> None:
         match self._phase:
             case _Phase.RETRY if (
                 self._held is not None
@@ -219,8 +219,8 @@ class SourceReader(Worker):
         self._held = None
         position = self._group.replica.positions.find(self.key)
         if position is not None and position.identity == self._identity:
-            self._anew = False
-        self._seq = 0 if position is None or self._anew else position.seq
+            self._is_new_origin = False
+        self._seq = 0 if position is None or self._is_new_origin else position.seq
         inbox = b"$JSC.R." + self._engine.rng.token(_TOKEN)
         deliver = self._deliver_subject()
         self._subscriptions = [Subscription(inbox, sink=self._answered), Subscription(deliver, sink=self._receive)]
@@ -228,7 +228,7 @@ class SourceReader(Worker):
         level = _LEVELS[self._level]
         pairs = [(b"Nats-Required-Api-Level", level)] if level else []
         if level == _LEVELS[0]:
-            pairs.append((IDENTITY, position.identity if position is not None and not self._anew else b""))
+            pairs.append((IDENTITY, position.identity if position is not None and not self._is_new_origin else b""))
         block = headers.build(b"", pairs) if pairs else b""
         if self.source.consumer is not None:
             self._request(f"CONSUMER.RESET.{self.source.name}.{self.source.consumer.name}", inbox, block, b"")
@@ -244,7 +244,7 @@ class SourceReader(Worker):
         request = CopyRequest(self.source.name, self._name, deliver.decode(), filters_of(self.source))
         if self._seq:
             request.start_seq = self._seq + 1
-        elif not self._anew:
+        elif not self._is_new_origin:
             request.start_seq, request.start_time = self.source.opt_start_seq, self.source.opt_start_time
         kind = "mirror" if self.key == MIRROR else "src"
         request.metadata = {f"_nats.{kind}.acc": self._account.name, f"_nats.{kind}.stream": self._group.name}
@@ -281,24 +281,24 @@ class SourceReader(Worker):
             self._refused(table.MIRROR_CONSUMER_REQUIRES_ACK_FC if mirrors else table.SOURCE_CONSUMER_REQUIRES_ACK_FC)
             return True
         self._made = answer.name
-        if self._engine.profile.sources_tell_origin:
+        if self._engine.profile.sources_report_origin:
             self._identity = headers.get(message.headers(), IDENTITY) or b""
         self._begin(answer)
         return True
 
     def _refused(self, error: ApiError) -> None:
         """See what an origin's refusal asks for: an older form, another beginning, or patience."""
-        if error.is_kind(table.CONSUMER_STREAM_IDENTITY_MISMATCH) and not self._anew:
+        if error.is_kind(table.CONSUMER_STREAM_IDENTITY_MISMATCH) and not self._is_new_origin:
             text = f'JetStream source stream "{self.source.name}" for stream {self._label()} was recreated'
-            self._engine.tell(Level.WARN, text)
-            self._anew, self._identity = True, b""
+            self._engine.log(Level.WARN, text)
+            self._is_new_origin, self._identity = True, b""
             self._again()
         elif error.is_kind(table.REQUIRED_API_LEVEL) and self._level + 1 < len(_LEVELS):
             self._level += 1
             self._again()
         else:
             text = f"JetStream cannot copy {self.source.name} into stream {self._label()}: {error.text} ({error.code})"
-            self._engine.tell_seldom(Level.WARN, text)
+            self._engine.log_rate_limited(Level.WARN, text)
             self._fail(error)
 
     def _label(self) -> str:
@@ -350,9 +350,9 @@ class SourceReader(Worker):
                 return
             header_size, body = as_copied(header_size, body)
         else:
-            ts = self._group.stamp()
-            told = subject if self._engine.profile.source_tells_subject else b""
-            header_size, body = as_sourced(self.key, seq, told, self._identity, header_size, body)
+            ts = self._group.timestamp()
+            reports_origin = subject if self._engine.profile.source_reports_subject else b""
+            header_size, body = as_sourced(self.key, seq, reports_origin, self._identity, header_size, body)
         message = Publish(self._group.stored_as(self._renamed(subject)), header_size, body, ts)
         refused = self._group.why_not_copied(message)
         if refused is not None:
@@ -371,7 +371,7 @@ class SourceReader(Worker):
     def _hold_up(self, message: Publish, refused: ApiError) -> None:
         """Wait until ``message`` can be stored; whatever follows it waits with it (STR-SRC-010)."""
         text = f"Stream {self._label()} cannot store what it copies from {self.source.name}: {refused.text}"
-        self._engine.tell_seldom(Level.WARN, text)
+        self._engine.log_rate_limited(Level.WARN, text)
         self._held = message
         self._held_until = self._engine.now + _SILENCE_MAX
         self._again(_RETRY_FIRST)
@@ -448,8 +448,8 @@ class Sources:
 
         def receive_where_current(message: Message) -> bool:
             reader = self._readers.get(MIRROR)
-            behind = _BEHIND_MAX if reader is None else reader.behind()
-            return behind < _BEHIND_MAX and receive(message)
+            lag = _LAG_MAX if reader is None else reader.lag()
+            return lag < _LAG_MAX and receive(message)
 
         mirror = config.mirror
         if mirror is None or not config.mirror_direct or config.subject_transform is not None or not _is_whole(mirror):

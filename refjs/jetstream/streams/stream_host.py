@@ -14,7 +14,7 @@ from refjs.engine import message_trace
 from refjs.engine.engine import Engine
 from refjs.engine.request_info import without_request_info
 from refjs.engine.router import Router
-from refjs.engine.timers import Alarm
+from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
@@ -38,15 +38,15 @@ from refjs.replica.entries import (
     DeleteConsumer,
     ForConsumer,
     GroupEntry,
-    LetGo,
     PublishBatch,
     Publishes,
     RareEntry,
-    Refill,
     ReleaseForConsumer,
+    RemoveUnneeded,
+    RestorePart,
 )
 from refjs.replica.metadata_entries import AssignStream
-from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, Judged, replaces_others
+from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, replaces_others
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.disk import DiskError
 from refjs.storage.log import Log
@@ -104,12 +104,12 @@ class StreamHost(SweptStream):
         self.leading = False
         self.restoring: GroupRestore | None = None
         """What fills the stream before its birth, where this replica leads then."""
-        self._scheduler = Scheduler(engine, self.propose, self.stamp, self.stored_as, self.lose)
+        self._scheduler = Scheduler(engine, self.propose, self.timestamp, self.stored_as, self.lose)
         self._expired_at: Nanos = 0
         self._expiring = False  # that time has passed is proposed, and not yet committed
-        self._alarm = Alarm(self._ring)
-        self._crowded = Alarm(self._make_room)
-        self._counting = Alarm(self._count_on)
+        self._timer = Timer(self._on_timeout)
+        self._must_spill = Timer(self._spill_to_disk)
+        self._counting = Timer(self._count_on)
         self._is_count_stuck = False
         """Whether a count has met a lost part of the index; a group sees to such damage only while it is followed."""
         self._subscriptions: list[Subscription] = []
@@ -143,7 +143,7 @@ class StreamHost(SweptStream):
             self.stop_serving()
             self.replica = self.engine.logs.restore(self.assignment, snapshot, self.engine.profile)
             if self.replica.revision >= self.assignment.revision:  # the server that made it has answered
-                self._pending_answers.settle(leading=False)
+                self._pending_answers.flush(leading=False)
         if self._is_count_stuck:
             self._is_count_stuck = False
             self.replica.finish_counts()
@@ -156,17 +156,17 @@ class StreamHost(SweptStream):
             if self.restoring is None:
                 self._start_serving()
 
-    def refill(self, part: Refill) -> None:
+    def restore_part(self, part: RestorePart) -> None:
         """Begin with a part of a backup, before anything is served (STR-RST-003)."""
         self.log.propose(part)
         self.drain()
 
     def discard(self) -> None:
         """Keep nothing of a stream that is no more, or never was one, for it could not be restored."""
-        self.engine.timers.drop(self._crowded)
+        self.engine.timers.drop(self._must_spill)
         self.engine.timers.drop(self._counting)
         self.engine.logs.drop_group(self.assignment)
-        self.replica.stream.let_go()
+        self.replica.stream.free_memory()
         self.engine.free(self.replica.stream.store.discarded)
 
     def _start_serving(self) -> None:
@@ -177,7 +177,7 @@ class StreamHost(SweptStream):
         for consumer in self.replica.consumers.values():
             self._serve(consumer)
         self._scheduler.start_serving(self.replica.stream)
-        self._set_alarm()
+        self._set_timer()
         self._keep_up()
         self._sources.follow(self.replica.stream.config)
         self.leader_advisories().won()
@@ -187,10 +187,10 @@ class StreamHost(SweptStream):
         if self.replica.revision < self.assignment.revision:
             prepare_update(self, decode_stream_config(self.assignment.config), self._adopt)
         else:
-            self._pending_answers.settle(leading=self.leading)
+            self._pending_answers.flush(leading=self.leading)
 
     def _adopt(self) -> None:
-        self.propose(Adopt(self.assignment.config, self.assignment.revision, self.stamp()))
+        self.propose(Adopt(self.assignment.config, self.assignment.revision, self.timestamp()))
 
     def stop_serving(self) -> None:
         """Stop serving: this replica leads no more, or the stream is gone."""
@@ -214,7 +214,7 @@ class StreamHost(SweptStream):
         self._sources.stop()
         self._scheduler.stop_serving()
         self.engine.timers.set(self._counting, None)  # until it follows its log again
-        self.engine.timers.set(self._alarm, None)
+        self.engine.timers.set(self._timer, None)
 
     def delete(self) -> None:
         """Stop serving and remove what is kept: the stream was deleted (STR-DEL-001)."""
@@ -262,16 +262,16 @@ class StreamHost(SweptStream):
         if self.leading and self.restoring is None:
             self._keep_up()
         elif self.replica.revision >= assignment.revision:
-            self._pending_answers.settle(leading=self.leading)
+            self._pending_answers.flush(leading=self.leading)
 
     # -- proposing ----------------------------------------------------------------------------------------------
 
-    def stamp(self) -> Nanos:
+    def timestamp(self) -> Nanos:
         """Return the time for a new entry: now, but behind that of the last one where another clock was ahead.
 
         So messages have different times also then, and a start time finds the right one (STR-SEQ-006).
         """
-        now, latest = self.engine.now, self.replica.stream.stamp
+        now, latest = self.engine.now, self.replica.stream.timestamp
         return now if now >= latest else latest + 1
 
     def receive(self, message: Message) -> bool:
@@ -288,10 +288,10 @@ class StreamHost(SweptStream):
         if not (is_plain and self.log.takes_rows()):
             if router.deferred is not None:
                 router.propose_deferred()
-            self._receive_alone(message, is_due=is_due)
+            self._receive_unbatched(message, is_due=is_due)
         else:
             subject = self.stored_as(message.subject)
-            self._buffer.add(Publish(subject, 0, message.body, self.stamp()), reply)
+            self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
         return True
 
     def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> bool:
@@ -304,7 +304,7 @@ class StreamHost(SweptStream):
         self.drain()
         return True
 
-    def _receive_alone(self, published: Message, *, is_due: bool) -> None:
+    def _receive_unbatched(self, published: Message, *, is_due: bool) -> None:
         """Store a message that waits for no others; where it ``is_due`` there is to be room for it."""
         if published.header_size:
             block = published.headers()
@@ -315,7 +315,7 @@ class StreamHost(SweptStream):
         if trace is not None and trace.only:
             trace.stored(self.name, subject, interest=self.replica.is_wanted(subject))
             return
-        message = Publish(subject, published.header_size, published.body, self.stamp())
+        message = Publish(subject, published.header_size, published.body, self.timestamp())
         config = self.replica.stream.config
         refused = self._too_large(message)
         if refused is None and is_due and not config.sealed:
@@ -346,7 +346,7 @@ class StreamHost(SweptStream):
         """Return why messages are together more than the account, or the server, may keep."""
         config = self.replica.stream.config
         size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
-        return why_no_room(self.engine, self.account, self.quota, config, size)
+        return quota_error(self.engine, self.account, self.quota, config, size)
 
     def stored_as(self, subject: Subject) -> Subject:
         return subject if self._mapping is None else self._mapping.stored_as(subject)
@@ -370,31 +370,31 @@ class StreamHost(SweptStream):
 
     def lose(self, loss: LostMessage) -> None:
         """Say that the disk has lost a message, and go on without it where no other server has it."""
-        self.engine.tell(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
+        self.engine.log(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
         if not self.engine.logs.gives_up(self.assignment):
-            self.propose(MessageLost(loss.seq, self.stamp()))
+            self.propose(MessageLost(loss.seq, self.timestamp()))
 
-    def _ring(self, now: Nanos) -> None:
+    def _on_timeout(self, now: Nanos) -> None:
         """Propose that time has passed."""
         self._expiring = True
         until = expiry_step(self, now)
         self._expired_at = now if until == now else now + 1 - _EXPIRY_PACE  # the rest goes as soon as others had a turn
         leaves_markers = self.replica.stream.config.subject_delete_marker_ttl > 0  # which have the entry's time
-        self.propose(Expire(self.stamp() if leaves_markers else until))
-        self._set_alarm()
+        self.propose(Expire(self.timestamp() if leaves_markers else until))
+        self._set_timer()
 
-    def _set_alarm(self) -> None:
+    def _set_timer(self) -> None:
         """Wake when a message grows too old; an alarm stays when the message is removed that it was set for."""
         deadline = None
         if self.leading and not self._expiring and self.restoring is None:
-            deadline, pending = self.replica.stream.next_deadline(), self._alarm.deadline
+            deadline, pending = self.replica.stream.next_deadline(), self._timer.deadline
             if deadline is not None:
                 deadline = max(deadline, self._expired_at + _EXPIRY_PACE)
             elif pending is None:
                 self._expired_at = 0  # the next message's age is watched to the nanosecond
             if pending is not None and (deadline is None or pending < deadline):
                 return
-        self.engine.timers.set(self._alarm, deadline)
+        self.engine.timers.set(self._timer, deadline)
 
     # -- looking ------------------------------------------------------------------------------------------------
 
@@ -403,12 +403,12 @@ class StreamHost(SweptStream):
         state = self.replica.stream.state()
         state.consumer_count = sum(not consumer.config.direct for consumer in self.replica.consumers.values())
         info = StreamInfo(
-            self.replica.stream.config, self.replica.stream.created, state, self.engine.now, cluster=self.place()
+            self.replica.stream.config, self.replica.stream.created, state, self.engine.now, cluster=self.cluster_info()
         )
         self._sources.show(info)
         return info
 
-    def place(self) -> GroupInfo | None:
+    def cluster_info(self) -> GroupInfo | None:
         """Return where the stream and its consumers are kept (CLU-INF-001); None on a lone server."""
         return self.engine.cluster_view.describe(self.assignment)
 
@@ -434,7 +434,7 @@ class StreamHost(SweptStream):
                     self._applied(index, entry, outcome)
                 else:
                     self.replica.terminated.clear()  # the leader's to tell
-                    self._acks.settle(index, outcome, is_counter=self.replica.stream.config.allow_msg_counter)
+                    self._acks.resolve(index, outcome, is_counter=self.replica.stream.config.allow_msg_counter)
                 if isinstance(entry, Adopt):
                     self._adopted(entry)
                 elif isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)):
@@ -442,8 +442,8 @@ class StreamHost(SweptStream):
             committed = self.log.take_committed()
         while self.replica.erased:
             self.log.erase(self.replica.erased.pop())
-        if self.replica.stream.store.is_crowded and self._crowded.deadline is None:
-            self.engine.timers.set(self._crowded, self.engine.now + 1)
+        if self.replica.stream.store.must_spill and self._must_spill.deadline is None:
+            self.engine.timers.set(self._must_spill, self.engine.now + 1)
         if self.replica.late_counts.tallies and self._counting.deadline is None:
             self.engine.timers.set(self._counting, self.engine.now + 1)
 
@@ -471,7 +471,7 @@ class StreamHost(SweptStream):
         if late.tallies:
             self.engine.timers.set(self._counting, now + 1)
 
-    def _make_room(self, _now: Nanos) -> None:
+    def _spill_to_disk(self, _now: Nanos) -> None:
         """Let the store write older messages elsewhere, once the answers are out and the sync of new ones has begun."""
         try:
             paging.make_room(self.replica.stream.store)
@@ -485,16 +485,16 @@ class StreamHost(SweptStream):
             self.restoring = None
             self._start_serving()
         elif entry.revision >= self.assignment.revision:
-            self._pending_answers.settle(leading=self.leading)
+            self._pending_answers.flush(leading=self.leading)
 
     def _applied(self, index: int, entry: GroupEntry, outcome: GroupOutcome) -> None:
         if isinstance(entry, Publish):
             if self.engine.router.trace is not None:
-                self.engine.router.trace.judged(self.name, entry.subject, outcome)
-            self._judged(index, [outcome])
+                self.engine.router.trace.note_outcome(self.name, entry.subject, outcome)
+            self._on_outcomes(index, [outcome])
         elif isinstance(entry, Publishes):
-            assert isinstance(outcome, Judged)
-            self._judged(index, outcome.outcomes)
+            assert isinstance(outcome, PublishOutcomes)
+            self._on_outcomes(index, outcome.outcomes)
         elif isinstance(entry, ForConsumer):
             host = self.consumers.get(entry.name)
             if host is not None and isinstance(outcome, Applied):
@@ -505,7 +505,7 @@ class StreamHost(SweptStream):
         else:
             self._follow(entry, outcome)
         if self.replica.terminated:
-            self._tell_terminated(entry, outcome)
+            self._publish_terminated(entry, outcome)
         if self._answers:
             answer = self._answers.pop(index, None)
             if answer is not None:
@@ -527,15 +527,23 @@ class StreamHost(SweptStream):
                 pass
             case Expire():
                 self._expiring = False
-                self._listen_anew(entry)
+                self._notify_consumers(entry)
                 if isinstance(outcome, Removed):
                     self._marked(outcome.markers)
             case Fire():
                 self._fired(entry.seq, outcome)
-            case Purge() | PurgeRange() | DeleteMessage() | MessageLost() | TrimRange() | TrimPerSubject() | LetGo():
-                self._listen_anew(entry)
-            case Configure() | Adopt() | Refill() | PassOver():
-                self._listen_anew(entry)
+            case (
+                Purge()
+                | PurgeRange()
+                | DeleteMessage()
+                | MessageLost()
+                | TrimRange()
+                | TrimPerSubject()
+                | RemoveUnneeded()
+            ):
+                self._notify_consumers(entry)
+            case Configure() | Adopt() | RestorePart() | PassOver():
+                self._notify_consumers(entry)
             case _:
                 assert_never(entry)
 
@@ -551,13 +559,13 @@ class StreamHost(SweptStream):
             gone.stop_serving("Consumer Deleted")
             self.advisories.consumer_action(name, "delete")
 
-    def _judged(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
+    def _on_outcomes(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
         """Answer the publishers of an entry's messages, and tell consumers and importers of those that were stored."""
         publishers = self._acks.take(index)
         is_counter = self.replica.stream.config.allow_msg_counter
         for number, outcome in enumerate(outcomes):
             if publishers and publishers[number]:
-                self._acks.tell(publishers[number], outcome, is_counter=is_counter)
+                self._acks.send(publishers[number], outcome, is_counter=is_counter)
             if isinstance(outcome, Stored):
                 self._stored(outcome)
 
@@ -567,8 +575,8 @@ class StreamHost(SweptStream):
         if self.consumers:
             for consumer in self.replica.interested(message.subject):
                 self.engine.wake(self.consumers[consumer.name])
-        if message.header_size or (self._alarm.deadline is None and self.replica.stream.config.max_age):
-            self._set_alarm()
+        if message.header_size or (self._timer.deadline is None and self.replica.stream.config.max_age):
+            self._set_timer()
         if self.replica.stream.schedules.fired:
             self._scheduler.stored(message)
         if self._mapping is not None:
@@ -589,9 +597,9 @@ class StreamHost(SweptStream):
             if reply:
                 self._acks.refuse(reply, refused)
             return
-        stamp = self.stamp()
-        messages = [Publish(each.subject, each.header_size, each.body, stamp) for each in messages]
-        self.propose(PublishBatch(messages), partial(self._acks.tell_of_batch, reply, batch_id) if reply else None)
+        timestamp = self.timestamp()
+        messages = [Publish(each.subject, each.header_size, each.body, timestamp) for each in messages]
+        self.propose(PublishBatch(messages), partial(self._acks.send_for_batch, reply, batch_id) if reply else None)
 
     def _marked(self, markers: list[Stored]) -> None:
         """Let consumers see the markers that expiry left."""
@@ -601,10 +609,10 @@ class StreamHost(SweptStream):
             if self._mapping is not None:
                 self._mapping.publish_again(marker)
 
-    def _listen_anew(self, entry: RareEntry) -> None:
+    def _notify_consumers(self, entry: RareEntry) -> None:
         """Follow what a purge, a delete, expiry or a new configuration changed."""
         if isinstance(entry, Configure | Adopt):  # whatever it changes, it looks at ages (STR-LIM-010)
-            self.engine.timers.set(self._alarm, None)
+            self.engine.timers.set(self._timer, None)
             self._expired_at = self.engine.now
         if self.replica.stream.config != self._listening_to:
             self._listen()
@@ -613,9 +621,9 @@ class StreamHost(SweptStream):
                 self._batches.close()
             if not self._listening_to.allow_batched:
                 self._fast_batches.close()
-        self._set_alarm()
+        self._set_timer()
 
-    def _tell_terminated(self, entry: GroupEntry, outcome: GroupOutcome) -> None:
+    def _publish_terminated(self, entry: GroupEntry, outcome: GroupOutcome) -> None:
         """Say which deliveries ended because their message left the stream, but by no purge (CON-PRG-004)."""
         purged = isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)) or replaces_others(outcome)
         for name, ended in self.replica.terminated:
@@ -685,16 +693,16 @@ class PubAcks:
             del self._awaited[index]
         return publishers
 
-    def settle(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
+    def resolve(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
         """Answer who still waits for the entry at ``index``, though this replica does not lead any more."""
         if not self._awaited:
             return
-        outcomes = outcome.outcomes if isinstance(outcome, Judged) else [outcome]
+        outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
         for reply, each in zip(self.take(index) or (), outcomes, strict=False):
             if reply:
-                self.tell(reply, each, is_counter=is_counter)
+                self.send(reply, each, is_counter=is_counter)
 
-    def tell(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
+    def send(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
         """Answer one publisher."""
         if isinstance(outcome, Stored):
             message = outcome.message
@@ -711,7 +719,7 @@ class PubAcks:
         """Say why a message is not stored."""
         self.post(reply, answers.pub_refusal(self._name, error))
 
-    def tell_of_batch(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
+    def send_for_batch(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
         """Answer who committed an atomic batch (STR-BAT-003)."""
         if isinstance(outcome, Refused):
             self.refuse(reply, outcome.error)
@@ -746,16 +754,16 @@ def as_stored(block: bytes) -> bytes:
     return headers.without_status(block)
 
 
-def why_no_room(
+def quota_error(
     engine: Engine, account: Account, quota: AccountQuota, config: StreamConfig, size: int
 ) -> ApiError | None:
     """Return why a message of ``size`` is more than may be kept, and tell the operator as well (CFG-JS-007)."""
     kind = "memory" if config.storage is StorageKind.MEMORY else "file"
     if quota.exhausts_server(config.storage, size):
         text = f"JetStream {kind} resource limits exceeded for server"
-        engine.tell_seldom(Level.ERROR, text, "resource limits of the server")
+        engine.log_rate_limited(Level.ERROR, text, "resource limits of the server")
         return table.INSUFFICIENT_RESOURCES
     if not quota.exceeded_by(config, size):
         return None
-    engine.tell_seldom(Level.WARN, f'JetStream {kind} resource limits exceeded for account: "{account.name}"')
+    engine.log_rate_limited(Level.WARN, f'JetStream {kind} resource limits exceeded for account: "{account.name}"')
     return table.ACCOUNT_RESOURCES_EXCEEDED

@@ -60,7 +60,7 @@ def over(flags: Values, base: ServerOptions) -> ServerOptions:
         ports_file_dir=texts.get("ports_file_dir", base.ports_file_dir),
         client_advertise=texts.get("client_advertise", base.client_advertise),
         security=_security(flags, base.security),
-        lone_user=base.lone_user or bool(flags.texts.get("user")),
+        single_user=base.single_user or bool(flags.texts.get("user")),
         tls=_tls(flags, base.tls),
         cluster=_cluster(flags, base.cluster),
         not_served=base.not_served + tuple(NotServed(f"-{spelling}") for spelling in flags.not_served),

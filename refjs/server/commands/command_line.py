@@ -24,9 +24,9 @@ class Run(NamedTuple):
 
 @final
 class ShowUsage(NamedTuple):
-    """Print the usage, after ``complaint`` on stderr where there is one; exit 0 (CFG-CLI-004)."""
+    """Print the usage, after ``error_text`` on stderr where there is one; exit 0 (CFG-CLI-004)."""
 
-    complaint: str
+    error_text: str
 
 
 @final
@@ -68,7 +68,7 @@ def parse(arguments: list[str]) -> Verdict:
     """Return what the command line asks for; total over every list of words."""
     read = read_flags(arguments)
     if isinstance(read, BadFlag):
-        return ShowUsage(read.complaint)
+        return ShowUsage(read.error_text)
     flags, rest = read
     word = rest[0].lower() if rest else ""
     if flags.on("version") or word == "version":
@@ -91,7 +91,7 @@ def parse(arguments: list[str]) -> Verdict:
 def _tested(flags: Values) -> Approve | Refuse:
     from refjs.server.commands import config_test  # noqa: PLC0415 - no server that starts needs it
 
-    said, code = config_test.judge(flags)
+    said, code = config_test.check_config(flags)
     return Refuse(f"nats-server: {said}", code) if code else Approve(f"nats-server: {said}")
 
 

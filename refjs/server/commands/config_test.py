@@ -20,7 +20,7 @@ _WRONG: Final = 1
 _RESTART_NEEDED: Final = 3
 
 
-def judge(flags: Values) -> tuple[str, int]:
+def check_config(flags: Values) -> tuple[str, int]:
     """Return what is to be said of the files that the flags name, and the exit code (CFG-CLI-013)."""
     path, other = flags.texts["config"], flags.texts.get("test_reload", "")
     try:

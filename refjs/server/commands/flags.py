@@ -186,7 +186,7 @@ class Values:
 class BadFlag:
     """A command line that is none, and why."""
 
-    complaint: str
+    error_text: str
 
 
 def read_flags(arguments: list[str]) -> tuple[Values, list[str]] | BadFlag:
@@ -207,9 +207,9 @@ def read_flags(arguments: list[str]) -> tuple[Values, list[str]] | BadFlag:
             if flag.kind is not Kind.SWITCH and not rest:
                 return BadFlag(f"flag needs an argument: -{spelling}")
             value = "true" if flag.kind is Kind.SWITCH else rest.pop(0)
-        complaint = values.put(flag, spelling, value)
-        if complaint:
-            return BadFlag(complaint)
+        error_text = values.put(flag, spelling, value)
+        if error_text:
+            return BadFlag(error_text)
         if not flag.purpose and value not in _OFF:
             values.not_served.append(spelling)
     return values, rest

@@ -43,8 +43,8 @@ def main(arguments: list[str]) -> int:
         case ShowUsage():
             from refjs.server.commands.flags import usage
 
-            if verdict.complaint:
-                sys.stderr.write(verdict.complaint + "\n")
+            if verdict.error_text:
+                sys.stderr.write(verdict.error_text + "\n")
             sys.stdout.write(usage())
             return CLEAN
         case ShowVersion():

@@ -40,7 +40,7 @@ _SWITCH_SECONDS: Final = 0.001
 _COLLECTIONS: Final = (10_000, 5, 2_000)
 """When garbage is looked for (``gc.set_threshold``): all of it seldom, for messages leave none that only the collector
 finds, and never much at once, for nothing else is done meanwhile."""
-_SETTLED_SECONDS: Final = 1
+_IDLE_SECONDS: Final = 1
 """After how long with clients memory is given back; a server that is only probed loads less."""
 _ENDING: Final = {signal.SIGINT: CLEAN, signal.SIGQUIT: BROKEN}
 _TRAPPED: Final = {
@@ -106,12 +106,12 @@ async def _serve(server: Server, flags: Values) -> int:
 def _meet_first_client(server: Server) -> None:
     """Keep memory between the turns, before there is much of it, and soon give it back after crowds."""
     memory.keep_between_turns()
-    asyncio.get_running_loop().call_later(_SETTLED_SECONDS, _trim_memory, server)
+    asyncio.get_running_loop().call_later(_IDLE_SECONDS, _trim_memory, server)
 
 
 def _trim_memory(server: Server) -> None:
     trimmer = memory.MemoryTrimmer(asyncio.get_running_loop())
-    server.tell_who_leaves(trimmer.left)
+    server.on_disconnect(trimmer.left)
     trimmer.left()  # for a crowd may have come and gone already
 
 

@@ -55,7 +55,7 @@ def add_parser(subparsers: SubParsers) -> None:
 def run(arguments: argparse.Namespace) -> int:
     """Write the program, or remove it; return the exit code."""
     path: Path = arguments.directory / PROGRAM
-    if os.path.lexists(path) and not is_stand_in(path):
+    if os.path.lexists(path) and not is_drop_in(path):
         sys.stderr.write(
             f"{path} is not refjs, so it was left unchanged: choose another directory that comes earlier on PATH\n"
         )
@@ -74,7 +74,7 @@ def run(arguments: argparse.Namespace) -> int:
     return _DONE
 
 
-def is_stand_in(path: Path) -> bool:
+def is_drop_in(path: Path) -> bool:
     """Tell whether a program is refjs under the name of nats-server."""
     try:
         with path.open("rb") as program:

@@ -37,14 +37,14 @@ def _pieces(values: dict[str, Value]) -> Iterator[str]:
             case dict():
                 rest.append("}")
                 entries = sorted(piece.content.items(), key=lambda entry: entry[0].encode(), reverse=True)
-                for place, (key, value) in enumerate(entries, 1):
-                    comma = "," if place < len(entries) else ""
+                for index, (key, value) in enumerate(entries, 1):
+                    comma = "," if index < len(entries) else ""
                     rest += [value, f"{comma}{_string(key)}:"]
                 rest.append("{")
             case list():
                 rest.append("]")
-                for place, value in enumerate(reversed(piece.content), 1):
-                    rest += [value, "," if place < len(piece.content) else ""]
+                for index, value in enumerate(reversed(piece.content), 1):
+                    rest += [value, "," if index < len(piece.content) else ""]
                 rest.append("[")
             case _:
                 yield _scalar(piece.content)

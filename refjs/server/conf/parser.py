@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, final
 
 from refjs.server.conf.lexer import tokenize
 from refjs.server.conf.tokens import Kind, Token
-from refjs.server.conf.values import ConfigError, Content, Date, Place, Value
+from refjs.server.conf.values import ConfigError, Content, Date, Location, Value
 from refjs.types.saved_text import encoding_of
 
 _SUFFIXES: Final = "kmgtpe"
@@ -94,13 +94,13 @@ class _Parser:
             if token.kind is Kind.FAULT:
                 raise ConfigError(f"Parse error on line {token.line}: '{token.text}'")
             if token.kind is Kind.END and open_key:
-                raise ConfigError(f"config is invalid ({self._place(token)})")
+                raise ConfigError(f"config is invalid ({self._location(token)})")
             self._take(token)
             open_key = token.kind is Kind.KEY and token.text != "}"
         return self._top
 
-    def _place(self, token: Token) -> Place:
-        return Place(self._path, token.line, token.column)
+    def _location(self, token: Token) -> Location:
+        return Location(self._path, token.line, token.column)
 
     def _take(self, token: Token) -> None:
         match token.kind:
@@ -124,10 +124,10 @@ class _Parser:
     def _put(self, content: Content, token: Token) -> None:
         inside = self._inside[-1]
         if isinstance(inside, list):
-            inside.append(Value(content, self._place(token)))
+            inside.append(Value(content, self._location(token)))
         else:
             key = self._keys.pop()
-            inside[key.text] = Value(content, self._place(key))
+            inside[key.text] = Value(content, self._location(key))
 
     # -- what is elsewhere ----------------------------------------------------------------------------------------
 

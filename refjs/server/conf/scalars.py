@@ -96,10 +96,10 @@ def _rest_of_string(text: Text, *, in_quotes: bool) -> Token:
             break
         text.next()
         if character == "\\":
-            behind = text.position
+            after = text.position
             character = _escape(text)
             since = text.position
-            escaped += since - behind
+            escaped += since - after
         parts.append(character)
     taken = "".join(parts)
     may_mean_more = not in_quotes and not escaped and text.peek() != "'"
@@ -129,7 +129,7 @@ def _escape(text: Text) -> str:
 def _hexadecimal(text: Text) -> str:
     if text.next() in NEWLINES or text.next() in NEWLINES:
         raise FaultError("Expected two hexadecimal digits after '\\x', but hit end of line")
-    digits = text.behind(2)
+    digits = text.last_read(2)
     if _HEX.fullmatch(digits) is None:
         raise FaultError(f"Expected two hexadecimal digits after '\\x', but got '{digits}'")
     return chr(int(digits, 16))

@@ -80,7 +80,7 @@ class Text:
             self._line_start = self.position - 1
         return character
 
-    def behind(self, count: int) -> str:
+    def last_read(self, count: int) -> str:
         """Return the ``count`` characters read last."""
         return self._text[self.position - count : self.position]
 

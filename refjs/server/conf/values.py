@@ -7,7 +7,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 from refjs.lazy_dataclass import dataclass
 
 
-class Place(NamedTuple):
+class Location(NamedTuple):
     """Where something stands; complaints about it begin so."""
 
     file: str
@@ -18,7 +18,7 @@ class Place(NamedTuple):
         return f"{self.file}:{self.line}:{self.column}"
 
 
-NOWHERE: Final = Place("", 0, 0)
+NOWHERE: Final = Location("", 0, 0)
 
 
 @final
@@ -35,7 +35,7 @@ class Value:
     """A value, and the place of its key (of itself, in an array); ``used``: whether a variable refers to it."""
 
     content: Content
-    place: Place = NOWHERE
+    location: Location = NOWHERE
     used: bool = False
 
 

@@ -30,16 +30,16 @@ class TlsClientLayer(Layer):
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
         self._session: ssl.SSLObject | None = None
-        self._shaken: asyncio.Future[None] | None = None
+        self._handshake_done: asyncio.Future[None] | None = None
         self.state: TlsState | None = None
         self.failure = ""
 
     async def secure(self, context: ssl.SSLContext, host: str) -> None:
         """Shake hands with the server ``host``; raise ``ssl.SSLError`` or ``OSError`` where that comes to nothing."""
         self._session = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
-        self._shaken = asyncio.get_running_loop().create_future()
-        self._shake(self._session, self._shaken)
-        await self._shaken
+        self._handshake_done = asyncio.get_running_loop().create_future()
+        self._handshake(self._session, self._handshake_done)
+        await self._handshake_done
 
     # -- coming and going ---------------------------------------------------------------------------------------
 
@@ -50,8 +50,8 @@ class TlsClientLayer(Layer):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Pass on that the connection is gone; in the midst of a handshake that is its failure."""
-        if self._shaken is not None and not self._shaken.done():
-            self._shaken.set_exception(ConnectionResetError("TLS handshake error: EOF"))
+        if self._handshake_done is not None and not self._handshake_done.done():
+            self._handshake_done.set_exception(ConnectionResetError("TLS handshake error: EOF"))
         self._upper.connection_lost(exc)
 
     def close(self) -> None:
@@ -71,8 +71,8 @@ class TlsClientLayer(Layer):
             self._upper.data_received(data)
             return
         self._incoming.write(data)
-        if self.state is None and self._shaken is not None:
-            self._shake(session, self._shaken)
+        if self.state is None and self._handshake_done is not None:
+            self._handshake(session, self._handshake_done)
         if self.state is not None:
             self._read(session)
 
@@ -84,20 +84,20 @@ class TlsClientLayer(Layer):
             self._session.write(data)
             self._pump()
 
-    def _shake(self, session: ssl.SSLObject, shaken: asyncio.Future[None]) -> None:
+    def _handshake(self, session: ssl.SSLObject, handshake_done: asyncio.Future[None]) -> None:
         try:
             session.do_handshake()
         except ssl.SSLWantReadError:
             self._pump()
         except ssl.SSLError as error:
             self._pump()  # the alert that tells the server why
-            if not shaken.done():
-                shaken.set_exception(error)
+            if not handshake_done.done():
+                handshake_done.set_exception(error)
         else:
             self._pump()
             self.state = describe(session)
-            if not shaken.done():
-                shaken.set_result(None)
+            if not handshake_done.done():
+                handshake_done.set_result(None)
 
     def _read(self, session: ssl.SSLObject) -> None:
         parts: list[bytes] = []

@@ -114,7 +114,7 @@ class TlsLayer(Layer):
             case _State.UNDECIDED:
                 self._decide(data)
             case _State.HANDSHAKE:
-                self._shake(data)
+                self._handshake(data)
             case _State.SECURED:
                 self._incoming.write(data)
                 self._read()
@@ -182,7 +182,7 @@ class TlsLayer(Layer):
             self._upper.data_received(data)
         else:
             self._begin()
-            self._shake(data)
+            self._handshake(data)
 
     def _begin(self) -> None:
         self._upper.log(Level.DEBUG, f"Starting TLS {self._role} handshake")
@@ -192,7 +192,7 @@ class TlsLayer(Layer):
         self._begun = False
         self._after(self._settings.config.timeout / SECOND, self._time_out)
 
-    def _shake(self, data: bytes) -> None:
+    def _handshake(self, data: bytes) -> None:
         if not self._begun and data[0] != _HANDSHAKE_RECORD:
             self._refuse_plain(data)
             return

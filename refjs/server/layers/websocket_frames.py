@@ -78,8 +78,8 @@ class Frames:
             self._decoder.receive_bytes(data[start : start + _SLICE])
             end = self._take(stream, answers)
             if end is not None:
-                fault, farewell = end
-                return ReceivedFrames(b"".join(stream), b"".join([*answers, farewell]), ended=True, fault=fault)
+                fault, close_reply = end
+                return ReceivedFrames(b"".join(stream), b"".join([*answers, close_reply]), ended=True, fault=fault)
         return ReceivedFrames(b"".join(stream), b"".join(answers), ended=False, fault="")
 
     def _take(self, stream: list[bytes], answers: list[bytes]) -> tuple[str, bytes] | None:
@@ -93,7 +93,7 @@ class Frames:
                 elif frame.opcode is Opcode.PING:
                     answers.append(bytes(self._plain.pong(payload)))
                 elif frame.opcode is Opcode.CLOSE:
-                    return _farewell(payload)
+                    return _close_reply(payload)
         except ParseFailed as error:
             return _fault(error)
         return None
@@ -199,7 +199,7 @@ def _close(status: int, reason: str) -> bytes:
     return bytes((0x80 | Opcode.CLOSE, len(payload))) + payload
 
 
-def _farewell(payload: bytes) -> tuple[str, bytes]:
+def _close_reply(payload: bytes) -> tuple[str, bytes]:
     """Return what is wrong with a close frame, and the answer: its echo where nothing is."""
     if not payload:
         return "", bytes((0x80 | Opcode.CLOSE, 0))

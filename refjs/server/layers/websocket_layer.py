@@ -17,7 +17,7 @@ from refjs.account.connection_kind import Cookies, TlsState
 from refjs.server.layers.http_requests import TOO_LARGE, RequestReader
 from refjs.server.layers.transport import Layer, Transport, Upper
 from refjs.server.layers.websocket_frames import Frames
-from refjs.server.layers.websocket_upgrade import Rejected, Upgraded, judge, malformed, rejection
+from refjs.server.layers.websocket_upgrade import Rejected, Upgraded, check_upgrade, malformed, rejection
 from refjs.server.listen import at
 from refjs.server.log.logs import Log
 from refjs.server.options import WebSocketConfig
@@ -90,9 +90,9 @@ class WebSocketLayer(Layer):
     def closing(self, reason: str) -> None:
         """Send the close frame that tells the client why."""
         if self._frames is not None and not self._closed:
-            farewell = self._frames.closing(reason)
-            if farewell:
-                self.put(farewell)
+            close_reply = self._frames.closing(reason)
+            if close_reply:
+                self.put(close_reply)
             self._closed = True
 
     def close(self, reason: str = "") -> None:
@@ -158,15 +158,15 @@ class WebSocketLayer(Layer):
 
     def _answer(self, request: h11.Request, early: bytes) -> bool:
         """Answer a request; return whether it was the last."""
-        verdict = judge(request, self._config)
+        verdict = check_upgrade(request, self._config)
         match verdict:
             case Rejected():
-                self._complain(verdict.reason)
+                self._fail(verdict.reason)
                 self.put(rejection(verdict.status, head=request.method == b"HEAD"))
                 return False
             case Upgraded():
                 if early:
-                    self._complain("client sent data before handshake is complete")
+                    self._fail("client sent data before handshake is complete")
                     self.close()
                 else:
                     self._upgrade(verdict)
@@ -198,7 +198,7 @@ class WebSocketLayer(Layer):
 
     # -- helpers ------------------------------------------------------------------------------------------------
 
-    def _complain(self, reason: str) -> None:
+    def _fail(self, reason: str) -> None:
         self._log.write(Level.ERROR, f"{self._peer()} - websocket handshake error: {reason}")
 
     def _peer(self) -> str:

@@ -55,7 +55,7 @@ class Rejected:
 Verdict: TypeAlias = Upgraded | Rejected
 
 
-def judge(request: h11.Request, config: WebSocketConfig) -> Verdict:
+def check_upgrade(request: h11.Request, config: WebSocketConfig) -> Verdict:
     """Return whether ``request`` makes a WebSocket; the first check that fails decides."""
     headers = _Headers(request)
     if request.method != b"GET":
@@ -144,18 +144,18 @@ def _origin_fault(headers: _Headers, config: WebSocketConfig) -> str:
     origin = headers.first("origin") or headers.first("sec-websocket-origin")
     if not origin or not (config.same_origin or config.allowed_origins):
         return ""
-    place = _place(origin)
-    if place is None:
+    parts = _split_origin(origin)
+    if parts is None:
         return f'parse "{origin}": invalid URI for request'
     scheme = "https" if config.tls is not None else "http"
-    if config.same_origin and place != _place(f"{scheme}://{headers.first('host')}"):
+    if config.same_origin and parts != _split_origin(f"{scheme}://{headers.first('host')}"):
         return "not same origin"
-    if config.allowed_origins and place not in [_place(allowed) for allowed in config.allowed_origins]:
+    if config.allowed_origins and parts not in [_split_origin(allowed) for allowed in config.allowed_origins]:
         return "not in the allowed list"
     return ""
 
 
-def _place(url: str) -> tuple[str, str, int] | None:
+def _split_origin(url: str) -> tuple[str, str, int] | None:
     """Return scheme, host and port of a URL, None where it is none."""
     try:
         parts = urlsplit(url)

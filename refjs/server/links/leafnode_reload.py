@@ -52,20 +52,20 @@ _FIXED_OF_REMOTES: Final[tuple[tuple[str, Callable[[LeafRemote], str]], ...]] = 
 def refusals(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
     """Yield why ``new`` cannot take the place of ``old`` while the server runs."""
     before, after = old or LeafConfig(), new or LeafConfig()
-    told = False
+    logged = False
     for name, value in _FIXED:
         if value(before) != value(after):
-            told = True
+            logged = True
             yield f'{_UNSUPPORTED} field "{name}": old={value(before)}, new={value(after)}'
     known = {key_of(remote): remote for remote in before.remotes}
     for remote in after.remotes:
         was = known.get(key_of(remote))
         for name, of_remote in _FIXED_OF_REMOTES if was is not None else ():
             if was is not None and of_remote(was) != of_remote(remote):
-                told = True
+                logged = True
                 shown = f'field "{name}": old={of_remote(was)}, new={of_remote(remote)}'
                 yield f"{_UNSUPPORTED} {_name(remote).replace('Remote', 'remote', 1)}: {shown}"
-    if not told and _rest(before, after):
+    if not logged and _rest(before, after):
         yield "config reload of leafnodes is not supported by refjs"
 
 

@@ -159,7 +159,7 @@ class HubRemote:
         self._urls = Urls(remote)
         self._credentials = Credentials(remote)
         self._attempts = 0
-        self._conversation: HubConnection | None = None
+        self._connection_task: HubConnection | None = None
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -174,12 +174,12 @@ class HubRemote:
     def stop(self) -> None:
         """Leave the hub for good."""
         self.rest()
-        if self._conversation is not None:
-            self._conversation.close("Client Closed")
+        if self._connection_task is not None:
+            self._connection_task.close("Client Closed")
 
     def view(self) -> RemoteView:
         """Return what monitoring shows of the hub."""
-        is_connected = self._conversation is not None and not self._conversation.over.done()
+        is_connected = self._connection_task is not None and not self._connection_task.over.done()
         urls = tuple(_PASSWORD.sub("//\\1:xxxxx@", url) for url in self._remote.urls)
         return RemoteView(self._remote.account or GLOBAL, urls, is_connected)
 
@@ -190,8 +190,8 @@ class HubRemote:
             self._node.log.write(Level.DEBUG, f'Trying to connect as leafnode to remote server on "{where(url)}"')
             retry_after: Nanos = 0
             try:
-                self._conversation = await self._connect(url)
-                retry_after = await self._conversation.over
+                self._connection_task = await self._connect(url)
+                retry_after = await self._connection_task.over
             except (TimeoutError, OSError, OverflowError, CredentialsError, TlsConfigError) as error:
                 self._report(url, error)
             wait = max(retry_after, self._reconnect) / SECOND
@@ -199,40 +199,40 @@ class HubRemote:
 
     async def _connect(self, url: Url) -> HubConnection:
         """Return the conversation with a hub that has been answered."""
-        conversation = HubConnection(self._node)
-        upper: Upper = conversation
+        connection_task = HubConnection(self._node)
+        upper: Upper = connection_task
         if url.scheme in _WEB:
             upper = websocket_client.WebSocketClientLayer(
-                conversation, where(url), compressed=self._remote.websocket_compression
+                connection_task, where(url), compressed=self._remote.websocket_compression
             )
         layer = TlsClientLayer(upper)
         await asyncio.get_running_loop().create_connection(lambda: layer, url.host, _port(url))
         try:
-            if self._shakes_first(url):
+            if self._handshake_first(url):
                 await self._secure(layer, url)
             upper.greet(layer.state)
-            await self._greet(conversation, layer, url)
+            await self._greet(connection_task, layer, url)
         except BaseException:
-            conversation.close("Read Error")
+            connection_task.close("Read Error")
             raise
-        return conversation
+        return connection_task
 
-    async def _greet(self, conversation: HubConnection, layer: TlsClientLayer, url: Url) -> None:
+    async def _greet(self, connection_task: HubConnection, layer: TlsClientLayer, url: Url) -> None:
         """Wait for INFO, take TLS where it is wanted, and let the broker answer."""
-        info = await asyncio.wait_for(conversation.greeting, self._remote.first_info_timeout / SECOND)
+        info = await asyncio.wait_for(connection_task.greeting, self._remote.first_info_timeout / SECOND)
         options = self._credentials.sign(url, info.nonce)
         if layer.state is None and self._wants_tls(url, info):
             await self._secure(layer, url)
         self._attempts = 0
         self._urls.learn(info.urls)
-        conversation.learn = self._urls.learn
-        conversation.join(options, info, layer.state)
+        connection_task.learn = self._urls.learn
+        connection_task.join(options, info, layer.state)
 
     async def _secure(self, layer: TlsClientLayer, url: Url) -> None:
         config = self._remote.tls if self._remote.tls is not None else TlsConfig()
         await asyncio.wait_for(layer.secure(client_context(config), url.host), config.timeout / SECOND)
 
-    def _shakes_first(self, url: Url) -> bool:
+    def _handshake_first(self, url: Url) -> bool:
         config = self._remote.tls
         return url.scheme == "wss" or (config is not None and config.handshake_first and url.scheme not in _WEB)
 

@@ -15,7 +15,7 @@ from refjs.server.links import leafnode_connection, leafnode_remote
 from refjs.server.links.leafnode_reload import RemoteKey, key_of
 from refjs.server.listen import BACKLOG, ListenError, Sockets, StartError, addresses, at, bound_port, split_address
 from refjs.server.log.logs import Log
-from refjs.server.machine.descriptors import TurnedAway
+from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import LeafConfig, LeafUser, ServerOptions
 from refjs.types.log_line import Level
 
@@ -85,7 +85,7 @@ class LeafNodes:
 
             def accept() -> asyncio.Protocol:
                 if not node.has_room():
-                    return TurnedAway(log)
+                    return RejectedConnection(log)
                 conversation = leafnode_connection.LeafConnection(node)
                 tls = self._tls
                 if tls is None:

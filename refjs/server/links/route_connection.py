@@ -12,7 +12,8 @@ from refjs.cluster.codec import strays
 from refjs.cluster.frames import (
     Answered,
     Greeted,
-    News,
+    HelloUpdate,
+    MessageBatch,
     Operation,
     Outgoing,
     RouteParser,
@@ -20,7 +21,6 @@ from refjs.cluster.frames import (
     RoutePong,
     RouteRefused,
     RouteViolation,
-    Told,
     Welcomed,
 )
 from refjs.cluster.hello import Hello
@@ -31,7 +31,7 @@ from refjs.types.log_line import Level
 from refjs.types.units import Nanos
 
 DUPLICATE: Final = "Duplicate Route"
-_CROWDED: Final = (3, 4)
+_CONGESTED_BYTES: Final = (3, 4)
 _ANSWER_SECONDS: Final = 5.0
 
 
@@ -44,19 +44,19 @@ class RouteCluster(Host, Protocol):
     def now(self) -> Nanos:
         """Return the time."""
 
-    def judge(self, route: AcceptedRoute) -> None:
+    def check_peer(self, route: AcceptedRoute) -> None:
         """Accept the server that has answered the greeting, or not."""
 
     def urgency(self, host: str, text: str) -> Level:
         """Return how loud it is to be said that a server at ``host`` and this one do not come together."""
 
-    def told(self, route: RouteConnection, messages: list[PeerMessage]) -> None:
+    def on_messages(self, route: RouteConnection, messages: list[PeerMessage]) -> None:
         """Take what another server said."""
 
     def join(self, route: DialedRoute) -> bool:
         """Take a route that was welcomed; tell whether it is needed."""
 
-    def news(self, route: RouteConnection) -> None:
+    def on_hello_update(self, route: RouteConnection) -> None:
         """Take notice that another server is not what it was."""
 
 
@@ -126,24 +126,24 @@ class RouteConnection(SocketConnection):
             self._take(operation, messages)
         if messages and self.joined and not self._closing:  # nothing counts before the other side was let in
             self.active = self.heard
-            self._cluster.told(self, messages)
+            self._cluster.on_messages(self, messages)
 
     def _take(self, operation: Operation, messages: list[PeerMessage]) -> None:
         match operation:
-            case Told():
+            case MessageBatch():
                 self._hear(operation, messages)
             case RoutePing():
                 self.send(frames.PONG)
             case RoutePong():
                 self.rtt = self.heard - self.pinged
-            case News():
+            case HelloUpdate():
                 if self.joined and self.theirs is not None and operation.hello.server_id == self.theirs.server_id:
                     self.theirs = operation.hello
-                    self._cluster.news(self)
+                    self._cluster.on_hello_update(self)
             case Greeted() | Answered() | Welcomed():
                 self.meet(operation)
             case RouteRefused():
-                self._complain(f"Route Error '{operation.reason}'")
+                self._log_error(f"Route Error '{operation.reason}'")
                 self.refused(operation.reason)
                 self.close("Client Closed")
             case RouteViolation():
@@ -151,18 +151,18 @@ class RouteConnection(SocketConnection):
             case _:
                 assert_never(operation)
 
-    def _hear(self, told: Told, messages: list[PeerMessage]) -> None:
+    def _hear(self, batch: MessageBatch, messages: list[PeerMessage]) -> None:
         """Note messages that come from the server that they name, and are for this one."""
         theirs = self.theirs.name if self.theirs is not None else ""
-        stray = strays(told.messages, theirs, self._cluster.hello().name)
+        stray = strays(batch.messages, theirs, self._cluster.hello().name)
         if stray:
             self.violate(f"received a message {stray} on the route to {theirs}")
             return
-        self.in_msgs += len(told.messages)
-        self.in_bytes += told.size
-        messages += told.messages
+        self.in_msgs += len(batch.messages)
+        self.in_bytes += batch.size
+        messages += batch.messages
 
-    def _complain(self, text: str) -> None:
+    def _log_error(self, text: str) -> None:
         self.log(self._cluster.urgency(self._peer[0], text), text)
 
     @abstractmethod
@@ -179,7 +179,7 @@ class RouteConnection(SocketConnection):
 
     # -- what goes ------------------------------------------------------------------------------------------------
 
-    def tell(self, outgoing: Outgoing) -> None:
+    def send_to_peers(self, outgoing: Outgoing) -> None:
         """Write what a turn has for the other server, in one piece."""
         data = b"".join(outgoing.pieces)
         self.out_msgs += outgoing.count
@@ -196,11 +196,11 @@ class RouteConnection(SocketConnection):
         self._end(reason)
         self._transport.abort()
 
-    def _judge(self, waiting: int) -> None:
+    def _check_backlog(self, waiting: int) -> None:
         """Hold back the writers to a slow server; only time cuts it off, since it has no other source."""
-        part, whole = _CROWDED
+        part, whole = _CONGESTED_BYTES
         if waiting * whole > self._host.limits.max_pending * part:
-            self._host.crowded = True
+            self._host.congested = True
         if self._watch is None:
             self._watch_progress()
 
@@ -226,7 +226,7 @@ class AcceptedRoute(RouteConnection):
             self.violate("invalid route handshake")
             return
         self.theirs = operation.hello
-        self._cluster.judge(self)
+        self._cluster.check_peer(self)
 
     def welcome(self) -> None:
         """Let the other side in."""
@@ -236,7 +236,7 @@ class AcceptedRoute(RouteConnection):
     def refuse(self, reason: str) -> None:
         """Tell the other side why it is not let in, and close."""
         if reason != DUPLICATE:
-            self._complain(reason)
+            self._log_error(reason)
         self.send(frames.refusal(reason))
         self.close(reason)
 

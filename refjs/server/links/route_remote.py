@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final, Protocol, final
 
 from refjs.cluster.frames import refusal
-from refjs.cluster.hello import STRANGER, Hello, why_not
+from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, why_not
 from refjs.server.layers.tls import TlsConfigError, client_context
 from refjs.server.layers.tls_client import TlsClientLayer
 from refjs.server.links.dialing import why_not_reached
@@ -118,7 +118,7 @@ class RouteRemote:
         reason = why_not(ours, theirs)
         if reason:
             route.send(refusal(reason))
-            raise ConnectionRefusedError(reason + _OR_FOR_CLIENTS if reason == STRANGER else reason)
+            raise ConnectionRefusedError(reason + _OR_FOR_CLIENTS if reason == NOT_REFJS_TEXT else reason)
         if self._keeper.linked(theirs.server_id):
             return False
         if theirs.tls_required:

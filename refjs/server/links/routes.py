@@ -14,8 +14,8 @@ from typing import Final, NamedTuple, Protocol, final
 
 from refjs.broker.clients.static_users import is_hashed
 from refjs.cluster import frames
-from refjs.cluster.events import ClusterFounded, NodeEffect, PeerFound, PeerLost, PeersReceived
-from refjs.cluster.founding import Founding
+from refjs.cluster.events import ClusterBootstrapped, NodeEffect, PeerFound, PeerLost, PeersReceived
+from refjs.cluster.founding import Bootstrap
 from refjs.cluster.hello import Hello, named_alike, why_not
 from refjs.cluster.messages import PeerMessage
 from refjs.engine.cluster_state import RouteView
@@ -39,7 +39,7 @@ from refjs.server.listen import (
     split_address,
 )
 from refjs.server.log.protocol_trace import Tracer
-from refjs.server.machine.descriptors import TurnedAway
+from refjs.server.machine.descriptors import RejectedConnection
 from refjs.server.options import ClusterConfig, Limits
 from refjs.types.log_line import Level
 from refjs.types.units import SECOND, ConnId, Nanos, ServerId
@@ -68,7 +68,7 @@ def _secured(hello: Hello, config: ClusterConfig) -> Hello:
     return replace(hello, auth_required=bool(config.user), tls_required=config.tls is not None)
 
 
-class Places(NamedTuple):
+class Endpoints(NamedTuple):
     """A cluster's name, and where clients, those by WebSocket and leaf nodes can go."""
 
     cluster: str = ""
@@ -94,23 +94,23 @@ class Routes:
                 raise StartError(f"Error listening on router port: {config.port} - {error}") from error
             self.port = bound_port(self._socket)
         self._hello = _secured(replace(hello, route=self._advertised()), config)
-        self._founding = Founding(hello.name)
+        self._bootstrap = Bootstrap(hello.name)
         self._remotes: dict[str, RouteRemote] = {}
         self._links: dict[str, RouteConnection] = {}
         """The routes in use, by the name of the server."""
         self._server: asyncio.Server | None = None
         self._watch: asyncio.TimerHandle | None = None
-        self._complaints: dict[int, Nanos] = {}
+        self._logged_errors: dict[int, Nanos] = {}
         """When the log last said why a server was not let in, by where it came from and what was said."""
         self._closed = False
         self._agreed = False
         """Whether we have founded a cluster with others, or asked for it."""
-        self._announced = Places()
+        self._announced = Endpoints()
         self.limits = Limits()
         self.tracer: Tracer | None = None
         self.stalled_clients = 0
         self.stalls = True
-        self.announce: Callable[[Places], None] = lambda _: None
+        self.announce: Callable[[Endpoints], None] = lambda _: None
         """Told whenever any of it changes."""
 
     def _advertised(self) -> str:
@@ -154,7 +154,7 @@ class Routes:
         self._tls = _server_tls(config)
         self.limits = self._limits()
         named = replace(self._hello, cluster=config.name, dynamic=False) if config.name else self._hello
-        self._tell(replace(named, route=self._advertised(), connect_urls=urls, ws_connect_urls=ws_urls))
+        self._send_hello_update(replace(named, route=self._advertised(), connect_urls=urls, ws_connect_urls=ws_urls))
         for remote in self._remotes.values():
             remote.config, remote.configured = config, False
         self._go_where_configured()
@@ -172,13 +172,13 @@ class Routes:
         limits = self._node.limits
         return replace(limits, write_deadline=self._config.write_deadline or limits.write_deadline)
 
-    def _tell(self, hello: Hello) -> None:
+    def _send_hello_update(self, hello: Hello) -> None:
         """Tell all servers what has changed of this one, if anything."""
         hello = _secured(hello, self._config)
         if hello != self._hello:
             self._hello = hello
             for route in self._links.values():
-                route.send(frames.news(hello))
+                route.send(frames.hello_update(hello))
 
     def _go_where_configured(self) -> None:
         for url in map(read_route, self._config.routes):
@@ -193,7 +193,7 @@ class Routes:
 
     def _accept(self) -> asyncio.Protocol:
         if not self._node.has_room():
-            return TurnedAway(self.log)
+            return RejectedConnection(self.log)
         route = AcceptedRoute(self)
         if self._tls is None:
             return route
@@ -215,16 +215,16 @@ class Routes:
 
     # -- what the node wants --------------------------------------------------------------------------------------
 
-    def tell(self, effects: Sequence[NodeEffect]) -> Sequence[Effect]:
+    def send_to_peers(self, effects: Sequence[NodeEffect]) -> Sequence[Effect]:
         """Write to each server what a turn has for it, in one piece, and return the rest.
 
         It is lost where there is no route.
         """
-        here, told = frames.split(effects)
-        for peer, outgoing in told.items():
+        here, batch = frames.split(effects)
+        for peer, outgoing in batch.items():
             route = self._links.get(peer)
             if route is not None:
-                route.tell(outgoing)
+                route.send_to_peers(outgoing)
         return here
 
     def retire(self) -> None:
@@ -235,7 +235,7 @@ class Routes:
         if self._server is not None:
             self._server.close()
         for route in self._links.values():
-            route.send(frames.news(self._hello))
+            route.send(frames.hello_update(self._hello))
 
     def views(self) -> list[RouteView]:
         """Return what monitoring shows of the routes in use."""
@@ -244,13 +244,13 @@ class Routes:
     # -- what connections want (``refjs.server.connection.Host``) -----------------------------------------------
 
     @property
-    def crowded(self) -> bool:
+    def congested(self) -> bool:
         """Whether writers should slow down."""
-        return self._node.crowded
+        return self._node.congested
 
-    @crowded.setter
-    def crowded(self, value: bool) -> None:
-        self._node.crowded = value
+    @congested.setter
+    def congested(self, value: bool) -> None:
+        self._node.congested = value
 
     @property
     def max_payload(self) -> int:
@@ -299,16 +299,16 @@ class Routes:
         """Note that a remote knows now which server it leads to."""
         self._refresh()
 
-    def told(self, _route: RouteConnection, messages: list[PeerMessage]) -> None:
+    def on_messages(self, _route: RouteConnection, messages: list[PeerMessage]) -> None:
         """Take what another server said."""
         self._node.hear(PeersReceived(messages))
 
-    def news(self, route: RouteConnection) -> None:
+    def on_hello_update(self, route: RouteConnection) -> None:
         """Take notice that another server is not what it was."""
         self._learn(route)
         self._refresh()
 
-    def judge(self, route: AcceptedRoute) -> None:
+    def check_peer(self, route: AcceptedRoute) -> None:
         """Accept the server that has answered the greeting, or not."""
         theirs = route.theirs
         assert theirs is not None, "whoever answers says who it is"
@@ -339,7 +339,7 @@ class Routes:
         if self._closed or not matches:
             route.refuse("Server Shutdown" if self._closed else "Authorization Violation")
         elif not self._is_needed(route, theirs):
-            other = self._namesake(theirs)
+            other = self._server_with_same_name(theirs)
             route.refuse(DUPLICATE if other is None else named_alike(other, theirs))
         else:
             route.welcome()
@@ -358,11 +358,11 @@ class Routes:
 
         It comes again every second, and is an error once a minute.
         """
-        now, complaint = self.now(), hash((host, text))  # a stranger's text may be long
-        self._complaints = {key: at for key, at in self._complaints.items() if now - at < _REPEATED}
-        if complaint in self._complaints:
+        now, error_text = self.now(), hash((host, text))  # a stranger's text may be long
+        self._logged_errors = {key: at for key, at in self._logged_errors.items() if now - at < _REPEATED}
+        if error_text in self._logged_errors:
             return Level.DEBUG
-        self._complaints[complaint] = now
+        self._logged_errors[error_text] = now
         return Level.ERROR
 
     # -- connected servers -----------------------------------------------------------------------------------------
@@ -378,7 +378,7 @@ class Routes:
             return True  # a server that connects again knows that the old route is gone
         return route.solicited == (self._hello.server_id > theirs.server_id)
 
-    def _namesake(self, theirs: Hello) -> Hello | None:
+    def _server_with_same_name(self, theirs: Hello) -> Hello | None:
         """Return the connected server that has the name of another; one at the same place was that server itself."""
         known = self._links.get(theirs.name)
         other = known.theirs if known is not None else None
@@ -396,7 +396,7 @@ class Routes:
         route.log(Level.INFO, f"Route connection created{where} - Remote: {theirs.name}")
         self._node.hear(PeerFound(ServerId(theirs.name)))
         self._learn(route)
-        route.send(frames.news(self._hello))
+        route.send(frames.hello_update(self._hello))
         self._refresh()
 
     def _learn(self, route: RouteConnection) -> None:
@@ -420,17 +420,17 @@ class Routes:
         if self._closed:
             return
         theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
-        founded = self._node.founded
-        if self._hello.jetstream and not founded and not self._agreed:
-            places = [remote.theirs for remote in self._remotes.values() if remote.configured]
-            waited = self._founding.waits_alone
-            members = self._founding.consider(theirs, places)
-            if self._founding.waits_alone and not waited:
+        bootstrapped = self._node.bootstrapped
+        if self._hello.jetstream and not bootstrapped and not self._agreed:
+            positions = [remote.theirs for remote in self._remotes.values() if remote.configured]
+            waited = self._bootstrap.waits_for_peers
+            members = self._bootstrap.consider(theirs, positions)
+            if self._bootstrap.waits_for_peers and not waited:
                 self.log.note("JetStream is waiting for another server: all configured routes point to this server")
             self._agreed = bool(members)
             if members:
                 self.log.note(f"JetStream cluster is bootstrapping with {', '.join(members)}")
-                self._node.hear(ClusterFounded(tuple(ServerId(name) for name in members)))
+                self._node.hear(ClusterBootstrapped(tuple(ServerId(name) for name in members)))
         cluster, dynamic = self._hello.cluster, self._hello.dynamic
         if dynamic:
             dynamic, cluster = min([(each.dynamic, each.cluster) for each in (self._hello, *theirs)])
@@ -438,13 +438,13 @@ class Routes:
             self._hello,
             cluster=cluster,
             dynamic=dynamic,
-            founded=founded,
-            founders=self._founding.founders,
+            bootstrapped=bootstrapped,
+            initial_members=self._bootstrap.initial_members,
             routes=tuple(sorted(each.route for each in theirs if each.route)),
         )
-        self._tell(hello)
+        self._send_hello_update(hello)
         before = self._announced
-        said = Places(
+        said = Endpoints(
             hello.cluster,
             self._elsewhere(hello.connect_urls, [each.connect_urls for each in theirs], before.clients),
             self._elsewhere(hello.ws_connect_urls, [each.ws_connect_urls for each in theirs], before.websockets),

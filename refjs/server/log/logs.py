@@ -66,8 +66,8 @@ class Log:
     def _line(self, level: Level, text: str) -> str:
         if self._as_json:
             return json_line(level, text, now=time.time_ns(), pid=self._pid)
-        stamp = f" {self._stamp()}" if self._with_time else ""
-        return f"[{self._pid}]{stamp} [{level.value}] {escape_unprintable(text)}\n"
+        timestamp = f" {self._timestamp()}" if self._with_time else ""
+        return f"[{self._pid}]{timestamp} [{level.value}] {escape_unprintable(text)}\n"
 
     def note(self, text: str) -> None:
         """Write a line of level INF."""
@@ -127,7 +127,7 @@ class Log:
             return os.fdopen(descriptor, "a", buffering=1, encoding="utf-8", errors="backslashreplace")
         return sys.stderr
 
-    def _stamp(self) -> str:
+    def _timestamp(self) -> str:
         seconds, rest = divmod(time.time_ns() // 1_000, _MICROSECONDS)
         parts = time.gmtime(seconds) if self._utc else time.localtime(seconds)
         return f"{time.strftime('%Y/%m/%d %H:%M:%S', parts)}.{rest:06d}"

@@ -40,7 +40,7 @@ def room_for_connections() -> int:
 
 
 @final
-class TurnedAway(asyncio.Protocol):
+class RejectedConnection(asyncio.Protocol):
     """A connection for which there is no room: closed at once, and the operator is told."""
 
     def __init__(self, log: Log) -> None:

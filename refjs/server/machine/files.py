@@ -235,8 +235,8 @@ class FileDisk:
             for directory, folders, files in os.walk(start, onerror=unseen):
                 if beginning and Path(directory) == start:
                     folders[:] = [folder for folder in folders if folder.startswith(beginning)]
-                place = Path(directory).relative_to(self.root)
-                names += [(place / file).as_posix() for file in files if file not in _OURS]
+                relative = Path(directory).relative_to(self.root)
+                names += [(relative / file).as_posix() for file in files if file not in _OURS]
         return sorted(name for name in names if name.startswith(prefix) and not name.endswith(TEMPORARY))
 
     def begin_sync(self) -> PendingSync:
@@ -246,7 +246,7 @@ class FileDisk:
         for name in sorted(self._unsynced):
             path = self._path(name)
             with reported("sync", path):
-                opened = self._opened_anew(name, path) if len(descriptors) < _OPEN_SYNCS_MAX else None
+                opened = self._reopened(name, path) if len(descriptors) < _OPEN_SYNCS_MAX else None
             if opened is None:  # there may be more streams than files that a process may open
                 later.append(path)
             else:
@@ -264,7 +264,7 @@ class FileDisk:
             return PendingSync([], [], self._syncs)
         return pending
 
-    def _opened_anew(self, name: str, path: Path) -> int | None:
+    def _reopened(self, name: str, path: Path) -> int | None:
         """Return another open file of ``name``; None where the process may open no more.
 
         The system tells each open file once of a write that failed; a duplicate of a descriptor is the same open file,

@@ -13,7 +13,7 @@ from typing import Final, final
 
 _FAMILY: Final = slice(0, 2) if sys.platform == "linux" else slice(1, 2)
 """Where a socket address has its family; but on Linux its length stands before that."""
-_PLACES: Final = {int(socket.AF_INET): slice(4, 8), int(socket.AF_INET6): slice(8, 24)}
+_ADDRESS_OFFSETS: Final = {int(socket.AF_INET): slice(4, 8), int(socket.AF_INET6): slice(8, 24)}
 
 
 @final
@@ -39,17 +39,17 @@ def own_addresses() -> list[str]:
     if not hasattr(library, "getifaddrs") or library.getifaddrs(ctypes.byref(first)):
         return []
     found: dict[bytes, list[str]] = {}
-    place = first.value
-    while place:
-        entry = _Entry.from_address(place)
+    pointer = first.value
+    while pointer:
+        entry = _Entry.from_address(pointer)
         found.setdefault(entry.name, []).extend(_read(entry.address) if entry.address else ())
-        place = entry.next
+        pointer = entry.next
     library.freeifaddrs(first)
     return [address for addresses in found.values() for address in addresses]
 
 
-def _read(place: int) -> list[str]:
-    """Return the address at ``place`` in memory, if it is one of the Internet's."""
-    family = int.from_bytes(ctypes.string_at(place, 2)[_FAMILY], sys.byteorder)
-    bits = _PLACES.get(family)
-    return [] if bits is None else [socket.inet_ntop(family, ctypes.string_at(place, bits.stop)[bits])]
+def _read(pointer: int) -> list[str]:
+    """Return the address at ``pointer`` in memory, if it is one of the Internet's."""
+    family = int.from_bytes(ctypes.string_at(pointer, 2)[_FAMILY], sys.byteorder)
+    bits = _ADDRESS_OFFSETS.get(family)
+    return [] if bits is None else [socket.inet_ntop(family, ctypes.string_at(pointer, bits.stop)[bits])]

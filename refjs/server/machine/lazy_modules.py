@@ -70,13 +70,13 @@ def without_openssl() -> Iterator[None]:
     if "ssl" in sys.modules:
         yield
         return
-    sys.modules["ssl"] = _StandIn("ssl")
+    sys.modules["ssl"] = _Stub("ssl")
     yield
     del sys.modules["ssl"]
 
 
 @final
-class _StandIn(ModuleType):
+class _Stub(ModuleType):
     """Has whatever is asked for: numbers, and exceptions that nothing raises."""
 
     def __getattr__(self, name: str) -> object:

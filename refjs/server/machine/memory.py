@@ -29,9 +29,9 @@ which size on a piece is mapped on its own.
 """
 
 _QUIET_SECONDS: Final = 0.2
-"""No client must have left for so long, unless the first one left ``_PATIENCE_SECONDS`` ago."""
+"""No client must have left for so long, unless the first one left ``_TIMEOUT_SECONDS`` ago."""
 
-_PATIENCE_SECONDS: Final = 10.0
+_TIMEOUT_SECONDS: Final = 10.0
 _SHARE: Final = 100
 """One part of the time in so many is spent on this at most; while it is in vain ever less, to one in ``_SHARE_MAX``."""
 
@@ -63,12 +63,12 @@ class MemoryTrimmer:
     def __init__(
         self,
         loop: asyncio.AbstractEventLoop,
-        tidy: Callable[[], None] = give_back,
+        trim: Callable[[], None] = give_back,
         measure: Callable[[], int] = resident,
         clock: Callable[[], float] = perf_counter,
     ) -> None:
         self._loop = loop
-        self._tidy = tidy
+        self._trim = trim
         self._measure = measure
         self._clock = clock
         self._share = _SHARE
@@ -89,12 +89,12 @@ class MemoryTrimmer:
 
     def _look(self) -> None:
         now = self._loop.time()
-        if now - self._last < _QUIET_SECONDS and now - self._first < _PATIENCE_SECONDS:
+        if now - self._last < _QUIET_SECONDS and now - self._first < _TIMEOUT_SECONDS:
             self._wait(_QUIET_SECONDS)
             return
         self._waiting = False
         began, before = self._clock(), self._measure()  # the loop's own clock stands still meanwhile
-        self._tidy()
+        self._trim()
         in_vain = self._measure() > before - before // 20
         self._share = min(2 * self._share, _SHARE_MAX) if in_vain else _SHARE
         self._next = now + self._share * (self._clock() - began)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 if TYPE_CHECKING:
     from refjs.server.machine.syncs import PendingSync
 
-Told: TypeAlias = Callable[[Exception | None], None]
+OnSynced: TypeAlias = Callable[[Exception | None], None]
 """Is called in the event loop when a sync is over, with what went wrong."""
 
 
@@ -26,15 +26,15 @@ class SyncThread:
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._waiting: SimpleQueue[tuple[PendingSync, Told] | None] = SimpleQueue()
+        self._waiting: SimpleQueue[tuple[PendingSync, OnSynced] | None] = SimpleQueue()
         self._thread: Thread | None = None
 
-    def finish(self, pending: PendingSync, told: Told) -> None:
-        """Finish ``pending`` in the thread, and then call ``told`` here."""
+    def finish(self, pending: PendingSync, on_synced: OnSynced) -> None:
+        """Finish ``pending`` in the thread, and then call ``on_synced`` here."""
         if self._thread is None:
             self._thread = Thread(target=self._work, name="syncs", daemon=True)
             self._thread.start()
-        self._waiting.put((pending, told))
+        self._waiting.put((pending, on_synced))
 
     def close(self) -> None:
         """Let the thread end when it has finished what it was given."""
@@ -42,11 +42,11 @@ class SyncThread:
 
     def _work(self) -> None:
         while (given := self._waiting.get()) is not None:
-            pending, told = given
+            pending, on_synced = given
             failure: Exception | None = None
             try:
                 pending.finish()
             except Exception as error:  # noqa: BLE001 - the event loop decides what it means
                 failure = error
             with suppress(RuntimeError):  # the loop is closed: nothing waits for it any more
-                self._loop.call_soon_threadsafe(told, failure)
+                self._loop.call_soon_threadsafe(on_synced, failure)

@@ -248,11 +248,11 @@ def _renew(root: Path) -> None:
             paths = [path] if path.is_file() else sorted(path.iterdir()) if path.is_dir() else []
             for each in paths:  # for a directory its files, so that it gets new entries
                 if each.is_file() and each != note:
-                    _write_anew(each)
+                    _rewrite(each)
         note.unlink()
 
 
-def _write_anew(path: Path) -> None:
+def _rewrite(path: Path) -> None:
     """Put a copy into the place of ``path``; one that cannot be read stays, and its readers are told."""
     try:
         copy_file(path, path)

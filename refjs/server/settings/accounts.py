@@ -29,9 +29,9 @@ def accounts(value: Value | None, notes: Notes) -> tuple[AccountConfig, ...]:
     found: list[AccountConfig] = []
     for name, entry in entries(value):
         if not isinstance(entry.content, dict):
-            notes.add(entry.place, "Expected map entries for accounts")
+            notes.add(entry.location, "Expected map entries for accounts")
         elif name == _GLOBAL:
-            notes.add(entry.place, f"{go_quote(name)} is a Reserved Account")
+            notes.add(entry.location, f"{go_quote(name)} is a Reserved Account")
         else:
             found.append(_account(name, entry, notes))
     return tuple(found)
@@ -42,11 +42,11 @@ def _named(items: list[Value], notes: Notes) -> tuple[AccountConfig, ...]:
     for item in items:
         name = item.content
         if not isinstance(name, str):
-            notes.add(item.place, f"interface conversion: interface {{}} is {go_type(name)}, not string")
+            notes.add(item.location, f"interface conversion: interface {{}} is {go_type(name)}, not string")
         elif name == _GLOBAL:
-            notes.add(item.place, f"{go_quote(name)} is a Reserved Account")
+            notes.add(item.location, f"{go_quote(name)} is a Reserved Account")
         elif name in found:
-            notes.add(item.place, f"Duplicate Account Entry: {name}")
+            notes.add(item.location, f"Duplicate Account Entry: {name}")
         else:
             found[name] = AccountConfig(name)
     return tuple(found.values())
@@ -85,7 +85,7 @@ def _limits(value: Value | None, notes: Notes) -> AccountLimits:
     if value is None:
         return AccountLimits()
     if not isinstance(value.content, dict):
-        notes.add(value.place, f"Expected account limits to be a map/struct, got {go_value(value.content)}")
+        notes.add(value.location, f"Expected account limits to be a map/struct, got {go_value(value.content)}")
         return AccountLimits()
     block = Block(value, notes, "Unknown field {} parsing account limits")
     limits = AccountLimits(
@@ -109,13 +109,13 @@ def jetstream_limits(value: Value | None, notes: Notes) -> JetStreamLimits | Non
             word = value.content.lower()
             if word not in ("enabled", "enable", "disabled", "disable"):
                 wanted = "Expected 'enabled' or 'disabled' for string value"
-                notes.add_bare(value.place, f"{wanted}, got '{value.content}'")
+                notes.add_bare(value.location, f"{wanted}, got '{value.content}'")
             return JetStreamLimits() if word.startswith("enable") else None
         case dict():
             return _jetstream_block(value, notes)
         case _:
             kind = go_type(value.content)
-            notes.add_bare(value.place, f"Expected map, bool or string to define JetStream, got {kind}")
+            notes.add_bare(value.location, f"Expected map, bool or string to define JetStream, got {kind}")
             return None
 
 

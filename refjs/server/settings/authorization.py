@@ -39,7 +39,7 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
     if value is None:
         return Authorization()
     if not isinstance(value.content, dict):
-        notes.add(value.place, conversion(value, MAP))
+        notes.add(value.location, conversion(value, MAP))
         return Authorization()
     block = Block(value, notes)
     timeout_said = block.has("timeout")
@@ -56,7 +56,7 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
         None if callout is None else _callout(callout, notes),
     )
     if block.flag("proxy_required"):
-        notes.add(value.place, "proxy_required is not supported by refjs")
+        notes.add(value.location, "proxy_required is not supported by refjs")
     block.finish()
     return found
 
@@ -78,25 +78,25 @@ def timeout(block: Block, where: str) -> Nanos:
 def check_choice(auth: Authorization, value: Value, notes: Notes, *, accounts: bool) -> None:
     """Note what excludes one another; ``accounts``: whether users are configured in accounts as well."""
     if auth.user and auth.token:
-        notes.add(value.place, "Cannot have a user/pass and token")
+        notes.add(value.location, "Cannot have a user/pass and token")
     if auth.user and (auth.users or accounts):
-        notes.add(value.place, "Can not have a single user/pass and a users array")
+        notes.add(value.location, "Can not have a single user/pass and a users array")
     if auth.token and auth.users:
-        notes.add(value.place, "Can not have a token and a users array")
+        notes.add(value.location, "Can not have a token and a users array")
 
 
 def _callout(value: Value, notes: Notes) -> CalloutConfig | None:
     if not isinstance(value.content, dict):
-        notes.add(value.place, f"Expected authorization callout to be a map/struct, got {go_value(value.content)}")
+        notes.add(value.location, f"Expected authorization callout to be a map/struct, got {go_value(value.content)}")
         return None
     block = Block(value, notes, "Unknown field {} parsing authorization callout")
-    anywhere = block.first_place()
+    anywhere = block.first_location()
     account = block.text("account", "acc")
     issuer = _key(block, ("issuer",), Role.ACCOUNT, "user to be a valid public account nkey")
     xkey = _key(block, ("key", "xkey"), Role.CURVE, "xkey to be a valid public xkey")
     auth_users = _names(block, ("auth_users", "users"), "auth_users")
     allowed = _names(block, ("allowed_accounts",), "allowed accounts")
-    well_typed = block.sound
+    well_typed = block.is_valid
     block.finish()
     if not well_typed:
         return None

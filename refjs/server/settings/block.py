@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, assert_never, final
 
-from refjs.server.conf.values import Content, Date, Place, Value
+from refjs.server.conf.values import Content, Date, Location, Value
 from refjs.server.options import NotServed
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import parse_duration
@@ -27,32 +27,32 @@ class Notes:
     """The mistakes found so far, and what only deserves a warning: that is told with them, or alone."""
 
     def __init__(self) -> None:
-        self._found: list[tuple[Place, str]] = []
-        self._warnings: list[tuple[Place, str]] = []
-        self._not_served: list[tuple[Place, str]] = []
+        self._found: list[tuple[Location, str]] = []
+        self._warnings: list[tuple[Location, str]] = []
+        self._not_served: list[tuple[Location, str]] = []
 
     def __len__(self) -> int:
         return len(self._found)
 
-    def add(self, place: Place, text: str) -> None:
-        """Note a mistake at ``place``."""
-        self._found.append((place, f"{place}: {text}"))
+    def add(self, location: Location, text: str) -> None:
+        """Note a mistake at ``location``."""
+        self._found.append((location, f"{location}: {text}"))
 
-    def add_bare(self, place: Place, text: str) -> None:
+    def add_bare(self, location: Location, text: str) -> None:
         """Note a mistake that nats-server tells without its place."""
-        self._found.append((place, text))
+        self._found.append((location, text))
 
-    def warn(self, place: Place, text: str) -> None:
+    def warn(self, location: Location, text: str) -> None:
         """Note what does not stop a server from starting."""
-        self._warnings.append((place, f"{place}: {text}"))
+        self._warnings.append((location, f"{location}: {text}"))
 
-    def lack(self, place: Place, name: str) -> None:
+    def lack(self, location: Location, name: str) -> None:
         """Note a setting that refjs does without, which is no mistake."""
-        self._not_served.append((place, name))
+        self._not_served.append((location, name))
 
     def not_served(self) -> tuple[NotServed, ...]:
         """Return what refjs does without, in the order of the places."""
-        return tuple(dict.fromkeys(NotServed(name, str(place)) for place, name in sorted(self._not_served)))
+        return tuple(dict.fromkeys(NotServed(name, str(location)) for location, name in sorted(self._not_served)))
 
     def extend(self, other: Notes) -> None:
         """Take over what ``other`` found."""
@@ -60,7 +60,7 @@ class Notes:
         self._warnings += other._warnings
         self._not_served += other._not_served
 
-    def told(self) -> str:
+    def lines(self) -> str:
         """Return all mistakes and warnings, a line each, in the order of their places."""
         found = sorted(self._warnings + self._found, key=lambda found: found[0])
         return "\n".join(dict.fromkeys(text for _, text in found))
@@ -71,11 +71,11 @@ class Block:
     """The fields of one map; keys are the same in capitals and in small letters."""
 
     def __init__(
-        self, value: Value, notes: Notes, unknown: str = "unknown field {}", *, types_at: Place | None = None
+        self, value: Value, notes: Notes, unknown: str = "unknown field {}", *, types_at: Location | None = None
     ) -> None:
         """Begin to read; ``types_at``: with which place a value of the wrong type is told, if not its own."""
         assert isinstance(value.content, dict), "a block is a map"
-        self.place: Final = value.place
+        self.location: Final = value.location
         self.notes: Final = notes
         self.before: Final = len(notes)
         """How many mistakes were found before this block."""
@@ -84,28 +84,28 @@ class Block:
         self._fields = {key.lower(): (key, field) for key, field in value.content.items()}
 
     @property
-    def sound(self) -> bool:
+    def is_valid(self) -> bool:
         """Whether no mistake was found in this block so far."""
         return len(self.notes) == self.before
 
-    def first_place(self) -> Place:
+    def first_location(self) -> Location:
         """Return where the first field stands that was not asked for; the block's place where there is none."""
-        return min((field.place for _, field in self._fields.values()), default=self.place)
+        return min((field.location for _, field in self._fields.values()), default=self.location)
 
     def has(self, *names: str) -> bool:
         """Tell whether one of ``names`` is there."""
         return any(name in self._fields for name in names)
 
-    def place_of(self, *names: str) -> Place:
+    def location_of(self, *names: str) -> Location:
         """Return where the first of ``names`` that is there stands; the block's place where none is."""
-        return next((self._fields[name][1].place for name in names if name in self._fields), self.place)
+        return next((self._fields[name][1].location for name in names if name in self._fields), self.location)
 
-    def last_place_of(self, name: str) -> Place:
+    def last_location_of(self, name: str) -> Location:
         """Return where the last item of the array ``name`` stands; the place of anything else."""
         field = self._fields.get(name)
         if field is not None and isinstance(field[1].content, list) and field[1].content:
-            return field[1].content[-1].place
-        return self.place_of(name)
+            return field[1].content[-1].location
+        return self.location_of(name)
 
     def take(self, *names: str) -> Value | None:
         """Return the field that has one of ``names``: the last of them, where there are several."""
@@ -115,20 +115,20 @@ class Block:
     def taken(self, *names: str) -> tuple[str, Value] | None:
         """Return the field that has one of ``names``, and its name in small letters."""
         fields = [(name, self._fields.pop(name)[1]) for name in names if name in self._fields]
-        return max(fields, key=lambda field: field[1].place, default=None)
+        return max(fields, key=lambda field: field[1].location, default=None)
 
     def peek(self, *names: str) -> Value | None:
         """Return the field that ``take`` would return, and leave it there."""
         fields = [self._fields[name][1] for name in names if name in self._fields]
-        return max(fields, key=lambda field: field.place, default=None)
+        return max(fields, key=lambda field: field.location, default=None)
 
     def note(self, value: Value, text: str) -> None:
         """Note a mistake in a field."""
-        self.notes.add(value.place, text)
+        self.notes.add(value.location, text)
 
     def note_type(self, value: Value, wanted: str) -> None:
         """Note that a value is of the wrong type."""
-        self.notes.add(self.types_at or value.place, conversion(value, wanted))
+        self.notes.add(self.types_at or value.location, conversion(value, wanted))
 
     def finish(self) -> None:
         """Note every field that was not asked for, unless a variable refers to it."""
@@ -148,10 +148,10 @@ class Block:
 
     def path(self, *names: str) -> str:
         """Return a text that may name a file."""
-        place = self.place_of(*names)
+        location = self.location_of(*names)
         path = self.text(*names)
         if "\0" in path:
-            self.notes.add(place, f"open {path}: invalid argument")
+            self.notes.add(location, f"open {path}: invalid argument")
         return path
 
     def integer(self, *names: str, default: int = 0) -> int:
@@ -189,7 +189,7 @@ class Block:
                 return duration
             self.note(value, f"error parsing {name}: {bad_duration(value.content)}")
             return default
-        self.notes.warn(value.place, f'invalid use of field "{name}": {name} should be converted to a duration')
+        self.notes.warn(value.location, f'invalid use of field "{name}": {name} should be converted to a duration')
         if isinstance(value.content, int) and not isinstance(value.content, bool):
             return value.content * SECOND
         self.note_type(value, "int64")
@@ -247,7 +247,7 @@ class Block:
             self.note(value, f"error parsing {of}: unsupported type *conf.token where string is expected")
         return found
 
-    def plain_texts(self, *names: str) -> tuple[tuple[str, Place], ...] | None:
+    def plain_texts(self, *names: str) -> tuple[tuple[str, Location], ...] | None:
         """Return a list of texts, each with its place; ``None`` where there is none."""
         value = self.take(*names)
         if value is None:
@@ -255,10 +255,10 @@ class Block:
         if not isinstance(value.content, list):
             self.note(value, conversion(value, ARRAY))
             return None
-        found: list[tuple[str, Place]] = []
+        found: list[tuple[str, Location]] = []
         for item in value.content:
             if isinstance(item.content, str):
-                found.append((item.content, item.place))
+                found.append((item.content, item.location))
             else:
                 self.note(item, conversion(item, "string"))
         return tuple(found)

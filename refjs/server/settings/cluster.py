@@ -24,15 +24,15 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
     if value is None:
         return None
     if not isinstance(value.content, dict):
-        notes.add(value.place, f"Expected map to define cluster, got {go_type(value.content)}")
+        notes.add(value.location, f"Expected map to define cluster, got {go_type(value.content)}")
         return None
     block = Block(value, notes)
     where = host_and_port(block)
     auth, rights = _authorization(block), block.take("permissions")
     routes = block.plain_texts("routes") or ()
-    for url, place in routes:
+    for url, location in routes:
         if read_url(url) is None:
-            notes.add(place, f'error parsing route url ["{redacted(url)}"]')
+            notes.add(location, f'error parsing route url ["{redacted(url)}"]')
     write_timeout(block)
     config = ClusterConfig(
         name=_name(block),
@@ -64,10 +64,10 @@ def _permissions(value: Value | None, notes: Notes) -> Permissions | None:
 
 
 def _name(block: Block) -> str:
-    place = block.place_of("name")
+    location = block.location_of("name")
     name = block.text("name")
     if " " in name:
-        block.notes.add(place, "cluster name cannot contain spaces")
+        block.notes.add(location, "cluster name cannot contain spaces")
     return name
 
 
@@ -111,6 +111,6 @@ def compression(block: Block) -> str:
 
 def write_timeout(block: Block) -> None:
     """Read what a missed write deadline leads to; it always leads to the end of the connection here."""
-    place = block.place_of("write_timeout")
+    location = block.location_of("write_timeout")
     if block.text("write_timeout", default="default") not in _WRITE_TIMEOUTS:
-        block.notes.add(place, "write_timeout must be 'default', 'close' or 'retry'")
+        block.notes.add(location, "write_timeout must be 'default', 'close' or 'retry'")

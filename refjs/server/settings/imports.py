@@ -9,20 +9,20 @@ from dataclasses import replace
 
 from refjs.account.config import AccountConfig
 from refjs.account.sharing_rules import find_sharing_faults
-from refjs.server.conf.values import Place
+from refjs.server.conf.values import Location
 from refjs.server.settings.block import Notes
 from refjs.subject.account_hash import EXPORTER, OWN, AccountHashError, with_hashes
 from refjs.types.quoting import go_quote
 
 
-def with_account_hashes(account: AccountConfig, place: Place, notes: Notes) -> AccountConfig:
+def with_account_hashes(account: AccountConfig, location: Location, notes: Notes) -> AccountConfig:
     """Return ``account`` with hashes in the subjects of its exports and imports that ask for them (PRO-ACC-017)."""
 
     def fill(subject: str, about: str, exporter: str = "") -> str:
         try:
             return with_hashes(subject, {OWN: account.name, EXPORTER: exporter} if exporter else {OWN: account.name})
         except AccountHashError as error:
-            notes.add(place, f"Error adding {about}: {error}")
+            notes.add(location, f"Error adding {about}: {error}")
             return subject
 
     streams, services = [], []
@@ -53,7 +53,7 @@ def with_account_hashes(account: AccountConfig, place: Place, notes: Notes) -> A
     )
 
 
-def check_sharing(accounts: tuple[AccountConfig, ...], place: Place, notes: Notes) -> None:
+def check_sharing(accounts: tuple[AccountConfig, ...], location: Location, notes: Notes) -> None:
     """Note every export to, and import from, an account that is not there, and every import that cannot be."""
     for fault in find_sharing_faults(accounts):
-        notes.add(place, fault)
+        notes.add(location, fault)

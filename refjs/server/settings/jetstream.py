@@ -7,7 +7,7 @@ from typing import Final, final
 
 from refjs.engine.server_quota import BatchLimits
 from refjs.lazy_dataclass import dataclass
-from refjs.server.conf.values import Place, Value
+from refjs.server.conf.values import Location, Value
 from refjs.server.options import JetStreamConfig
 from refjs.server.settings.accounts import size
 from refjs.server.settings.block import Block, Notes, bad_duration, go_type, go_value
@@ -29,7 +29,7 @@ class JetStreamBlock:
 
     enabled: bool = False
     store_dir: str = ""
-    store_at: Place | None = None
+    store_at: Location | None = None
     config: JetStreamConfig = field(default_factory=JetStreamConfig)
 
 
@@ -44,19 +44,19 @@ def jetstream(value: Value | None, notes: Notes) -> JetStreamBlock:
             word = value.content.lower()
             if word not in ("enabled", "enable", "disabled", "disable"):
                 wanted = "Expected 'enabled' or 'disabled' for string value"
-                notes.add(value.place, f"{wanted}, got '{value.content}'")
+                notes.add(value.location, f"{wanted}, got '{value.content}'")
             return JetStreamBlock(word.startswith("enable"))
         case dict():
-            return _block(Block(value, notes, types_at=value.place))
+            return _block(Block(value, notes, types_at=value.location))
         case _:
             kind = go_type(value.content)
-            notes.add(value.place, f"Expected map, bool or string to define JetStream, got {kind}")
+            notes.add(value.location, f"Expected map, bool or string to define JetStream, got {kind}")
             return JetStreamBlock()
 
 
 def _block(block: Block) -> JetStreamBlock:
     _take_what_has_no_effect(block)
-    store_at = next((block.place_of(name) for name in ("store_dir", "storedir", "store") if block.has(name)), None)
+    store_at = next((block.location_of(name) for name in ("store_dir", "storedir", "store") if block.has(name)), None)
     interval, always = _sync(block)
     config = JetStreamConfig(
         max_memory=_size(block, "max_mem_store", ("max_memory_store", "max_mem_store", "max_mem"), -1),
@@ -82,7 +82,7 @@ def _block(block: Block) -> JetStreamBlock:
 def _encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
     """Read how what is stored is encrypted (CFG-JS-005)."""
     key, prev_key = block.text("encryption_key", "key", "ek"), block.text("prev_key")
-    at = block.place_of("cipher")
+    at = block.location_of("cipher")
     cipher = block.text("cipher", default="chacha")
     if cipher.lower() not in _CIPHERS:
         block.notes.add(at, f"Unknown cipher type: {go_quote(cipher)}")
@@ -97,9 +97,9 @@ def _encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
 def _take_what_has_no_effect(block: Block) -> None:
     """Check keys that tune the inside of nats-server and have no effect that can be seen."""
     for name in ("max_outstanding_catchup", "max_buffered_size", "meta_compact_size"):
-        place = block.place_of(name)
+        location = block.location_of(name)
         if _size(block, name, (name,), 0) < 0 and name == "meta_compact_size":
-            block.notes.add(place, f"Expected an absolute size for {go_quote(name)}, got -1")
+            block.notes.add(location, f"Expected an absolute size for {go_quote(name)}, got -1")
     size(block, "max_buffered_msgs")
     _absolute(block, "meta_compact", "", (0, 1 << 63))
     _absolute(block, "max_concurrent_io", f" between {_IO[0]} and {_IO[1]}", _IO)
@@ -201,11 +201,11 @@ def _batch(outer: Block) -> BatchLimits:
 
 
 def _bare_duration(block: Block, name: str) -> Nanos:
-    place = block.place_of(name)
+    location = block.location_of(name)
     text = block.text(name)
     if not text:
         return 0
     duration = parse_duration(text)
     if duration is None:
-        block.notes.add_bare(place, bad_duration(text))
+        block.notes.add_bare(location, bad_duration(text))
     return duration or 0

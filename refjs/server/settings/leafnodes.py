@@ -7,7 +7,7 @@ from typing import Final
 
 from refjs.account.claims.nkey import NkeyError, Role, decode_seed, is_public
 from refjs.account.config import UserConfig
-from refjs.server.conf.values import Place, Value
+from refjs.server.conf.values import Location, Value
 from refjs.server.options import LeafConfig, LeafRemote, LeafUser
 from refjs.server.ports import ANY_HOST, DEFAULT_LEAF_PORT
 from refjs.server.settings.authorization import timeout
@@ -29,7 +29,7 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
     if value is None:
         return None
     if not isinstance(value.content, dict):
-        notes.add(value.place, f"Expected map to define a leafnode, got {go_type(value.content)}")
+        notes.add(value.location, f"Expected map to define a leafnode, got {go_type(value.content)}")
         return None
     block = Block(value, notes)
     where = _where(block)
@@ -69,15 +69,15 @@ def _where(block: Block) -> Address:
 
 
 def _min_version(block: Block) -> str:
-    place = block.place_of("min_version")
+    location = block.location_of("min_version")
     version = block.text("min_version")
     if not version:
         return ""
     parts = _VERSION.fullmatch(version)
     if parts is None:
-        block.notes.add(place, "invalid leafnode's minimum version: invalid semver")
+        block.notes.add(location, "invalid leafnode's minimum version: invalid semver")
     elif (int(parts[1][:9]), int(parts[2][:9])) < _OLDEST:
-        block.notes.add(place, "the minimum version should be at least 2.8.0")
+        block.notes.add(location, "the minimum version should be at least 2.8.0")
     return version
 
 
@@ -88,10 +88,10 @@ def _authorization(value: Value | None, notes: Notes) -> LeafConfig:
     if value is None:
         return LeafConfig()
     if not isinstance(value.content, dict):
-        notes.add(value.place, conversion(value, MAP))
+        notes.add(value.location, conversion(value, MAP))
         return LeafConfig()
     block = Block(value, notes)
-    listed, key_at = block.take("users"), block.place_of("nkey")
+    listed, key_at = block.take("users"), block.location_of("nkey")
     auth = LeafConfig(
         user=block.text("user", "username"),
         password=block.text("pass", "password"),
@@ -101,34 +101,34 @@ def _authorization(value: Value | None, notes: Notes) -> LeafConfig:
         auth_timeout=timeout(block, "leafnode authorization"),
     )
     if block.flag("proxy_required"):
-        notes.add(value.place, "proxy_required is not supported by refjs")
+        notes.add(value.location, "proxy_required is not supported by refjs")
     block.finish()
     if auth.nkey and not is_public(auth.nkey, Role.USER):
         notes.add(key_at, "Not a valid public nkey for leafnode authorization")
     if auth.user and auth.users:
-        notes.add(value.place, "can not have a single user/pass and a users array")
+        notes.add(value.location, "can not have a single user/pass and a users array")
     seen: set[str] = set()
     for user in auth.users:
         if user.name and user.name in seen:
-            notes.add(value.place, f"duplicate user {go_quote(user.name)} detected in leafnode authorization")
+            notes.add(value.location, f"duplicate user {go_quote(user.name)} detected in leafnode authorization")
         seen.add(user.name)
     return auth
 
 
 def _users(value: Value, notes: Notes) -> tuple[LeafUser, ...]:
     if not isinstance(value.content, list):
-        notes.add(value.place, f"Expected users field to be an array, got {go_value(value.content)}")
+        notes.add(value.location, f"Expected users field to be an array, got {go_value(value.content)}")
         return ()
     found: list[LeafUser] = []
     for entry in value.content:
         if not isinstance(entry.content, dict):
-            notes.add(entry.place, f"Expected user entry to be a map/struct, got {go_value(entry.content)}")
+            notes.add(entry.location, f"Expected user entry to be a map/struct, got {go_value(entry.content)}")
             continue
         block = Block(entry, notes)
         user = UserConfig(block.text("user", "username"), block.text("pass", "password"))
         found.append(LeafUser(user.name, user.password, "", block.text("account")))
         if block.flag("proxy_required"):
-            notes.add(entry.place, "proxy_required is not supported by refjs")
+            notes.add(entry.location, "proxy_required is not supported by refjs")
         block.finish()
     return tuple(found)
 
@@ -138,7 +138,7 @@ def _users(value: Value, notes: Notes) -> tuple[LeafUser, ...]:
 
 def _remotes(value: Value, notes: Notes) -> tuple[LeafRemote, ...]:
     if not isinstance(value.content, list):
-        notes.add(value.place, f"Expected remotes field to be an array, got {go_type(value.content)}")
+        notes.add(value.location, f"Expected remotes field to be an array, got {go_type(value.content)}")
         return ()
     found: list[LeafRemote] = []
     for entry in value.content:
@@ -146,7 +146,7 @@ def _remotes(value: Value, notes: Notes) -> tuple[LeafRemote, ...]:
             found.append(_remote(entry, notes))
         else:
             shown = go_value(entry.content)
-            notes.add(entry.place, f"Expected remote leafnode entry to be a map/struct, got {shown}")
+            notes.add(entry.location, f"Expected remote leafnode entry to be a map/struct, got {shown}")
     return tuple(found)
 
 
@@ -180,7 +180,7 @@ def _remote(value: Value, notes: Notes) -> LeafRemote:
 
 
 def _urls(block: Block) -> tuple[str, ...]:
-    urls: list[tuple[str, Place]] = []
+    urls: list[tuple[str, Location]] = []
     for name in ("url", "urls"):
         value = block.peek(name)
         if value is None:
@@ -190,13 +190,13 @@ def _urls(block: Block) -> tuple[str, ...]:
             continue
         block.take(name)
         if isinstance(value.content, str):
-            urls.append((value.content, value.place))
+            urls.append((value.content, value.location))
         else:
             shown = go_value(value.content)
             block.note(value, f"Expected remote leafnode url to be an array or string, got {shown}")
-    for url, place in urls:
+    for url, location in urls:
         if read_url(url) is None:
-            block.notes.add(place, f'error parsing leafnode url ["{redacted(url)}"]')
+            block.notes.add(location, f'error parsing leafnode url ["{redacted(url)}"]')
     return tuple(url for url, _ in urls)
 
 
@@ -219,7 +219,7 @@ def _migrate(block: Block) -> None:
     value = block.take("jetstream_cluster_migrate", "js_cluster_migrate")
     if value is not None and not isinstance(value.content, bool | dict):
         kind = go_type(value.content)
-        block.notes.add_bare(value.place, f"Expected boolean or map for jetstream_cluster_migrate, got {kind}")
+        block.notes.add_bare(value.location, f"Expected boolean or map for jetstream_cluster_migrate, got {kind}")
 
 
 def _needs_proxy(block: Block) -> bool:
@@ -228,6 +228,6 @@ def _needs_proxy(block: Block) -> bool:
     if value is not None and not isinstance(value.content, dict):
         block.note(value, f"Expected proxy to be a map, got {go_type(value.content)}")
     elif value is not None and value.content:
-        block.notes.lack(value.place, "a leafnode remote behind a proxy")
+        block.notes.lack(value.location, "a leafnode remote behind a proxy")
         return True
     return False

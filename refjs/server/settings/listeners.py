@@ -84,7 +84,7 @@ def websocket(value: Value | None, notes: Notes) -> tuple[WebSocketConfig | None
     if value is None:
         return None, False
     if not isinstance(value.content, dict):
-        notes.add(value.place, f"Expected websocket to be a map, got {go_type(value.content)}")
+        notes.add(value.location, f"Expected websocket to be a map, got {go_type(value.content)}")
         return None, False
     block = Block(value, notes)
     where = host_and_port(block)

@@ -23,19 +23,19 @@ def mappings(value: Value | None, notes: Notes, account: str = GLOBAL) -> tuple[
     if value is None:
         return ()
     if not isinstance(value.content, dict):
-        notes.add(value.place, conversion(value, MAP))
+        notes.add(value.location, conversion(value, MAP))
         return ()
     found: list[MappingConfig] = []
     for source, target in entries(value):
         if not is_valid_pattern(source.encode()) or " " in source:
-            notes.add(value.place, f"Subject {go_quote(source)} is not a valid subject")
+            notes.add(value.location, f"Subject {go_quote(source)} is not a valid subject")
             continue
         try:
             hashed = with_hashes(source, {OWN: account})
             found.append(MappingConfig(hashed, _targets(hashed, _hashed(target, account), notes)))
         except AccountHashError as error:
             to = f" to {go_quote(target.content)}" if isinstance(target.content, str) else ""
-            notes.add(target.place, f"Error adding mapping for {go_quote(source)}{to} : {error}")
+            notes.add(target.location, f"Error adding mapping for {go_quote(source)}{to} : {error}")
     return tuple(found)
 
 
@@ -43,11 +43,11 @@ def _hashed(value: Value, account: str) -> Value:
     """Return a destination, or a list of them, with hashes for the functions that stand for one."""
     match value.content:
         case str():
-            return Value(with_hashes(value.content, {OWN: account}), value.place)
+            return Value(with_hashes(value.content, {OWN: account}), value.location)
         case dict():
-            return Value({key: _hashed(item, account) for key, item in value.content.items()}, value.place)
+            return Value({key: _hashed(item, account) for key, item in value.content.items()}, value.location)
         case list():
-            return Value([_hashed(item, account) for item in value.content], value.place)
+            return Value([_hashed(item, account) for item in value.content], value.location)
         case _:
             return value
 
@@ -58,7 +58,8 @@ def _targets(source: str, value: Value, notes: Notes) -> tuple[MapTarget, ...]:
             wrong = parse_transform(source.encode(), value.content.encode())
             if isinstance(wrong, str):
                 notes.add(
-                    value.place, f"Error adding mapping for {go_quote(source)} to {go_quote(value.content)} : {wrong}"
+                    value.location,
+                    f"Error adding mapping for {go_quote(source)} to {go_quote(value.content)} : {wrong}",
                 )
             single = (MapTarget(value.content),)
             _check(MappingConfig(source, single), value, notes, f" to {go_quote(value.content)}")
@@ -71,9 +72,9 @@ def _targets(source: str, value: Value, notes: Notes) -> tuple[MapTarget, ...]:
                 if isinstance(item.content, dict):
                     targets.append(_target(item, notes))
                 else:
-                    notes.add(item.place, _NO_ENTRY)
+                    notes.add(item.location, _NO_ENTRY)
         case _:
-            notes.add(value.place, _NO_ENTRY)
+            notes.add(value.location, _NO_ENTRY)
             return ()
     _check(MappingConfig(source, tuple(targets)), value, notes)
     return tuple(targets)
@@ -82,7 +83,7 @@ def _targets(source: str, value: Value, notes: Notes) -> tuple[MapTarget, ...]:
 def _check(config: MappingConfig, value: Value, notes: Notes, to: str = "") -> None:
     fault = "" if notes else find_mapping_fault(config)
     if fault:
-        notes.add(value.place, f"Error adding mapping for {go_quote(config.source)}{to} : {fault}")
+        notes.add(value.location, f"Error adding mapping for {go_quote(config.source)}{to} : {fault}")
 
 
 def _target(value: Value, notes: Notes) -> MapTarget:
@@ -94,7 +95,7 @@ def _target(value: Value, notes: Notes) -> MapTarget:
         weight = _weight(weigh, notes)
     block.finish()
     if weigh is None and len(notes) == faults:
-        notes.add(value.place, f"Missing weight for mapping destination {go_quote(subject)}")
+        notes.add(value.location, f"Missing weight for mapping destination {go_quote(subject)}")
     return MapTarget(subject, weight, cluster)
 
 
@@ -108,9 +109,9 @@ def _weight(value: Value, notes: Notes) -> int:
     elif isinstance(content, int) and not isinstance(content, bool):
         weight, shown = content, str(content)
     else:
-        notes.add(value.place, f"Unknown entry type for weight of {go_value(content)}")
+        notes.add(value.location, f"Unknown entry type for weight of {go_value(content)}")
         return _ALL
     if weight is None or not 0 <= weight <= _ALL:
-        notes.add(value.place, f"Invalid weight {shown} for mapping destination")
+        notes.add(value.location, f"Invalid weight {shown} for mapping destination")
         return _ALL
     return weight

@@ -11,7 +11,7 @@ from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.jwt import Verify, read_token
 from refjs.account.claims.nkey import Role, is_public
 from refjs.server.claim_files import token_in
-from refjs.server.conf.values import Place, Value
+from refjs.server.conf.values import Location, Value
 from refjs.server.options import ResolverConfig, ResolverKind
 from refjs.server.settings.block import Block, Notes, bad_duration, entries, go_type
 from refjs.server.settings.tls import tls
@@ -56,9 +56,9 @@ def _operator(name: str, value: Value, notes: Notes) -> str:
         read_token(token, _verify())
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
-        notes.add(value.place, f"error parsing operator JWT: open {name}: {reason}")
+        notes.add(value.location, f"error parsing operator JWT: open {name}: {reason}")
     except (ClaimsError, ValueError) as error:
-        notes.add(value.place, f"error parsing operator JWT: {error}")
+        notes.add(value.location, f"error parsing operator JWT: {error}")
     else:
         return token
     return ""
@@ -68,10 +68,10 @@ def _trusted_keys(block: Block) -> tuple[str, ...]:
     names = ("trusted_keys", "trusted")
     found: list[str] = []
     for name in names:
-        place = block.last_place_of(name)
+        location = block.last_location_of(name)
         for key in block.texts(name, of="trusted") or ():
             if not is_public(key, Role.OPERATOR):
-                block.notes.add(place, f"trust key {go_quote(key)} required to be a valid public operator nkey")
+                block.notes.add(location, f"trust key {go_quote(key)} required to be a valid public operator nkey")
             found.append(key)
     return tuple(found)
 
@@ -138,26 +138,26 @@ def _stored(block: Block) -> ResolverConfig:
             return ResolverConfig(kind=ResolverKind.MEMORY)
         case "FULL":
             if "ttl" in said:
-                notes.add(block.place, "FULL does not accept ttl")
+                notes.add(block.location, "FULL does not accept ttl")
             if config.hard_delete and not config.allow_delete:
-                notes.add(block.place, "hard_delete has no effect without delete")
+                notes.add(block.location, "hard_delete has no effect without delete")
             config = replace(config, kind=ResolverKind.FULL)
         case "CACHE":
-            _refuse_for_cache(said, block.place, notes)
+            _refuse_for_cache(said, block.location, notes)
             config = replace(config, kind=ResolverKind.CACHE)
         case _:
-            if block.sound:
-                notes.add(block.place, _NO_RESOLVER)
+            if block.is_valid:
+                notes.add(block.location, _NO_RESOLVER)
             return ResolverConfig()
     if not config.directory:
-        notes.add(block.place, "dir has no value and needs to point to a directory")
+        notes.add(block.location, "dir has no value and needs to point to a directory")
     return config
 
 
-def _refuse_for_cache(said: set[str], place: Place, notes: Notes) -> None:
+def _refuse_for_cache(said: set[str], location: Location, notes: Notes) -> None:
     for name, word in (("interval", "sync"), ("allow_delete", "allow_delete"), ("hard_delete", "hard_delete")):
         if name in said:
-            notes.add(place, f"CACHE does not accept {word}")
+            notes.add(location, f"CACHE does not accept {word}")
 
 
 def _duration(block: Block, name: str) -> Nanos:
@@ -166,7 +166,7 @@ def _duration(block: Block, name: str) -> Nanos:
         return 0
     duration = parse_duration(text)
     if duration is None:
-        block.notes.add(block.place, bad_duration(text))
+        block.notes.add(block.location, bad_duration(text))
     return duration or 0
 
 

@@ -19,7 +19,7 @@ def permissions(value: Value, notes: Notes, *, bare: bool = False) -> Permission
     """Read a block of permissions; ``bare``: that it is no block is told without its place."""
     if not isinstance(value.content, dict):
         note = notes.add_bare if bare else notes.add
-        note(value.place, f"Expected permissions to be a map/struct, got {go_value(value.content)}")
+        note(value.location, f"Expected permissions to be a map/struct, got {go_value(value.content)}")
         return Permissions()
     block = Block(value, notes, "Unknown field {} parsing permissions")
     publish = _rule(block.take("pub", "publish", "import"), notes, queues=False)
@@ -58,13 +58,13 @@ def subjects(value: Value, notes: Notes, *, queues: bool = False, bare: bool = F
                 if isinstance(item.content, str):
                     found.append(item.content)
                 else:
-                    notes.add(item.place, "Subject in permissions array cannot be cast to string")
+                    notes.add(item.location, "Subject in permissions array cannot be cast to string")
         case _:
             kind = go_type(value.content)
-            note(value.place, f"Expected subject permissions to be a subject, or array of subjects, got {kind}")
+            note(value.location, f"Expected subject permissions to be a subject, or array of subjects, got {kind}")
     wrong = next((wrong for wrong in (_wrong(entry, queues=queues) for entry in found) if wrong), "")
     if wrong:
-        note(value.place, wrong)
+        note(value.location, wrong)
     return tuple(found)
 
 
@@ -90,7 +90,7 @@ def _responses(value: Value | None, notes: Notes) -> ResponseRule | None:
         case dict():
             return _response_rule(value, notes)
         case _:
-            notes.add(value.place, "error parsing response permissions, expected a boolean or a map")
+            notes.add(value.location, "error parsing response permissions, expected a boolean or a map")
             return None
 
 

@@ -79,12 +79,12 @@ def _items(value: Value | None, notes: Notes, what: str) -> list[Value]:
     if value is None:
         return []
     if not isinstance(value.content, list):
-        notes.add(value.place, f"{what}s should be an array, got {go_type(value.content)}")
+        notes.add(value.location, f"{what}s should be an array, got {go_type(value.content)}")
         return []
     for item in value.content:
         if not isinstance(item.content, dict):
             kind = go_type(item.content)
-            notes.add(item.place, f"{what} Items should be a map with type entry, got {kind}")
+            notes.add(item.location, f"{what} Items should be a map with type entry, got {kind}")
     return [item for item in value.content if isinstance(item.content, dict)]
 
 
@@ -101,13 +101,13 @@ def _export(value: Value, notes: Notes, found: Exports) -> None:
     block.finish()
     if stream is not None and service is not None:
         later, what, other = (
-            (service, "service", "stream") if service.place > stream.place else (stream, "stream", "service")
+            (service, "service", "stream") if service.location > stream.location else (stream, "stream", "service")
         )
-        notes.add(later.place, f"Detected {what} {_quoted_content(later)} but already saw a {other}")
+        notes.add(later.location, f"Detected {what} {_quoted_content(later)} but already saw a {other}")
         return
     for subject, what in ((stream, "stream"), (service, "service")):
         if subject is not None and not isinstance(subject.content, str):
-            notes.add(subject.place, f"Expected {what} name to be string, got {go_type(subject.content)}")
+            notes.add(subject.location, f"Expected {what} name to be string, got {go_type(subject.content)}")
     if stream is not None and isinstance(stream.content, str):
         found.streams.append(StreamExport(stream.content, accounts, position))
     if service is not None and isinstance(service.content, str):
@@ -174,15 +174,15 @@ def _latency(value: Value, notes: Notes) -> LatencyConfig | None:
     if isinstance(value.content, str):
         return LatencyConfig(value.content)
     if not isinstance(value.content, dict):
-        notes.add(value.place, f"Expected latency entry to be a map/struct or string, got {go_type(value.content)}")
+        notes.add(value.location, f"Expected latency entry to be a map/struct or string, got {go_type(value.content)}")
         return None
     block = Block(value, notes)
     sampling, subject = block.take("sampling"), block.take("subject")
     if subject is None:
-        notes.add(value.place, "Latency subject required, but missing")
+        notes.add(value.location, "Latency subject required, but missing")
         return None
     if not isinstance(subject.content, str):
-        notes.add(subject.place, f"Expected latency subject to be a string, got {go_type(subject.content)}")
+        notes.add(subject.location, f"Expected latency subject to be a string, got {go_type(subject.content)}")
         return None
     return LatencyConfig(subject.content, _ALL if sampling is None else _sampling(sampling, notes))
 
@@ -195,16 +195,16 @@ def _sampling(value: Value, notes: Notes) -> int:
         percent = read_u64(content.strip().removesuffix("%").encode())
         if percent is None:
             wrong = go_quote(content.strip().removesuffix("%"))
-            notes.add(value.place, f"Failed to parse latency sample: strconv.Atoi: parsing {wrong}: invalid syntax")
+            notes.add(value.location, f"Failed to parse latency sample: strconv.Atoi: parsing {wrong}: invalid syntax")
             return _ALL
     elif isinstance(content, int) and not isinstance(content, bool):
         percent = content
     else:
         kind = go_type(content)
-        notes.add(value.place, f"Expected latency sample to be a string or map/struct, got {kind}")
+        notes.add(value.location, f"Expected latency sample to be a string or map/struct, got {kind}")
         return _ALL
     if not 1 <= percent <= _ALL:
-        notes.add(value.place, "bad sampling percentage, should be 1-100")
+        notes.add(value.location, "bad sampling percentage, should be 1-100")
     return percent
 
 
@@ -220,12 +220,12 @@ def _import(value: Value, notes: Notes, found: Imports, services: dict[str, Serv
     block.finish()
     if stream is not None and service is not None:
         later, what, other = (
-            (service, "service", "stream") if service.place > stream.place else (stream, "stream", "service")
+            (service, "service", "stream") if service.location > stream.location else (stream, "stream", "service")
         )
-        notes.add(later.place, f"Detected {what} but already saw a {other}")
+        notes.add(later.location, f"Detected {what} but already saw a {other}")
         return
     if trace_at is not None and service is not None and isinstance(trace_at.content, bool):
-        notes.add(trace_at.place, "Detected allow_trace directive on a non-stream")
+        notes.add(trace_at.location, "Detected allow_trace directive on a non-stream")
     if stream is not None:
         source = _source(stream, notes, "Stream")
         if source is not None:
@@ -243,7 +243,7 @@ def _check_once(wanted: ServiceImport, value: Value, notes: Notes, services: dic
     before = services.setdefault(local, wanted)
     if before is not wanted:
         notes.add(
-            value.place,
+            value.location,
             f"Duplicate service import subject {go_quote(local)}, previously used in import for account "
             f"{go_quote(before.account)}, subject {go_quote(before.subject)}",
         )
@@ -251,12 +251,12 @@ def _check_once(wanted: ServiceImport, value: Value, notes: Notes, services: dic
 
 def _source(value: Value, notes: Notes, what: str) -> tuple[str, str] | None:
     if not isinstance(value.content, dict):
-        notes.add(value.place, f"{what} entry should be an account map, got {go_type(value.content)}")
+        notes.add(value.location, f"{what} entry should be an account map, got {go_type(value.content)}")
         return None
     block = Block(value, notes)
     account, subject = block.text("account"), block.text("subject")
     block.finish()
     if not account or not subject:
-        notes.add(value.place, "Expect an account name and a subject")
+        notes.add(value.location, "Expect an account name and a subject")
         return None
     return account, subject

@@ -74,7 +74,7 @@ def tls(value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes:
     if value is None:
         return None
     if not isinstance(value.content, dict):
-        notes.add(value.place, conversion(value, MAP))
+        notes.add(value.location, conversion(value, MAP))
         return None
     inner = Notes()
     config = _read(Block(value, inner, _UNKNOWN), of_routes=of_routes)
@@ -88,7 +88,7 @@ def tls(value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes:
 
                 tls_files.load_authorities(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), config, ssl.Purpose.CLIENT_AUTH)
         except contexts.TlsConfigError as error:
-            inner.add(value.place, str(error))
+            inner.add(value.location, str(error))
     notes.extend(inner)
     return config
 
@@ -114,11 +114,11 @@ def _read(block: Block, *, of_routes: bool) -> TlsConfig:
         handshake_first_fallback=fallback,
         connection_rate_limit=_rate_limit(block),
     )
-    place = block.place_of("verify_cert_and_check_known_urls")
+    location = block.location_of("verify_cert_and_check_known_urls")
     if _flag(block, "verify_cert_and_check_known_urls"):
         why = "is not supported by refjs" if of_routes else "not supported in this context"
-        block.notes.add(place, f"verify_cert_and_check_known_urls {why}")
-    _flag(block, "cert_match_skip_invalid", complaint="expected '{}' to be a boolean")
+        block.notes.add(location, f"verify_cert_and_check_known_urls {why}")
+    _flag(block, "cert_match_skip_invalid", error_text="expected '{}' to be a boolean")
     for name in _UNSUPPORTED:
         value = block.take(name)
         if value is not None and value.content is not False:
@@ -129,14 +129,14 @@ def _read(block: Block, *, of_routes: bool) -> TlsConfig:
 
 def _check_together(config: TlsConfig, value: Value, notes: Notes) -> None:
     if config.certificates and (config.cert_file or config.key_file):
-        notes.add(value.place, "error parsing tls config, cannot combine 'cert_file' option with 'certs' option")
+        notes.add(value.location, "error parsing tls config, cannot combine 'cert_file' option with 'certs' option")
     elif config.verify_optional and config.verify_and_map:
         needing = "options requiring client certificates"
-        notes.add(value.place, f"error parsing tls config, cannot combine 'verify: optional' with {needing}")
+        notes.add(value.location, f"error parsing tls config, cannot combine 'verify: optional' with {needing}")
     elif config.cert_file and not config.key_file:
-        notes.add(value.place, "missing 'key_file' in TLS configuration")
+        notes.add(value.location, "missing 'key_file' in TLS configuration")
     elif config.key_file and not config.cert_file:
-        notes.add(value.place, "missing 'cert_file' in TLS configuration")
+        notes.add(value.location, "missing 'cert_file' in TLS configuration")
 
 
 def _file(block: Block, name: str) -> str:
@@ -152,12 +152,12 @@ def _file(block: Block, name: str) -> str:
 
 
 def _flag(
-    block: Block, name: str, *, complaint: str = "error parsing tls config, expected '{}' to be a boolean"
+    block: Block, name: str, *, error_text: str = "error parsing tls config, expected '{}' to be a boolean"
 ) -> bool:
     value = block.take(name)
     if value is None or isinstance(value.content, bool):
         return value is not None and value.content is True
-    block.note(value, complaint.format(name))
+    block.note(value, error_text.format(name))
     return False
 
 
@@ -200,10 +200,10 @@ def _certificates(block: Block) -> tuple[tuple[str, str], ...]:
             block.note(wrong[0], f"{unsupported} {go_type(wrong[0].content)}")
             break
         pair = Block(item, block.notes, "error parsing tls certs config, unknown field {}")
-        anywhere = pair.first_place()
+        anywhere = pair.first_location()
         cert_file, key_file = pair.path("cert_file"), pair.path("key_file")
         pair.finish()
-        if pair.sound and (not cert_file or not key_file):
+        if pair.is_valid and (not cert_file or not key_file):
             wanted = "both 'cert_file' and 'cert_key' options are required"
             block.notes.add(anywhere, f"error parsing certificates config: {wanted}")
         pairs.append((cert_file, key_file))
@@ -213,12 +213,12 @@ def _certificates(block: Block) -> tuple[tuple[str, str], ...]:
 def _known(block: Block, name: str, known: tuple[str, ...], what: str) -> tuple[str, ...]:
     if not block.has(name):
         return ()
-    place, before = block.place_of(name), len(block.notes)
+    location, before = block.location_of(name), len(block.notes)
     texts = block.plain_texts(name)
     if texts is None or len(block.notes) > before:
         return ()
     if not texts:
-        block.notes.add(place, f"error parsing tls config, '{name}' cannot be empty")
+        block.notes.add(location, f"error parsing tls config, '{name}' cannot be empty")
     for text, at in texts:
         if text not in known:
             block.notes.add(at, f"unrecognized {what} {text}")
@@ -227,28 +227,28 @@ def _known(block: Block, name: str, known: tuple[str, ...], what: str) -> tuple[
 
 
 def _ciphers(block: Block, *, allow_insecure: bool) -> tuple[str, ...]:
-    place = block.place_of("cipher_suites")
+    location = block.location_of("cipher_suites")
     suites = _known(block, "cipher_suites", CIPHERS + INSECURE_CIPHERS, "cipher")
     insecure = [suite for suite in suites if suite in INSECURE_CIPHERS]
     if insecure and not allow_insecure:
         option = "'allow_insecure_cipher_suites' option set"
-        block.notes.add(block.place, f"insecure cipher suites configured without {option}: {', '.join(insecure)}")
+        block.notes.add(block.location, f"insecure cipher suites configured without {option}: {', '.join(insecure)}")
     spoken = tuple(suite for suite in suites if contexts.knows_cipher(suite))
     if not spoken:
         return suites  # nothing is left to serve with
     for suite in suites:
         if suite not in spoken:
-            block.notes.lack(place, suite)
+            block.notes.lack(location, suite)
     return spoken
 
 
 def _curves(block: Block) -> tuple[str, ...]:
     """Read the curves; a choice that OpenSSL cannot be given is left to it."""
-    place = block.place_of("curve_preferences")
+    location = block.location_of("curve_preferences")
     curves = _known(block, "curve_preferences", CURVES, "curve preference")
     if contexts.knows_curves(curves):
         return curves
-    block.notes.lack(place, f"curve_preferences [{' '.join(curves)}]")
+    block.notes.lack(location, f"curve_preferences [{' '.join(curves)}]")
     return ()
 
 
@@ -269,12 +269,12 @@ def _min_version(block: Block) -> str:
 
 def _pins(block: Block) -> frozenset[str]:
     what = "hex-encoded sha256 of DER encoded SubjectPublicKeyInfo"
-    place = block.place_of("pinned_certs")
+    location = block.location_of("pinned_certs")
     value = block.take("pinned_certs")
     if value is None:
         return frozenset()
     if not isinstance(value.content, list):
-        block.notes.add(place, f"error parsing tls config, expected 'pinned_certs' to be a list of {what}")
+        block.notes.add(location, f"error parsing tls config, expected 'pinned_certs' to be a list of {what}")
         return frozenset()
     pins: set[str] = set()
     for item in value.content:

@@ -18,7 +18,7 @@ from refjs.account.config import (
 )
 from refjs.server.conf.digest import digest
 from refjs.server.conf.parser import parse_file, strange_encoding
-from refjs.server.conf.values import ConfigError, Place, Value
+from refjs.server.conf.values import ConfigError, Location, Value
 from refjs.server.options import (
     MAX_CONTROL_LINE,
     MAX_PAYLOAD,
@@ -62,12 +62,12 @@ def read_config(path: str, store_dir: str = "") -> ServerOptions:
     notes = Notes()
     options = _options(values, path, notes)
     if store_dir and options.store_dir:
-        notes.add(_place_of_store(values), _JETSTREAM_TWICE)
+        notes.add(_location_of_store(values), _JETSTREAM_TWICE)
     if notes:
-        raise ConfigError(f"{notes.told()}{strange_encoding(Path(path).read_bytes(), path)}")
+        raise ConfigError(f"{notes.lines()}{strange_encoding(Path(path).read_bytes(), path)}")
     if options.jetstream and wants_extension(options):
-        notes.lack(_place_of(values, "jetstream"), "extension_hint: will_extend")
-    warnings = notes.told() if values else f"{path}: {EMPTY}"
+        notes.lack(_location_of(values, "jetstream"), "extension_hint: will_extend")
+    warnings = notes.lines() if values else f"{path}: {EMPTY}"
     return replace(options, config_warnings=warnings, not_served=notes.not_served())
 
 
@@ -113,7 +113,7 @@ def _options(values: dict[str, Value], path: str, notes: Notes) -> ServerOptions
         feature_flags=_feature_flags(block),
         limits=_limits(block),
         security=security,
-        lone_user=bool(auth.user),
+        single_user=bool(auth.user),
         tls=secured,
         allow_non_tls=block.flag("allow_non_tls"),
         websocket=socket,
@@ -140,15 +140,21 @@ def _security(block: Block, auth_at: Value | None, auth: Authorization) -> Secur
         check_choice(auth, auth_at, notes, accounts=in_accounts)
     if accounts_at is not None:
         if auth.token and in_accounts:
-            notes.add(accounts_at.place, "Can not have a token and accounts")
-        found = tuple([with_account_hashes(account, accounts_at.place, notes) for account in found])
-        check_sharing(found, accounts_at.place, notes)
+            notes.add(accounts_at.location, "Can not have a token and accounts")
+        found = tuple([with_account_hashes(account, accounts_at.location, notes) for account in found])
+        check_sharing(found, accounts_at.location, notes)
     for name in () if auth.callout is None else auth.callout.allowed_accounts:
         if name != "*" and name not in {account.name for account in found}:
             missing = f"auth_callout allowed account {go_quote(name)} not found in configured accounts"
-            notes.add_bare(block.place, missing)
-    place = accounts_at.place if accounts_at is not None and in_accounts else auth_at.place if auth_at else block.place
-    _check_once(auth.users, found, place, notes)
+            notes.add_bare(block.location, missing)
+    location = (
+        accounts_at.location
+        if accounts_at is not None and in_accounts
+        else auth_at.location
+        if auth_at
+        else block.location
+    )
+    _check_once(auth.users, found, location, notes)
     alone = (UserConfig(auth.user, auth.password),) if auth.user else ()
     return SecurityConfig(
         accounts=(*found, *_global(mappings(block.take("mappings", "maps"), notes), found)),
@@ -170,13 +176,15 @@ def _global(found: tuple[MappingConfig, ...], accounts: tuple[AccountConfig, ...
     return (AccountConfig(GLOBAL, mappings=found, jetstream=None if explicit else JetStreamLimits()),)
 
 
-def _check_once(users: tuple[UserConfig, ...], found: tuple[AccountConfig, ...], place: Place, notes: Notes) -> None:
+def _check_once(
+    users: tuple[UserConfig, ...], found: tuple[AccountConfig, ...], location: Location, notes: Notes
+) -> None:
     """Note users that are there twice, wherever they belong."""
     seen: set[str] = set()
     for user in [*users, *(user for account in found for user in account.users)]:
         name, kind = (user.nkey, "nkey") if user.nkey else (user.name, "user")
         if name and name in seen:
-            notes.add(place, f"Duplicate {kind} {go_quote(name)} detected")
+            notes.add(location, f"Duplicate {kind} {go_quote(name)} detected")
         seen.add(name)
 
 
@@ -194,32 +202,32 @@ def _system_account(block: Block) -> str:
 
 
 def _server_name(block: Block) -> str:
-    place = block.place_of("server_name")
+    location = block.location_of("server_name")
     name = block.text("server_name")
     if " " in name:
-        block.notes.add(place, "server name cannot contain spaces")
+        block.notes.add(location, "server name cannot contain spaces")
     return name
 
 
-def _place_of(values: dict[str, Value], name: str) -> Place:
-    return Block(Value(values), Notes()).place_of(name)
+def _location_of(values: dict[str, Value], name: str) -> Location:
+    return Block(Value(values), Notes()).location_of(name)
 
 
-def _place_of_store(values: dict[str, Value]) -> Place:
+def _location_of_store(values: dict[str, Value]) -> Location:
     """Return where a file names the directory of JetStream."""
     top = Block(Value(values), Notes())
     js = top.take("jetstream")
     names = ("store_dir", "storedir", "store")
     if js is not None and isinstance(js.content, dict) and Block(js, Notes()).has(*names):
-        return Block(js, Notes()).place_of(*names)
-    return top.place_of("store_dir", "storedir")
+        return Block(js, Notes()).location_of(*names)
+    return top.location_of("store_dir", "storedir")
 
 
 def _store_dir(block: Block, js: JetStreamBlock) -> str:
-    place = block.place_of("store_dir", "storedir")
+    location = block.location_of("store_dir", "storedir")
     found = block.path("store_dir", "storedir")
     if found and js.store_dir and js.store_at is not None:
-        block.notes.add(max(place, js.store_at), _JETSTREAM_TWICE)
+        block.notes.add(max(location, js.store_at), _JETSTREAM_TWICE)
     return found or js.store_dir
 
 
@@ -257,7 +265,7 @@ def _feature_flags(block: Block) -> tuple[tuple[str, bool], ...]:
     found: list[tuple[str, bool]] = []
     for key, entry in entries(value):
         if isinstance(entry.content, bool) and entry.content and key in _FLAGS_NOT_DONE:
-            block.notes.lack(entry.place, key)
+            block.notes.lack(entry.location, key)
         elif isinstance(entry.content, bool):
             found.append((key, entry.content))
         else:
@@ -285,10 +293,10 @@ def _limits(block: Block) -> Limits:
 
 
 def _bounded(block: Block, name: str) -> int:
-    place = block.place_of(name)
+    location = block.location_of(name)
     size = block.integer(name)
     if size > _INT32_MAX:
-        block.notes.add(place, f"{name} value is too big")
+        block.notes.add(location, f"{name} value is too big")
     return size
 
 
@@ -314,17 +322,17 @@ def _duration_text(block: Block, name: str, default: Nanos) -> Nanos:
 
 
 def _lame_duck_duration(block: Block) -> Nanos:
-    place = block.place_of("lame_duck_duration")
+    location = block.location_of("lame_duck_duration")
     duration = _duration_text(block, "lame_duck_duration", _DEFAULTS.lame_duck_duration)
     if duration < _LAME_DUCK_MIN:
         shown = format_duration(duration)
-        block.notes.add(place, f"invalid lame_duck_duration of {shown}, minimum is 30 seconds")
+        block.notes.add(location, f"invalid lame_duck_duration of {shown}, minimum is 30 seconds")
     return duration
 
 
 def _lame_duck_grace_period(block: Block) -> Nanos:
-    place = block.place_of("lame_duck_grace_period")
+    location = block.location_of("lame_duck_grace_period")
     period = _duration_text(block, "lame_duck_grace_period", _DEFAULTS.lame_duck_grace_period)
     if period < 0:
-        block.notes.add(place, "invalid lame_duck_grace_period, needs to be positive")
+        block.notes.add(location, "invalid lame_duck_grace_period, needs to be positive")
     return period

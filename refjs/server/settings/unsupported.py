@@ -26,8 +26,8 @@ def warning(not_served: Iterable[NotServed]) -> str:
 def refusal(not_served: Iterable[NotServed]) -> str:
     """Return why a strict server does not start, a line for each setting."""
     return "\n".join(
-        f"{each.place}: {each.name} is not supported by refjs"
-        if each.place
+        f"{each.location}: {each.name} is not supported by refjs"
+        if each.location
         else f"flag {each.name} is not supported by refjs"
         for each in not_served
     )
@@ -35,29 +35,29 @@ def refusal(not_served: Iterable[NotServed]) -> str:
 
 def note_unsupported(block: Block) -> None:
     """Note what refjs does without: the server starts, and says so."""
-    for name, complaint in _BLOCKS.items():
+    for name, error_text in _BLOCKS.items():
         value = block.take(name)
         if value is not None and not isinstance(value.content, dict):
-            block.note(value, f"{complaint} {go_type(value.content)}")
+            block.note(value, f"{error_text} {go_type(value.content)}")
         elif value is not None:
-            block.notes.lack(value.place, name)
+            block.notes.lack(value.location, name)
     for names in _SWITCHES:
-        place = block.place_of(*names)
+        location = block.location_of(*names)
         if block.flag(*names):
-            block.notes.lack(place, names[0])
+            block.notes.lack(location, names[0])
     for name in ("ocsp", "ocsp_cache"):
         value = block.take(name)
         if value is not None and not isinstance(value.content, bool | dict):
             what = "parsing ocsp config" if name == "ocsp" else "parsing tags"
             block.note(value, f"error {what}: unsupported type {go_type(value.content)}")
         elif value is not None and value.content:
-            block.notes.lack(value.place, name)
-    place = block.place_of("remote_syslog")
+            block.notes.lack(value.location, name)
+    location = block.location_of("remote_syslog")
     if block.text("remote_syslog"):
-        block.notes.lack(place, "remote_syslog")
-    place = block.place_of("prof_port")
+        block.notes.lack(location, "remote_syslog")
+    location = block.location_of("prof_port")
     if block.integer("prof_port"):
-        block.notes.lack(place, "prof_port")
+        block.notes.lack(location, "prof_port")
     for name in _WITHOUT_EFFECT:
         block.integer(name)
     block.flag("disable_sublist_cache")

@@ -69,9 +69,9 @@ def redacted(text: str) -> str:
 def _address(text: str) -> tuple[str, int] | None:
     """Return the host and the port of ``host:port``; ``None`` where it is none."""
     if text.startswith("["):
-        inside, _, behind = text[1:].rpartition("]")
+        inside, _, after = text[1:].rpartition("]")
         host, _, zone = inside.partition(_ZONE)
-        port = _PORT.fullmatch(behind)
+        port = _PORT.fullmatch(after)
         if port is None or not _is_ipv6(host) or "%" in host:
             return None
         return (f"{host}%{unquote(zone)}" if zone else host), _number(port[1])

@@ -18,7 +18,7 @@ def users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig
     """Read an array of users; ``bare``: that it is none is told without its place."""
     if not isinstance(value.content, list):
         note = notes.add_bare if bare else notes.add
-        note(value.place, f"Expected users field to be an array, got {go_value(value.content)}")
+        note(value.location, f"Expected users field to be an array, got {go_value(value.content)}")
         return ()
     found: list[UserConfig] = []
     for entry in value.content:
@@ -27,15 +27,15 @@ def users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig
             user = _user(entry, notes)
             found += [user] if len(notes) == before else []
         else:
-            notes.add(entry.place, f"Expected user entry to be a map/struct, got {go_value(entry.content)}")
+            notes.add(entry.location, f"Expected user entry to be a map/struct, got {go_value(entry.content)}")
     return tuple(found)
 
 
 def _user(value: Value, notes: Notes) -> UserConfig:
     block = Block(value, notes)
-    anywhere = block.first_place()
+    anywhere = block.first_location()
     name, password = block.text("user", "username"), block.text("pass", "password")
-    key_at = block.place_of("nkey")
+    key_at = block.location_of("nkey")
     has_key = block.has("nkey")
     nkey = block.text("nkey")
     rights = block.take("permissions", "permission", "authorization")
@@ -47,8 +47,8 @@ def _user(value: Value, notes: Notes) -> UserConfig:
         connection_types(block),
     )
     if block.flag("proxy_required"):
-        notes.add(value.place, "proxy_required is not supported by refjs")
-    well_typed = block.sound
+        notes.add(value.location, "proxy_required is not supported by refjs")
+    well_typed = block.is_valid
     block.finish()
     if not well_typed:
         return user
@@ -64,12 +64,12 @@ def _user(value: Value, notes: Notes) -> UserConfig:
 def connection_types(block: Block) -> frozenset[ConnectionType]:
     """Read the ways to connect that a user is restricted to (PRO-AUT-009)."""
     aliases = ("allowed_connection_types", "connection_types", "clients")
-    place = block.place_of(*aliases)
+    location = block.location_of(*aliases)
     names = [name.upper() for name in block.texts(*aliases, of="allowed connection types") or ()]
     unknown = [name for name in names if name not in _TYPES]
     if unknown:
         listed = " ".join(f'"{name}"' for name in unknown)
-        block.notes.add(place, f"invalid connection types [{listed}]")
+        block.notes.add(location, f"invalid connection types [{listed}]")
     return frozenset(_TYPES[name] for name in names if name in _TYPES)
 
 

@@ -205,16 +205,16 @@ def _check_clock(time: Nanos) -> None:
 
 
 def _message(message: MsgReceived, sub: str) -> dict[str, Json]:
-    told: dict[str, Json] = {"sub": sub, "subject": text_of(message.subject)}
+    reported: dict[str, Json] = {"sub": sub, "subject": text_of(message.subject)}
     if message.reply:
-        told["reply"] = text_of(message.reply)
+        reported["reply"] = text_of(message.reply)
     status = status_of(message.headers)
     if status is not None:
-        told["status"], told["description"] = status
+        reported["status"], reported["description"] = status
     found = headers_of(message.headers)
     if found:
-        told["headers"] = found
-    return told | _payload(message.payload)
+        reported["headers"] = found
+    return reported | _payload(message.payload)
 
 
 def _payload(data: bytes) -> dict[str, Json]:

@@ -136,13 +136,13 @@ class Question:
         given = [name for name in _BYTES if name in self._members]
         if len(given) > 1:
             raise QuestionError(f"Give the payload in only one field, not in {' and '.join(given)}.")
-        data = self._told(given[0]) if given else b""
+        data = self._describe(given[0]) if given else b""
         times = self.count("repeat", 1)
         if max(len(data), 1) * times > SIZE_MAX:
             raise QuestionError(f"One question can send at most {SIZE_MAX} bytes.")
         return data * times
 
-    def _told(self, how: str) -> bytes:
+    def _describe(self, how: str) -> bytes:
         value = self._members[how]
         if how == "json":
             return _written(value)

@@ -81,7 +81,7 @@ def shows(text: str, signer: Key | None, **options: str | int | bool) -> Callabl
 
 def _logins() -> Script:
     realm, key = Realm(), user_key()
-    signer, scoped, stranger, bad = account_key(), account_key(), account_key(), account_key()
+    signer, scoped, unknown, bad = account_key(), account_key(), account_key(), account_key()
     template = {"pub": {}, "sub": {}, "subs": -1, "data": -1, "payload": -1}
     account = realm.account(
         signing_keys=[signer.public, {"kind": "user_scope", "key": scoped.public, "role": "r", "template": template}],
@@ -105,10 +105,10 @@ def _logins() -> Script:
         (user_token(key, expired), key),
         (user_token(key, early), key),
         (user_token(key, bad), key),
-        (user_token(key, stranger), key),
+        (user_token(key, unknown), key),
         (user_token(key, signer), key),
         (user_token(key, signer, issuer_account=account.public), key),
-        (user_token(key, stranger, issuer_account=account.public), key),
+        (user_token(key, unknown, issuer_account=account.public), key),
         (user_token(key, scoped, issuer_account=account.public), key),
         (scoped_user_token(key, scoped, account.public), key),
         (scoped_user_token(key, scoped, account.public, bearer_token=True), None),
@@ -277,7 +277,7 @@ def _activation(subject: str, to: Key, by: Key, kind: str = "stream", **body: ob
 
 
 def _activations() -> Script:
-    realm, exporter, signer, stranger = Realm(), account_key(), account_key(), account_key()
+    realm, exporter, signer, unknown = Realm(), account_key(), account_key(), account_key()
     importers = [account_key() for _ in range(16)]
     exports = [
         {"name": "o", "subject": "open.>", "type": "stream"},
@@ -301,10 +301,10 @@ def _activations() -> Script:
         ("closed.a", lambda key: _activation("closed.>", key, exporter)),
         ("closed.a", lambda key: _activation("closed.b", key, exporter)),
         ("closed.a", lambda _: _activation("closed.a", user_key(), exporter)),
-        ("closed.a", lambda key: _activation("closed.a", key, stranger)),
+        ("closed.a", lambda key: _activation("closed.a", key, unknown)),
         ("closed.a", lambda key: _activation("closed.a", key, signer)),
         ("closed.a", lambda key: _activation("closed.a", key, signer, **claimed)),
-        ("closed.a", lambda key: _activation("closed.a", key, stranger, **claimed)),
+        ("closed.a", lambda key: _activation("closed.a", key, unknown, **claimed)),
         ("closed.a", lambda key: _activation("closed.a", key, exporter, "service")),
         ("closed.a", lambda key: _activation("closed.a", key, exporter, claims={"exp": NOW - 5})),
         ("closed.a", lambda key: _activation("closed.a", key, exporter, claims={"nbf": NOW + 900})),

@@ -21,7 +21,7 @@ from refjs.types.units import MILLISECOND, SECOND
 from tests.differential.accounts.accounts_config import config_text
 from tests.released_server import followed
 
-_PATIENCE_SECONDS: Final = 30.0
+_TIMEOUT_SECONDS: Final = 30.0
 _PAUSE_SECONDS: Final = 0.02
 _PONG: Final = b"PONG\r\n"
 _REPLY: Final = re.compile(rb"^H?MSG \S+ \S+ (\S+) \d+(?: \d+)?\r\n", re.MULTILINE)
@@ -161,7 +161,7 @@ def _connect(name: str) -> bytes:
 @final
 class _RealSpeaker(Speaker):
     def __init__(self, address: tuple[str, int], name: str) -> None:
-        self._socket = socket.create_connection(address, timeout=_PATIENCE_SECONDS)
+        self._socket = socket.create_connection(address, timeout=_TIMEOUT_SECONDS)
         self._heard = b""
         while b"\r\n" not in self._heard:
             self._heard += self._socket.recv(1 << 16)

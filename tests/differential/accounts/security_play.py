@@ -39,7 +39,7 @@ _MESSAGE: Final = re.compile(rb"H?MSG ([^\r\n]* )?(\d+)\r\n")
 _TIMES: Final = re.compile(r'"(created|ts|time|first_ts|last_ts|last_active|leader)":"[^"]*"')
 _SERVER: Final = re.compile(r'"server":\{.*?\},"data"')
 _RTT: Final = re.compile(r',"rtt":\d+')
-_PATIENCE_SECONDS: Final = 30.0
+_TIMEOUT_SECONDS: Final = 30.0
 _TRIES: Final = 4
 
 _DELIVERY: Final = re.compile(r"(\$JS\.ACK\.\S+)\.\d{19}\.")
@@ -178,7 +178,7 @@ class Real(End):
 
     def __init__(self, port: int) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port))
-        self._socket.settimeout(_PATIENCE_SECONDS)
+        self._socket.settimeout(_TIMEOUT_SECONDS)
         self._left = b""
         info, _, self._left = self._read(b"\r\n").partition(b"\r\n")
         self.nonce = _nonce(info)
@@ -202,7 +202,7 @@ class Real(End):
         with contextlib.suppress(BlockingIOError, ConnectionError):
             while more := self._socket.recv(1 << 16):
                 self._left += more
-        self._socket.settimeout(_PATIENCE_SECONDS)
+        self._socket.settimeout(_TIMEOUT_SECONDS)
 
     def _read(self, end: bytes, times: int = 1) -> bytes:
         data, self._left = self._left, b""

@@ -16,7 +16,7 @@ from refjs.testing.peer import RealServer
 from tests.differential.following import FollowingServer
 from tests.support.certificates import Authority, Pair
 
-PATIENCE_SECONDS: Final = 30.0
+TIMEOUT_SECONDS: Final = 30.0
 _USER: Final = re.compile(rb'"data":\{"user":"([^"]*)"')
 
 CN: Final = NameOID.COMMON_NAME
@@ -88,7 +88,7 @@ def known_as(authority: Authority, address: Address, pair: Pair, connect: bytes)
     """Return who the server says the client is, or how it refuses it."""
     context = ssl.create_default_context(cafile=authority.ca_file)
     context.load_cert_chain(pair.cert_file, pair.key_file)
-    with socket.create_connection(address, PATIENCE_SECONDS) as plain:
+    with socket.create_connection(address, TIMEOUT_SECONDS) as plain:
         while not plain.recv(1 << 16).endswith(b"\r\n"):
             pass
         with context.wrap_socket(plain, server_hostname="localhost") as secured:

@@ -167,7 +167,7 @@ def test_a_complete_store_answers_for_every_account(tmp_path: Path) -> None:
     ours, theirs = answers(site, requests)
     # of the packed tokens the order is not promised, and a new account's key is not the same in both
     assert [sorted(each) for each in ours] == [sorted(each) for each in theirs]
-    files = [sorted(path.name for path in place.glob("*.jwt")) for place in (site.ours, site.theirs)]
+    files = [sorted(path.name for path in position.glob("*.jwt")) for position in (site.ours, site.theirs)]
     assert files[0] == files[1] == sorted(f"{key.public}.jwt" for key in (site.system, site.a, site.b))
 
 
@@ -176,13 +176,13 @@ def test_a_complete_store_answers_for_every_account(tmp_path: Path) -> None:
 def test_an_operator_deletes_accounts(tmp_path: Path, *, hard: bool) -> None:
     """A trusted operator, about itself and by well-formed accounts, deletes; the system account stays."""
     site = Site(ResolverKind.FULL, tmp_path, allow_delete=True, hard_delete=hard)
-    operator, a, stranger = site.operator, site.a.public, operator_key()
+    operator, a, unknown = site.operator, site.a.public, operator_key()
     requests = [
         ("$SYS.REQ.CLAIMS.DELETE", body, 1)
         for body in (
             "x",
             generic(operator, a, accounts=[a]),
-            generic(stranger, stranger.public, accounts=[a]),
+            generic(unknown, unknown.public, accounts=[a]),
             generic(operator, operator.public),
             generic(operator, operator.public, accounts="x"),
             generic(operator, operator.public, accounts=[a, "x"]),
@@ -195,7 +195,7 @@ def test_an_operator_deletes_accounts(tmp_path: Path, *, hard: bool) -> None:
     requests += [("$SYS.REQ.CLAIMS.LIST", "", 1), (f"$SYS.REQ.ACCOUNT.{a}.CLAIMS.LOOKUP", "", 1)]
     ours, theirs = answers(site, requests)
     assert ours == theirs
-    names = [sorted(path.name for path in place.iterdir()) for place in (site.ours, site.theirs)]
+    names = [sorted(path.name for path in position.iterdir()) for position in (site.ours, site.theirs)]
     assert names[0] == names[1]
 
 

@@ -27,7 +27,7 @@ accounts {
                 {stream: {account: A, subject: "out"}}] }
 }
 """
-PATIENCE_SECONDS: Final = 30.0
+TIMEOUT_SECONDS: Final = 30.0
 _CHANGES: Final = re.compile(r"\.\d{19}(?=\.)|(?<=\.push\.)\w{4}$")
 """The time of a message, and the token of a flow-control request."""
 
@@ -36,7 +36,7 @@ async def _answered(client: Client, subject: str) -> str:
     """Answer on ``subject``; return it, without what changes, and whether somebody confirms that."""
     shown = _CHANGES.sub("", subject)
     try:
-        await client.request(subject, b"", timeout=PATIENCE_SECONDS)
+        await client.request(subject, b"", timeout=TIMEOUT_SECONDS)
     except NoRespondersError:
         return f"{shown}: nobody"
     return shown
@@ -53,7 +53,7 @@ async def _scenario(server: ServerProcess) -> list[str]:
     seen: list[str] = []
     for name, policy in (("pull", AckPolicy.EXPLICIT), ("none", AckPolicy.NONE)):
         await js.add_consumer("S", ConsumerConfig(durable_name=name, ack_policy=policy))
-        (message,) = await (await js.pull_subscribe_bind(name, "S")).fetch(1, timeout=PATIENCE_SECONDS)
+        (message,) = await (await js.pull_subscribe_bind(name, "S")).fetch(1, timeout=TIMEOUT_SECONDS)
         assert message.metadata.sequence.stream == 1, "the official client reads both forms"
         seen.append(await _answered(owner, message.reply))
     pushed = await other.subscribe("out")
@@ -61,7 +61,7 @@ async def _scenario(server: ServerProcess) -> list[str]:
     controlled = ConsumerConfig(durable_name="push", deliver_subject="out", flow_control=True, idle_heartbeat=5)
     await js.add_consumer("S", controlled)
     for _ in range(31):  # one of them asks whether the others have come
-        message = await pushed.next_msg(timeout=PATIENCE_SECONDS)
+        message = await pushed.next_msg(timeout=TIMEOUT_SECONDS)
         if message.reply.startswith("$JS.FC."):
             seen.append(_CHANGES.sub("", message.reply))
             await other.publish(message.reply)

@@ -12,7 +12,7 @@ from refjs.wire import headers
 from tests.support.requester import Json, Requester
 
 Fields: TypeAlias = dict[str, Json]
-_PATIENCE_SECONDS: Final = 12.0
+_TIMEOUT_SECONDS: Final = 12.0
 _POLL_SECONDS: Final = 0.02
 _IDENTITY: Final = re.compile(rb"(Nats-Stream-Source: [^\r]*) \w{8}\r")
 _SOME_TIME_AGO: Final = "2020-01-01T00:00:00Z"
@@ -46,7 +46,7 @@ class Stage:
 
     def await_messages(self, name: str, count: int, last_seq: int) -> None:
         """Wait until a stream holds ``count`` messages up to ``last_seq``, or long enough."""
-        deadline = time.monotonic() + _PATIENCE_SECONDS
+        deadline = time.monotonic() + _TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             state = self.server.ask(f"STREAM.INFO.{name}")["state"]
             assert isinstance(state, dict)
@@ -57,7 +57,7 @@ class Stage:
 
     def await_consumers(self, name: str, count: int) -> None:
         """Wait until a stream has ``count`` consumers, or long enough."""
-        deadline = time.monotonic() + _PATIENCE_SECONDS
+        deadline = time.monotonic() + _TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             if self.server.ask(f"CONSUMER.NAMES.{name}")["total"] == count:
                 return
@@ -66,7 +66,7 @@ class Stage:
 
     def await_errors(self, mirror: str, sourcing: str) -> None:
         """Wait until two streams tell why they cannot copy, or long enough."""
-        deadline = time.monotonic() + _PATIENCE_SECONDS
+        deadline = time.monotonic() + _TIMEOUT_SECONDS
         for name, field in ((mirror, "mirror"), (sourcing, "sources")):
             while "error" not in str(self.server.ask(f"STREAM.INFO.{name}")[field]) and time.monotonic() < deadline:
                 time.sleep(_POLL_SECONDS)

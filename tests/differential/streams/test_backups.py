@@ -198,7 +198,7 @@ def _check_direction(one: ServerProcess, other: ServerProcess) -> None:
 @pytest.mark.req("EVT-ADV-010", "EVT-ADV-011")
 def test_backups_are_told_alike() -> None:
     """Both servers say with the same fields, in the same order, when a backup begins and ends, and a restore too."""
-    told: list[list[object]] = []
+    reported: list[list[object]] = []
     for server in (RealServer(), FollowingServer()):
         with server as process, Requester((process.host, process.port)) as requester:
             requester.ask("STREAM.CREATE.S", CONFIG)
@@ -209,8 +209,8 @@ def test_backups_are_told_alike() -> None:
             begun, answer = _until(requester, b"RESTORE_CREATE.T")
             requester.publish(json.loads(answer)["deliver_subject"], b"_R.end")
             ended, _ = _until(requester, b"RESTORE_COMPLETE.T")
-            told.append([*advisories, *begun, *ended])
-    assert told[1] == told[0]
+            reported.append([*advisories, *begun, *ended])
+    assert reported[1] == reported[0]
 
 
 def _until(requester: Requester, last: bytes) -> tuple[list[object], bytes]:

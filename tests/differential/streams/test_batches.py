@@ -110,9 +110,14 @@ def whole_batches(draw: st.DrawFn) -> list[Message]:
     end = draw(st.sampled_from(["1", "eob"]))
     return [
         Message(
-            "W", str(place), end if place == size else "", draw(st.sampled_from(["b.a", "b.b"])), 1, draw(CONDITIONS)
+            "W",
+            str(position),
+            end if position == size else "",
+            draw(st.sampled_from(["b.a", "b.b"])),
+            1,
+            draw(CONDITIONS),
         )
-        for place in range(1, size + 1)
+        for position in range(1, size + 1)
     ]
 
 
@@ -173,7 +178,7 @@ _COMMITS: Final = ("", "1", "eob", "EOB", "x")
 @pytest.mark.parametrize("taken", range(4))
 def test_a_message_at_any_place(small: Pair, taken: int) -> None:
     """Whatever place and end a message names, in a batch of up to its limit, it and the next are answered alike."""
-    begun = [Message("b", str(place)) for place in range(1, taken + 1)]
+    begun = [Message("b", str(position)) for position in range(1, taken + 1)]
     after = [Message("b", str(taken + 1), "1"), Message("b", str(taken + 2), "eob")]
     for sequence, commit in itertools.product(_SEQUENCES, _COMMITS):
         for more in ({}, {"Expected-Last-Sequence": "7"}, {"Required-Api-Level": "9"}):

@@ -17,7 +17,7 @@ from tests.support.requester import Json, Requester, error_of
 
 pytestmark = pytest.mark.peer
 
-PATIENCE_SECONDS: Final = 30.0
+TIMEOUT_SECONDS: Final = 30.0
 REFUSED: Final[list[Json]] = [
     {"subjects": ["q"], "num_replicas": 5},
     {"subjects": ["q"], "placement": {"tags": ["zz"]}},
@@ -39,7 +39,7 @@ DURING: Final = (
 
 def _until(found: Callable[[], bool]) -> None:
     """Wait until something is so."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while not found():
         assert time.monotonic() < deadline
         time.sleep(0.05)

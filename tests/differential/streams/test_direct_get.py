@@ -21,7 +21,7 @@ pytestmark = pytest.mark.peer
 Body: TypeAlias = Mapping[str, object]
 
 _STATUS: Final = re.compile(rb"NATS/1\.0 \d")
-_STAMP: Final = re.compile(rb"Nats-Time-Stamp: [^\r]*")
+_TIMESTAMP: Final = re.compile(rb"Nats-Time-Stamp: [^\r]*")
 
 SINGLE: Final[list[Body]] = [
     {"seq": 4},
@@ -105,7 +105,7 @@ def _read(requester: Requester, body: Body, times: dict[str, str]) -> list[bytes
         if not subject:
             continue
         assert subject == b"_R.direct"
-        answers.append(_STAMP.sub(b"Nats-Time-Stamp: TIME", answer))
+        answers.append(_TIMESTAMP.sub(b"Nats-Time-Stamp: TIME", answer))
         if _STATUS.match(answer) or ("multi_last" not in body and "batch" not in body):
             return answers
 

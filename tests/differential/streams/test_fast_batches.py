@@ -95,15 +95,15 @@ class Player:
 def comparable(seen: list[object]) -> list[object]:
     """Return what was seen until a step back follows a refusal, where nats-server is at fault (docs/divergences.md)."""
     refused: dict[bytes, int] = {}
-    for place, each in enumerate(seen):
+    for position, each in enumerate(seen):
         if not isinstance(each, tuple):
             break
-        batch, told = each[0].split(b".")[1], json.loads(each[1])
-        if told.get("type") == "err":
-            refused[batch] = told["seq"]
-        elif told.get("type") == "gap" and told["seq"] < told["last_seq"] == refused.get(batch, 0) + 1:
-            return seen[: place + 1]
-        elif "batch" in told:
+        batch, reported = each[0].split(b".")[1], json.loads(each[1])
+        if reported.get("type") == "err":
+            refused[batch] = reported["seq"]
+        elif reported.get("type") == "gap" and reported["seq"] < reported["last_seq"] == refused.get(batch, 0) + 1:
+            return seen[: position + 1]
+        elif "batch" in reported:
             refused.pop(batch, None)
     return seen
 

@@ -130,7 +130,7 @@ def _publish(requester: Requester, subject: str, pairs: Headers, body: bytes = b
 )  # fmt: skip
 def test_schedules_are_taken_and_refused_alike() -> None:
     """Each header that concerns schedules is accepted or refused by both, and what is accepted is stored alike."""
-    told: list[list[tuple[bytes, Json]]] = []
+    reported: list[list[tuple[bytes, Json]]] = []
     for server in (RealServer(), FollowingServer()):
         with server as process, Requester((process.host, process.port)) as requester:
             for stream in STREAMS:
@@ -143,8 +143,8 @@ def test_schedules_are_taken_and_refused_alike() -> None:
                 )
                 answers.append((answer, message["hdrs"] if isinstance(message, dict) else None))
                 requester.ask(f"STREAM.PURGE.{subject[0].upper()}")
-            told.append(answers)
-    assert [pair for pair in zip(PUBLISHES, *told, strict=True) if pair[1] != pair[2]] == []
+            reported.append(answers)
+    assert [pair for pair in zip(PUBLISHES, *reported, strict=True) if pair[1] != pair[2]] == []
 
 
 def _stored(requester: Requester, first: int, last: int) -> list[tuple[str, str, str]]:
@@ -232,10 +232,10 @@ def test_a_pattern_means_the_same_next_time() -> None:
 
 
 def _check_next(pattern: str, zone: str, message: dict[str, Json], zones: KnownZones) -> None:
-    told = headers.get(b64decode(str(message["hdrs"])), b"Nats-Schedule-Next")
+    reported = headers.get(b64decode(str(message["hdrs"])), b"Nats-Schedule-Next")
     cron = parse_cron(pattern)
-    assert told is not None
+    assert reported is not None
     assert cron is not None
     fired = (parse_time(str(message["time"])) + SECOND // 2) // SECOND * SECOND
     ours = cron.next_after(fired, lambda at: zones.offset(zone, at) or 0)
-    assert ours == parse_time(told.decode()), (pattern, zone, json.dumps(message))
+    assert ours == parse_time(reported.decode()), (pattern, zone, json.dumps(message))

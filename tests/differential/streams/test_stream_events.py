@@ -22,7 +22,7 @@ Step: TypeAlias = tuple[str, Json, str]
 
 _OWN: Final = frozenset({"id", "timestamp", "start", "end", "rtt", "server", "server_id", "host", "time"})
 """Members that differ from server to server, or from run to run; that they are there counts."""
-_PATIENCE_SECONDS: Final = 10.0
+_TIMEOUT_SECONDS: Final = 10.0
 
 STREAM: Final[Json] = {"name": "S", "subjects": ["s.>"], "storage": "memory", "allow_atomic": True}
 CONSUMER: Final[Json] = {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}}
@@ -51,7 +51,7 @@ STEPS: Final[list[Step]] = [
 def events(server: ServerProcess, count: int = 0) -> list[str]:
     """Do all steps and return what was told: ``count`` events, or all that had come with the last answer."""
     with server as process, socket.create_connection((process.host, process.port)) as listener:
-        listener.settimeout(_PATIENCE_SECONDS)
+        listener.settimeout(_TIMEOUT_SECONDS)
         stream = listener.makefile("rb")
         listener.sendall(b'CONNECT {"verbose":false}\r\nSUB $JS.EVENT.> 1\r\nPING\r\n')
         while stream.readline() != b"PONG\r\n":

@@ -24,7 +24,7 @@ from tests.support.cluster_load import until
 from tests.support.requester import Requester
 
 pytestmark = pytest.mark.peer
-_STAMP = re.compile(r"^.*\[FTL\] ")
+_TIMESTAMP = re.compile(r"^.*\[FTL\] ")
 
 
 def _last_words(server: ServerProcess, store: Path, *before: str) -> tuple[int, list[str]]:
@@ -33,7 +33,7 @@ def _last_words(server: ServerProcess, store: Path, *before: str) -> tuple[int, 
     environment = server.environment()
     ran = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=60)
     server.close()
-    return ran.returncode, [_STAMP.sub("", line) for line in ran.stderr.splitlines() if "[FTL]" in line]
+    return ran.returncode, [_TIMESTAMP.sub("", line) for line in ran.stderr.splitlines() if "[FTL]" in line]
 
 
 def _as_others() -> list[str]:

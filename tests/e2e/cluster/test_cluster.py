@@ -185,6 +185,6 @@ def test_a_nats_server_is_told_that_it_is_at_the_wrong_door(cluster: ClusterProc
     """A released nats-server that comes to the cluster port, or has one of ours come to its own, is told why not."""
     reason = "refjs forms clusters with refjs servers only, not with nats-server"
     flags = ["--cluster_name", "test", "--cluster", "nats://127.0.0.1:-1", "--routes", cluster.routes]
-    with RealServer(*flags, jetstream=False) as stranger:
-        assert stranger.wait_for_log(f"Route Error '{reason}'"), stranger.log
+    with RealServer(*flags, jetstream=False) as unknown:
+        assert unknown.wait_for_log(f"Route Error '{reason}'"), unknown.log
         assert cluster.servers["n1"].wait_for_log(reason)

@@ -24,7 +24,7 @@ no_auth_user: a
 """
 KINDS = [pytest.param(RefjsServer, id="refjs"), pytest.param(RealServer, id="nats-server", marks=pytest.mark.peer)]
 HEAD: Final = ["type", "id", "timestamp", "account", "stream"]
-PATIENCE: Final = 45.0
+TIMEOUT: Final = 45.0
 
 
 @pytest.fixture(name="cluster", params=KINDS)
@@ -52,7 +52,7 @@ async def _connected(cluster: ClusterProcesses) -> AsyncIterator[tuple[Client, C
 
 async def _played(cluster: ClusterProcesses, scenario: Callable[[Client, Client], Awaitable[None]]) -> None:
     async with _connected(cluster) as (client, operator):
-        await asyncio.wait_for(scenario(client, operator), 2 * PATIENCE)
+        await asyncio.wait_for(scenario(client, operator), 2 * TIMEOUT)
 
 
 async def _everywhere(cluster: ClusterProcesses, operator: Client) -> None:
@@ -67,7 +67,7 @@ async def _everywhere(cluster: ClusterProcesses, operator: Client) -> None:
         answered = False
         while not answered:
             try:
-                await client.request("known", timeout=PATIENCE)
+                await client.request("known", timeout=TIMEOUT)
                 answered = True
             except NoRespondersError:
                 await asyncio.sleep(0.01)
@@ -80,7 +80,7 @@ def _operators(url: str) -> str:
 
 
 async def _next(advisories: Subscription) -> Any:  # noqa: ANN401 - JSON
-    return json.loads((await advisories.next_msg(timeout=PATIENCE)).data)
+    return json.loads((await advisories.next_msg(timeout=TIMEOUT)).data)
 
 
 async def _lead(client: Client, leader: str) -> None:
@@ -105,14 +105,14 @@ def test_leaders_are_announced(cluster: ClusterProcesses) -> None:
         await _everywhere(cluster, operator)
         consumer = {"stream_name": "S", "config": {"durable_name": "d", "ack_policy": "explicit"}}
         made = await _api(client, "CONSUMER.CREATE.S.d", consumer)
-        told = await _next(leaders)
-        assert list(told) == [*HEAD, "consumer", "leader", "replicas"]
-        assert told["leader"] == made["cluster"]["leader"]
-        assert {each["name"] for each in told["replicas"]} == set(cluster.servers)
+        reported = await _next(leaders)
+        assert list(reported) == [*HEAD, "consumer", "leader", "replicas"]
+        assert reported["leader"] == made["cluster"]["leader"]
+        assert {each["name"] for each in reported["replicas"]} == set(cluster.servers)
         assert (await _api(operator, "META.LEADER.STEPDOWN"))["success"]
-        told = await _next(domains)
-        assert list(told) == ["type", "id", "timestamp", "leader", "replicas", "cluster"]
-        assert told["leader"] in {each["peer"] for each in told["replicas"]}
+        reported = await _next(domains)
+        assert list(reported) == ["type", "id", "timestamp", "leader", "replicas", "cluster"]
+        assert reported["leader"] in {each["peer"] for each in reported["replicas"]}
 
     asyncio.run(_played(cluster, scenario))
 
@@ -128,9 +128,9 @@ def test_a_lost_quorum_is_told_and_shown(cluster: ClusterProcesses) -> None:
         await operator.flush()
         for server in ("n2", "n3"):
             cluster.servers[server].kill()
-        told = await _next(lost)
-        assert list(told) == [*HEAD, "replicas"]
-        assert [each["name"] for each in told["replicas"] if each["current"]] == ["n1"]
+        reported = await _next(lost)
+        assert list(reported) == [*HEAD, "replicas"]
+        assert [each["name"] for each in reported["replicas"] if each["current"]] == ["n1"]
         placed: Any = {"leader": "n1"}
         while "leader" in placed:
             await asyncio.sleep(0.1)

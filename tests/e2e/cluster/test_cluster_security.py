@@ -84,7 +84,7 @@ def test_who_has_not_both_is_refused_with_the_reason(site: Site, name: str) -> N
     before = member.log.count(theirs)
     flags = ["--server_name", "stranger", "--cluster_name", "test", "--cluster", "nats://127.0.0.1:-1"]
     config = f"cluster {{ {block(site)} }}"
-    with RefjsServer(*flags, "--routes", site.cluster.routes, jetstream=False, config=config) as stranger:
-        assert stranger.wait_for_log(f"Error trying to connect to route (attempt 1): {own}"), stranger.log
+    with RefjsServer(*flags, "--routes", site.cluster.routes, jetstream=False, config=config) as unknown:
+        assert unknown.wait_for_log(f"Error trying to connect to route (attempt 1): {own}"), unknown.log
         asyncio.run(until(lambda: member.log.count(theirs) > before, f"n1 says {theirs}"))
-        assert "Route connection created" not in stranger.log
+        assert "Route connection created" not in unknown.log

@@ -13,7 +13,7 @@ from nats.aio.client import Client
 from tests.e2e.leafnodes.test_leafnodes import KINDS, Pair, opened
 from tests.support.leafnode_sides import SECONDS, asked, connected, until
 
-PATIENCE = 4 * SECONDS
+TIMEOUT = 4 * SECONDS
 
 
 @pytest.fixture(scope="module", params=KINDS, name="pair")
@@ -80,4 +80,4 @@ def test_a_stream_is_copied_across_the_link(pair: Pair, origin: str) -> None:
             here, there = (leaf, hub) if origin == "hub" else (hub, leaf)
             await copy_across(here, there, origin)
 
-    asyncio.run(asyncio.wait_for(run(), PATIENCE))
+    asyncio.run(asyncio.wait_for(run(), TIMEOUT))

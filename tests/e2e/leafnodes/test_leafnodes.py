@@ -257,8 +257,8 @@ def test_a_loop_is_refused(kinds: tuple[Kind, Kind]) -> None:
             assert two.logs(UP)
             to_two = f'{{url: "nats-leaf://127.0.0.1:{two.leaf_port}"}}'
             with kinds[1](f"server_name: third\nleafnodes: {{remotes: [{to_one}, {to_two}]}}") as below:
-                told = 'Loop detected for leafnode account="$G". Delaying attempt to reconnect for 30s'
-                assert any(side.logs(told) for side in (below, one, two)), one.log + two.log + below.log
+                reported = 'Loop detected for leafnode account="$G". Delaying attempt to reconnect for 30s'
+                assert any(side.logs(reported) for side in (below, one, two)), one.log + two.log + below.log
 
 
 @pytest.mark.req("LEAF-CON-001", "PRO-AUT-012")

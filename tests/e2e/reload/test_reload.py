@@ -39,8 +39,8 @@ def reload(server: ServerProcess, path: Path, text: str) -> list[str]:
     while not any(DONE.search(line) for line in lines(server)[before:]):
         assert server.running, server.log
         time.sleep(0.002)
-    told = [line for line in lines(server)[before:] if "hangup" not in line]
-    return [line.replace(str(path), "FILE") for line in told if "eload" in line]
+    reported = [line for line in lines(server)[before:] if "hangup" not in line]
+    return [line.replace(str(path), "FILE") for line in reported if "eload" in line]
 
 
 def exchange(server: ServerProcess, connect: bytes) -> bytes:
@@ -145,11 +145,11 @@ def _pair() -> Iterator[tuple[ServerProcess, ServerProcess]]:
 @pytest.mark.parametrize("after", [*FROM_NOTHING, pytest.param("resolver: MEM", marks=pytest.mark.peer("2.15.3"))])
 def test_both_servers_say_the_same(pair: tuple[ServerProcess, ServerProcess], after: str) -> None:
     """What is taken over and what is refused, and the words for it, are those of the released server."""
-    told = [_placed(reload(server, server.home / "server.conf", f"{BASE}{after}\n")) for server in pair]
-    told[1] = [line.replace("\0", r"\x00") for line in told[1]]  # nats-server logs a raw NUL; refjs escapes it
-    assert told[0] == told[1]
-    told = [reload(server, server.home / "server.conf", BASE) for server in pair]
-    assert told[0] == told[1]
+    reported = [_placed(reload(server, server.home / "server.conf", f"{BASE}{after}\n")) for server in pair]
+    reported[1] = [line.replace("\0", r"\x00") for line in reported[1]]  # nats-server logs a raw NUL; refjs escapes it
+    assert reported[0] == reported[1]
+    reported = [reload(server, server.home / "server.conf", BASE) for server in pair]
+    assert reported[0] == reported[1]
 
 
 @pytest.mark.peer
@@ -180,9 +180,9 @@ CLUSTERS = [
 @pytest.mark.parametrize(("cluster", "more", "accepted"), CLUSTERS)
 def test_a_cluster_is_configured_anew(cluster: str, more: str, accepted: bool) -> None:  # noqa: FBT001 - a parameter
     """Of the block all may change but where routes come in, and both servers say the same of it."""
-    told = play(RefjsServer, f"cluster {{{CLUSTER}}}", f"{cluster}\n{more}")
-    assert told == play(RealServer, f"cluster {{{CLUSTER}}}", f"{cluster}\n{more}")
-    assert told[-1].startswith("[INF] Reloaded server configuration") is accepted
+    reported = play(RefjsServer, f"cluster {{{CLUSTER}}}", f"{cluster}\n{more}")
+    assert reported == play(RealServer, f"cluster {{{CLUSTER}}}", f"{cluster}\n{more}")
+    assert reported[-1].startswith("[INF] Reloaded server configuration") is accepted
 
 
 @pytest.mark.peer
@@ -231,8 +231,8 @@ def test_a_server_goes_to_routes_that_are_new(kind: Kind) -> None:
         kind(config=block.format("n1", ports[0], ""), jetstream=False) as one,
         kind(config=block.format("n2", ports[1], ""), jetstream=False) as two,
     ):
-        told = reload(one, one.home / "server.conf", block.format("n1", ports[0], f'"nats://127.0.0.1:{ports[1]}"'))
-        assert any("Reloaded: cluster routes" in line for line in told), told
+        reported = reload(one, one.home / "server.conf", block.format("n1", ports[0], f'"nats://127.0.0.1:{ports[1]}"'))
+        assert any("Reloaded: cluster routes" in line for line in reported), reported
         assert two.wait_for_log("Route connection created")
 
 
@@ -273,8 +273,8 @@ def test_users_come_and_go(kind: Kind) -> None:
             client.sendall(first + b"PING\r\n")
             while not client.recv(65_536).endswith(b"PONG\r\n"):
                 pass
-            told = reload(server, path, users.format("second") + "nonsense")
-            assert told[-1].startswith("[ERR] Failed to reload server configuration: config is invalid (FILE:2:")
+            reported = reload(server, path, users.format("second") + "nonsense")
+            assert reported[-1].startswith("[ERR] Failed to reload server configuration: config is invalid (FILE:2:")
             client.sendall(b"PING\r\n")
             assert client.recv(65_536) == b"PONG\r\n"
             assert ENDED in reload(server, path, users.format("second"))[-1]
@@ -342,8 +342,8 @@ def test_tls_comes_and_goes(tmp_path: Path) -> None:
     texts = ["debug: false\n", first, first, second, second.replace("}", ", timeout: 7 }"), "debug: false\n"]
     with RefjsServer(config=texts[0], jetstream=False) as ours, RealServer(config=texts[0], jetstream=False) as real:
         for text in texts[1:]:
-            told = [reload(server, server.home / "server.conf", text) for server in (ours, real)]
-            assert told[0] == told[1]
+            reported = [reload(server, server.home / "server.conf", text) for server in (ours, real)]
+            assert reported[0] == reported[1]
             for server in (ours, real):
                 with socket.create_connection((server.host, server.port), timeout=30) as client:
                     assert (b'"tls_required":true' in client.recv(65_536)) == text.startswith("tls")
@@ -354,9 +354,9 @@ def test_tls_comes_and_goes(tmp_path: Path) -> None:
 def test_flags_stay_above_the_file(kind: Kind) -> None:
     """After a reload the flags hold as before, whatever the file says."""
     with kind("-D", config="debug: false\n", jetstream=False) as server:
-        told = reload(server, server.home / "server.conf", "debug: false\nport: 4\nhost: 1.2.3.4\nmax_payload: 9\n")
-        assert [line for line in told if "debug" in line] == []
-        assert ENDED in told[-1]
+        reported = reload(server, server.home / "server.conf", "debug: false\nport: 4\nhost: 1.2.3.4\nmax_payload: 9\n")
+        assert [line for line in reported if "debug" in line] == []
+        assert ENDED in reported[-1]
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -36,9 +36,11 @@ def test_users_by_websocket_are_those_of_the_latest_configuration(kind: Kind) ->
     (port,) = free_ports(1)
     login = "no_auth_user: guest"
     with kind(config=configuration(port, login, guest="g", ann="old", bob="b"), jetstream=False) as server:
-        told = reload(server, server.home / "server.conf", configuration(port, login, guest="g", ann="new", eve="e"))
+        reported = reload(
+            server, server.home / "server.conf", configuration(port, login, guest="g", ann="new", eve="e")
+        )
 
-        assert ENDED in told[-1]
+        assert ENDED in reported[-1]
         tried = (("ann", "old"), ("bob", "b"), ("ann", "new"), ("eve", "e"))
         assert [gets_in(port, *each) for each in tried] == [False, False, True, True]
 

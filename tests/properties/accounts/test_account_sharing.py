@@ -39,8 +39,8 @@ def _expected(
     configs = {config.name: config for config in security.accounts}
 
     def received(name: str, seen: str) -> Counter[tuple[int, str]]:
-        places = [(place, seen) for place, (owner, pattern) in enumerate(subscribed) if owner == name]
-        return Counter(each for each in places if _matches(subscribed[each[0]][1], seen))
+        positions = [(position, seen) for position, (owner, pattern) in enumerate(subscribed) if owner == name]
+        return Counter(each for each in positions if _matches(subscribed[each[0]][1], seen))
 
     def deliver(name: str, seen: str, crossed: tuple[ServiceImport, ...]) -> Counter[tuple[int, str]]:
         total = received(name, seen)
@@ -75,8 +75,8 @@ def test_messages_cross_by_exports_and_imports_alone(
         clients[name].send(
             b'CONNECT {"verbose":false,"headers":true,"user":"%b","pass":"%b"}\r\n' % ((name.encode(),) * 2)
         )
-    for place, (name, pattern) in enumerate(subscribed):
-        clients[name].send(f"SUB {pattern} {place}\r\n".encode())
+    for position, (name, pattern) in enumerate(subscribed):
+        clients[name].send(f"SUB {pattern} {position}\r\n".encode())
     for client in clients.values():
         client.receive()
     for name, subject in published:

@@ -10,7 +10,7 @@ import pytest
 
 from refjs.consumer.pending import PendingSet
 from refjs.consumer.priority_order import Overflow, Pinned, Prioritized
-from refjs.consumer.request_queue import PullRequest, RoundRobin, WaitQueue, Wish
+from refjs.consumer.request_queue import PriorityOptions, PullRequest, RoundRobin, WaitQueue
 
 NEVER = (1 << 63) - 1
 
@@ -44,7 +44,7 @@ class Deliveries:
         """Let many acks come, in any order; what came first may be left for long."""
         settled = self.rng.sample([*self.deadlines], len(self.deadlines) * self.rng.choice([1, 8, 10]) // 10)
         for seq in settled:
-            self.pending.settle(seq)
+            self.pending.remove(seq)
             del self.deadlines[seq]
         self.due = [seq for seq in self.due if seq in self.deadlines]
 
@@ -112,7 +112,7 @@ def test_little_is_kept_of_what_is_settled(*, delivers: bool, works: bool) -> No
     for seq in range(2, 5_000):
         if delivers:
             pending.add(seq, seq, 10 + seq)
-            pending.settle(seq)
+            pending.remove(seq)
         if works:
             pending.extend(1, 10 + seq)
         assert kept_of(pending) < 1_000
@@ -208,7 +208,7 @@ class Requests:
         queue, requests = self.queue, [asked.request for asked in self.line]
         assert queue.all() == requests
         assert (len(queue), queue.wanted) == (len(requests), sum(request.batch for request in requests))
-        assert queue.impatient() == [request for request in requests if request.no_wait]
+        assert queue.no_wait() == [request for request in requests if request.no_wait]
         assert queue.next_deadline() == min((asked.deadline() for asked in self.line if asked.deadline()), default=None)
 
 
@@ -220,8 +220,8 @@ def test_many_requests_are_a_list(seed: int) -> None:
         run.rng.choice([run.ask, run.leave, run.serve, run.serve, run.hear, run.wait])()
         run.agree()
     assert run.queue.clear() == [asked.request for asked in run.line]
-    assert (len(run.queue), run.queue.wanted, run.queue.next_deadline(), run.queue.impatient()) == (0, 0, None, [])
-    assert (run.queue._deadlines, run.queue._with_heartbeat, run.queue._turns.places()) == ([], {}, 0)
+    assert (len(run.queue), run.queue.wanted, run.queue.next_deadline(), run.queue.no_wait()) == (0, 0, None, [])
+    assert (run.queue._deadlines, run.queue._with_heartbeat, run.queue._turns.slots()) == ([], {}, 0)
 
 
 def test_little_is_kept_of_requests_that_left() -> None:
@@ -236,7 +236,7 @@ def test_little_is_kept_of_requests_that_left() -> None:
     first = ask()
     for _ in range(10_000):
         queue.drop(ask())
-        assert queue._turns.places() + len(queue._deadlines) < 100
+        assert queue._turns.slots() + len(queue._deadlines) < 100
     assert queue.head() is first
 
 
@@ -251,9 +251,9 @@ def test_requests_that_wait_keep_their_order_when_priorities_begin_to_count(seed
     rng, queue = Random(seed), WaitQueue()
 
     def ask(priority: int, *, ranked: bool = False) -> PullRequest:
-        wish = Wish("g", priority=priority)
+        wish = PriorityOptions("g", priority=priority)
         request = PullRequest(
-            b"r", 1, expires=0, no_wait=False, bytes_left=-1, heartbeat=0, now=0, wish=wish, ranked=ranked
+            b"r", 1, expires=0, no_wait=False, bytes_left=-1, heartbeat=0, now=0, priority_options=wish, ranked=ranked
         )
         queue.add(request)
         return request
@@ -265,9 +265,13 @@ def test_requests_that_wait_keep_their_order_when_priorities_begin_to_count(seed
     newcomer = ask(rng.randint(0, 9), ranked=True)
     if pinned:
         queue.order(Prioritized())
-    passed = [n for n, request in enumerate(waiting, 1) if request.wish.priority > newcomer.wish.priority]
-    place = passed[0] - 1 if passed else len(waiting)
-    assert queue.all() == [*waiting[:place], newcomer, *waiting[place:]]
+    passed = [
+        n
+        for n, request in enumerate(waiting, 1)
+        if request.priority_options.priority > newcomer.priority_options.priority
+    ]
+    position = passed[0] - 1 if passed else len(waiting)
+    assert queue.all() == [*waiting[:position], newcomer, *waiting[position:]]
 
 
 class Group:
@@ -286,11 +290,13 @@ class Group:
         for _ in range(self.rng.choice([1, 2, 90])):
             number, acks = self.rng.randint(0, 3), self.rng.choice([0, 0, 1, 2])
             if isinstance(self.turns, Overflow):
-                wish = Wish("g", min_pending=number, min_ack_pending=acks)
+                wish = PriorityOptions("g", min_pending=number, min_ack_pending=acks)
             else:
-                wish = Wish("g", priority=number)
+                wish = PriorityOptions("g", priority=number)
             batch = self.rng.choice([1, 2, 50])
-            request = PullRequest(b"r", batch, expires=0, no_wait=False, bytes_left=-1, heartbeat=0, now=0, wish=wish)
+            request = PullRequest(
+                b"r", batch, expires=0, no_wait=False, bytes_left=-1, heartbeat=0, now=0, priority_options=wish
+            )
             self.queue.add(request)
             self.line.append(request)
 
@@ -308,8 +314,8 @@ class Group:
         assert self.queue.head() is head
         if head is not None:
             self.queue.serve(head, 1)
-            passed, behind = self.around(head)
-            self.line = behind + passed if isinstance(self.turns, Overflow) else passed + behind
+            passed, after = self.around(head)
+            self.line = after + passed if isinstance(self.turns, Overflow) else passed + after
             self.line += [head] if head.batch else []
             self.served.append(head)
 
@@ -326,23 +332,23 @@ class Group:
         assert self.queue.head() is head
         if head is not None:
             self.queue.refuse(head)
-            passed, behind = self.around(head)
-            goes_last = isinstance(self.turns, Overflow) and not behind
-            self.line = passed[1:] + passed[:1] if goes_last else passed + behind
+            passed, after = self.around(head)
+            goes_last = isinstance(self.turns, Overflow) and not after
+            self.line = passed[1:] + passed[:1] if goes_last else passed + after
 
     def around(self, request: PullRequest) -> tuple[list[PullRequest], list[PullRequest]]:
         """Return the requests before ``request``, and those behind it."""
-        place = self.line.index(request)
-        return self.line[:place], self.line[place + 1 :]
+        position = self.line.index(request)
+        return self.line[:position], self.line[position + 1 :]
 
     def next(self) -> PullRequest | None:
         """Return the request whose turn it is."""
         if isinstance(self.turns, Prioritized):
-            return min(self.line, key=lambda request: request.wish.priority, default=None)
+            return min(self.line, key=lambda request: request.priority_options.priority, default=None)
         self.turns.pending, self.turns.ack_pending = self.rng.randint(1, 3), self.rng.randint(0, 3)
-        return next((request for request in self.line if self.admits(request.wish)), None)
+        return next((request for request in self.line if self.admits(request.priority_options)), None)
 
-    def admits(self, wish: Wish) -> bool:
+    def admits(self, wish: PriorityOptions) -> bool:
         """Tell whether as many messages, or acks, are waited for as a request wishes."""
         assert isinstance(self.turns, Overflow)
         enough = 0 < wish.min_pending <= self.turns.pending or 0 < wish.min_ack_pending <= self.turns.ack_pending
@@ -357,7 +363,7 @@ def test_many_requests_of_a_group_keep_their_turns(seed: int, turns: type[Overfl
     run = Group(Random(seed), turns())
     for _ in range(200):
         run.rng.choice([run.ask, run.leave, run.serve, run.serve, run.serve, run.refuse, run.give_back])()
-        assert run.queue.all() == sorted(run.line, key=lambda request: request.wish.priority)
+        assert run.queue.all() == sorted(run.line, key=lambda request: request.priority_options.priority)
         assert run.queue.wanted == sum(request.batch for request in run.line)
     run.ask()
-    assert run.queue._turns.places() <= 3 * len(run.line) + 64
+    assert run.queue._turns.slots() <= 3 * len(run.line) + 64

@@ -8,8 +8,8 @@ from random import Random
 import pytest
 
 from refjs.consumer.consumer import Consumer, Start
-from refjs.consumer.entries import Deliver, PutBack, Refuse
-from refjs.consumer.request_queue import UNBOUNDED, PullRequest, Wish
+from refjs.consumer.entries import Deliver, Nak, Requeue
+from refjs.consumer.request_queue import UNBOUNDED, PriorityOptions, PullRequest
 from refjs.jetstream.consumers.delivery import Changes, Decision
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
 from refjs.jetstream.consumers.pull_plan import Waiting, plan, without_payload
@@ -115,7 +115,7 @@ def test_a_redelivery_takes_the_digits_of_its_own_numbers(before: int) -> None:
     )
     for _ in range(before):
         consumer.apply(Deliver([3], 1, 0))
-        consumer.apply(Refuse(3, 0, 1))
+        consumer.apply(Nak(3, 0, 1))
     size = len(b"ab") + PREFIX + len(b"%d.3.%d.7.0" % (before + 1, before + 1)) + len(b"body")
     for less, targets in ((1, []), (0, [b"a"])):
         waiting = waiting_for(consumer, [Asked(b"a", 1, size - less)], set())
@@ -212,7 +212,7 @@ def test_a_message_that_is_too_large_goes_behind_the_others_once() -> None:
     consumer = Consumer("C", config, 0, Start(1, 2, []))
     consumer.apply(Deliver([1, 2], 1, 0))
     for seq in (1, 2):
-        consumer.apply(Refuse(seq, 0, 2))
+        consumer.apply(Nak(seq, 0, 2))
     changes = Changes()
     for has_changed, put_back in ((True, 1), (False, 0)):
         changes.forget(2)
@@ -220,7 +220,7 @@ def test_a_message_that_is_too_large_goes_behind_the_others_once() -> None:
         waiting = waiting_for(consumer, [Asked(b"a", 5, 100)], set())
         decision = plan(DeliveryOrder(consumer, store, 3), waiting, changes)
         assert (decision.put_back, decision.dismissed, decision.messages) == (put_back, True, [])
-    consumer.apply(PutBack(1, 3))
+    consumer.apply(Requeue(1, 3))
     decision = plan(DeliveryOrder(consumer, store, 3), waiting_for(consumer, [Asked(b"a", 5, 100)], set()), changes)
     assert [message.seq for message in decision.messages] == [2]
 
@@ -236,7 +236,7 @@ def test_a_message_for_which_no_request_is_left_goes_behind_the_others() -> None
     )
     consumer.apply(Deliver([1, 2], 1, 0))
     for seq in (1, 2):
-        consumer.apply(Refuse(seq, 0, 2))
+        consumer.apply(Nak(seq, 0, 2))
     changes = Changes()
     changes.forget(2)
     decision = plan(DeliveryOrder(consumer, store, 3), waiting_for(consumer, [Asked(b"a", 5, 100)], set()), changes)
@@ -245,9 +245,9 @@ def test_a_message_for_which_no_request_is_left_goes_behind_the_others() -> None
 
 def asking(reply: bytes, *, pin: str = "", priority: int = 0, acks: int = 0) -> PullRequest:
     """Return a request of a priority group for two messages of any size."""
-    wish = Wish("g", pin=pin, priority=priority, min_ack_pending=acks)
+    wish = PriorityOptions("g", pin=pin, priority=priority, min_ack_pending=acks)
     return PullRequest(
-        reply, 2, expires=0, no_wait=False, bytes_left=UNBOUNDED, heartbeat=0, now=0, wish=wish, ranked=True
+        reply, 2, expires=0, no_wait=False, bytes_left=UNBOUNDED, heartbeat=0, now=0, priority_options=wish, ranked=True
     )
 
 

@@ -10,14 +10,14 @@ from refjs.consumer.consumer import Applied, Consumer, Start
 from refjs.consumer.entries import (
     Acknowledge,
     AcknowledgeEach,
+    AdvanceTime,
     ConsumerEntry,
     Deliver,
-    Extend,
-    GiveUp,
-    PassTime,
-    PutBack,
+    ExhaustDeliveries,
+    InProgress,
+    Nak,
     Reconfigure,
-    Refuse,
+    Requeue,
     Reset,
     Skip,
     Terminate,
@@ -51,11 +51,11 @@ def drawn(rng: Random, consumer: Consumer, now: int) -> ConsumerEntry:
         Acknowledge(seq, consumer_seq, now),
         Terminate(seq, consumer_seq, now),
         AcknowledgeEach(seqs[:2], now),
-        Refuse(seq, rng.choice([0, SECOND]), now),
-        PutBack(seq, now),
-        Extend(seq, now),
-        PassTime(now),
-        GiveUp(seq, now),
+        Nak(seq, rng.choice([0, SECOND]), now),
+        Requeue(seq, now),
+        InProgress(seq, now),
+        AdvanceTime(now),
+        ExhaustDeliveries(seq, now),
         Reset(rng.choice([0, seq]), now),
     ]
     return rng.choices(choices, [4] * 12 + [1])[0]
@@ -65,31 +65,31 @@ def shifted(entry: ConsumerEntry) -> ConsumerEntry:
     """Return what happens to the consumer of the second stream."""
     match entry:
         case Deliver():
-            return Deliver([seq + SHIFT for seq in entry.seqs], entry.stamp, entry.revision)
+            return Deliver([seq + SHIFT for seq in entry.seqs], entry.timestamp, entry.revision)
         case AcknowledgeEach():
-            return AcknowledgeEach([seq + SHIFT for seq in entry.seqs], entry.stamp)
+            return AcknowledgeEach([seq + SHIFT for seq in entry.seqs], entry.timestamp)
         case Acknowledge():
-            return Acknowledge(entry.seq + SHIFT, entry.consumer_seq, entry.stamp)
+            return Acknowledge(entry.seq + SHIFT, entry.consumer_seq, entry.timestamp)
         case Terminate():
-            return Terminate(entry.seq + SHIFT, entry.consumer_seq, entry.stamp)
-        case Refuse():
-            return Refuse(entry.seq + SHIFT, entry.delay, entry.stamp)
-        case PutBack():
-            return PutBack(entry.seq + SHIFT, entry.stamp)
-        case Extend():
-            return Extend(entry.seq + SHIFT, entry.stamp)
-        case GiveUp():
-            return GiveUp(entry.seq + SHIFT, entry.stamp)
+            return Terminate(entry.seq + SHIFT, entry.consumer_seq, entry.timestamp)
+        case Nak():
+            return Nak(entry.seq + SHIFT, entry.delay, entry.timestamp)
+        case Requeue():
+            return Requeue(entry.seq + SHIFT, entry.timestamp)
+        case InProgress():
+            return InProgress(entry.seq + SHIFT, entry.timestamp)
+        case ExhaustDeliveries():
+            return ExhaustDeliveries(entry.seq + SHIFT, entry.timestamp)
         case Reset():
-            return Reset(entry.seq + SHIFT if entry.seq else 0, entry.stamp)
-        case PassTime() | Skip() | Reconfigure():
+            return Reset(entry.seq + SHIFT if entry.seq else 0, entry.timestamp)
+        case AdvanceTime() | Skip() | Reconfigure():
             return entry
 
 
 def told(applied: Applied, before: int) -> object:
     """Return what came of an entry, as if the stream began with 1."""
     deliveries = [(each.seq - before, each.consumer_seq, each.deliveries, each.pending) for each in applied.deliveries]
-    return deliveries, [seq - before for seq in applied.settled], [seq - before for seq in applied.exhausted]
+    return deliveries, [seq - before for seq in applied.removed], [seq - before for seq in applied.exhausted]
 
 
 def state_of(consumer: Consumer, before: int) -> object:
@@ -162,10 +162,10 @@ def test_a_new_ack_wait_counts_from_the_delivery(seed: int) -> None:
     assert found == {seq: at + wanted[seq] for seq, (at, _) in delivered.items()}
 
     for seq in delivered:
-        consumer.apply(Extend(seq, 50 * SECOND))
+        consumer.apply(InProgress(seq, 50 * SECOND))
     assert {seq: each.deadline - 50 * SECOND for seq, each in consumer.pending.items()} == wanted
     for seq in delivered:
-        consumer.apply(Refuse(seq, 1, 60 * SECOND))
+        consumer.apply(Nak(seq, 1, 60 * SECOND))
     found = {seq: each.deadline - 60 * SECOND for seq, each in consumer.pending.items()}
     assert found == {seq: wait - waits[0] + 1 for seq, wait in wanted.items()}
 

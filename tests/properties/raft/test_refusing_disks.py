@@ -133,7 +133,7 @@ def test_a_server_goes_on_alone_with_what_is_left(data: bytes) -> None:
     net.disks[A].replace("group/log", bytes(log))
     raft = net.crash(A, keep=True)
     assert raft.fenced
-    raft.go_on_alone(data, net.now)
+    raft.recover_as_sole_member(data, net.now)
     net.take(A)
     net.run(SECOND)
     assert raft.leads()
@@ -152,7 +152,7 @@ def test_a_state_takes_the_place_of_a_log_of_which_nothing_is_left() -> None:
     net.propose("a", b"lost")
     net.disks[A].replace("group/log", b"?" * 50)
     raft = net.crash(A, keep=True)
-    raft.go_on_alone(b"first", net.now, Snapshot(7, 1, Members((A,)), b"state"))
+    raft.recover_as_sole_member(b"first", net.now, Snapshot(7, 1, Members((A,)), b"state"))
     net.take(A)
     net.run(SECOND)
     assert (raft.leads(), net.data("a"), raft.last_index) == (True, [b"first"], 9)

@@ -34,12 +34,12 @@ def test_a_renewed_state_machine_says_nothing_of_the_log_behind_it() -> None:
     settle(net)
     leader.offer(b"0123456789" * 5)
     net.take(A)
-    under_way, net.wire = net.wire, []
+    in_flight, net.wire = net.wire, []
     for number in range(40):
         net.propose("a", b"%5d" % number + bytes(LARGE))
         settle(net)
     assert leader.state.memory_log.base_index > net.rafts[B].last_index
-    net.wire = under_way
+    net.wire = in_flight
     settle(net)
     net.run(5 * SECOND)
     assert net.data("b")[-40:] == net.data("c")[-40:]

@@ -38,9 +38,9 @@ def test_every_hole_says_which_entries_are_missing(drawn: list[tuple[bool, int, 
         written.append((index, segments.append(index, piece) if is_entry else segments.put(piece), piece, is_damaged))
     segments.flush()
     name = segments.name(1)
-    for _, place, piece, is_damaged in written:
+    for _, position, piece, is_damaged in written:
         if is_damaged:
-            at = (place & OFFSET) + data.draw(st.integers(0, len(piece) + OVERHEAD - 1))
+            at = (position & OFFSET) + data.draw(st.integers(0, len(piece) + OVERHEAD - 1))
             disk.replace(name, flipped(disk.read(name), at))
 
     holes: list[tuple[int, int, int]] = []
@@ -58,12 +58,12 @@ def test_every_hole_says_which_entries_are_missing(drawn: list[tuple[bool, int, 
 
     again = Segments(disk, "s")
     found = again.open()
-    assert found.entries == [(index, piece, place) for index, place, piece, lost in written if index and not lost]
+    assert found.entries == [(index, piece, position) for index, position, piece, lost in written if index and not lost]
     assert [(hole.first, hole.last) for hole in found.holes] == [hole[:2] for hole in holes]
     assert again.next_index == read + 1
-    for index, place, piece, is_damaged in written:
+    for index, position, piece, is_damaged in written:
         try:
-            assert again.read(place) == (index, piece)
+            assert again.read(position) == (index, piece)
             assert not is_damaged
         except LostBodyError:
             assert is_damaged
@@ -144,16 +144,16 @@ def test_a_sealed_log_is_read_with_its_cipher_alone() -> None:
     disk = MemoryDisk()
     segments = Segments(disk, "s", Masked())
     segments.open()
-    places = {}
+    positions = {}
     for state in (b"", b"a state"):
         segments.roll(state)
-        places[segments.append(segments.next_index, b"an entry")] = b"an entry"
-        places.update(dict.fromkeys(segments.put_all([b"a piece"] * 2), b"a piece"))
+        positions[segments.append(segments.next_index, b"an entry")] = b"an entry"
+        positions.update(dict.fromkeys(segments.put_all([b"a piece"] * 2), b"a piece"))
     segments.flush()
     for reader in (segments, Segments(disk, "s", Masked())):
         if reader is not segments:
-            assert reader.open().preface == b"a state"
-        assert {place: reader.read(place)[1] for place in places} == places
+            assert reader.open().checkpoint == b"a state"
+        assert {position: reader.read(position)[1] for position in positions} == positions
     written = b"".join(disk.read(name) for name in disk.list("s/"))
     assert all(each not in written for each in (b"a state", b"an entry", b"a piece"))
     with pytest.raises(WrongKey):

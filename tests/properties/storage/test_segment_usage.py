@@ -93,7 +93,7 @@ class FilesAreInUse(RuleBasedStateMachine):
     @rule(back=st.integers(0, 3))
     def bury(self, back: int) -> None:
         """Let files go at once, for what was in them stands somewhere else now."""
-        self.usage.bury(self.newest - back)
+        self.usage.drop_unused(self.newest - back)
         for number in self.unused():
             if number < self.newest - back:
                 self.gone.append(number)

@@ -137,10 +137,10 @@ class Stores:
         assert seq in self.store
         assert Kept(message.subject, message.header_size, message.body, message.ts) == kept
         same = [each for each, other in self.held.items() if other.subject == kept.subject]
-        place = same.index(seq)
+        position = same.index(seq)
         older, newer = self.store.older_than(message), self.store.newer_than(message)
-        assert (older.seq if older else 0) == (same[place - 1] if place else 0)
-        assert (newer.seq if newer else 0) == ([*same, 0][place + 1])
+        assert (older.seq if older else 0) == (same[position - 1] if position else 0)
+        assert (newer.seq if newer else 0) == ([*same, 0][position + 1])
 
     def search(self, seqs: list[int]) -> None:
         """Look for messages from somewhere on."""
@@ -148,25 +148,25 @@ class Stores:
         start = self.rng.choice([*seqs, self.last, 1]) + self.rng.choice([-1, 0, 1])
         end = start + self.rng.choice([0, 1, 10, 2_000, 2_000_000])
         wanted = {self.rng.choice([*subjects.values(), b"a"]), b"b"}
-        behind = [seq for seq in seqs if seq >= start]
+        after = [seq for seq in seqs if seq >= start]
         found = store.next_from(start)
-        assert (found.seq if found else 0) == (behind[0] if behind else 0)
+        assert (found.seq if found else 0) == (after[0] if after else 0)
         found = store.next_wanted(start, wanted.__contains__)
-        assert (found.seq if found else 0) == next((seq for seq in behind if subjects[seq] in wanted), 0)
-        inside = [seq for seq in behind if seq < end]
+        assert (found.seq if found else 0) == next((seq for seq in after if subjects[seq] in wanted), 0)
+        inside = [seq for seq in after if seq < end]
         assert [chain.subject for chain in store.chains_of(start, end)] == [subjects[seq] for seq in inside]
         between = store.between(start, end, wanted.__contains__)
         assert [each.seq for each in between] == [seq for seq in inside if subjects[seq] in wanted]
-        assert store.count_from(start) == len(behind)
+        assert store.count_from(start) == len(after)
         chains = [chain for subject in sorted(wanted) if (chain := store.subjects.get(subject)) is not None]
-        assert store.count_from(start, chains) == len([seq for seq in behind if subjects[seq] in wanted])
+        assert store.count_from(start, chains) == len([seq for seq in after if subjects[seq] in wanted])
         count = self.rng.choice([1, 50, 2_000])
         following = incremental.end_of_step(store, start, count)
-        part = [seq for seq in behind if seq < following]
+        part = [seq for seq in after if seq < following]
         assert len(part) <= count
-        assert part or not behind or start < seqs[0]
+        assert part or not after or start < seqs[0]
         if self.bodies is None and seqs and start >= seqs[0]:
-            assert len(part) == min(count, len(behind))
+            assert len(part) == min(count, len(after))
 
 
 @pytest.mark.parametrize("kind", [StorageKind.MEMORY, StorageKind.FILE])
@@ -195,8 +195,8 @@ def test_a_lost_part_of_the_index_costs_its_messages_alone(seed: int) -> None:
     pages = run.store.pages._pages
     lost = sorted(run.rng.sample([*pages], 2))
     for number in lost:
-        for place in (pages[number].place, pages[number].twin):
-            name, at = run.segments.name(place >> SEGMENT_SHIFT), (place & ((1 << SEGMENT_SHIFT) - 1)) + 30
+        for position in (pages[number].location, pages[number].twin):
+            name, at = run.segments.name(position >> SEGMENT_SHIFT), (position & ((1 << SEGMENT_SHIFT) - 1)) + 30
             run.disk.overwrite(name, at, bytes([run.disk.read(name)[at] ^ 1]))
     run.store = MessageStore(run.kind, 0, run.bodies)
     paging.read_index(run.store, Reader(writer.done()), has_columns=True)
@@ -251,11 +251,11 @@ def test_a_store_on_disk_keeps_few_messages_in_memory(size: int, left: int) -> N
     run = Stores(Random(1), StorageKind.FILE)
     for _ in range(9_000):
         run.store.append(b"a", 0, bytes(size), 1)
-        if run.store.is_crowded:
+        if run.store.must_spill:
             paging.make_room(run.store)
         assert len(run.store.cached) <= left
     assert len(run.store) == 9_000
-    run.store.let_go()
+    run.store.free_memory()
     assert (run.store.is_gone, len(run.store.cached), len(run.store.subjects)) == (True, 0, 0)
 
 

@@ -13,10 +13,10 @@ from refjs.types.units import SECOND
 from refjs.wire.headers import build, get
 
 
-def offer(subject: bytes, stamp: int, *headers: tuple[bytes, bytes]) -> Publish:
+def offer(subject: bytes, timestamp: int, *headers: tuple[bytes, bytes]) -> Publish:
     """Return a publish with some headers."""
     block = build(b"", headers) if headers else b""
-    return Publish(subject, len(block), block + b"body", stamp)
+    return Publish(subject, len(block), block + b"body", timestamp)
 
 
 @pytest.mark.req("STR-SCH-005")
@@ -36,14 +36,14 @@ def test_a_schedule_stays_until_it_has_fired_for_the_last_time(following: bytes,
         assert outcome.seq == 2
     stays = following != ONCE
     assert (1 in stream.store, stream.schedules.fired) == (stays, {1: 6 * SECOND} if stays else {})
-    assert stream.stamp == 6 * SECOND
+    assert stream.timestamp == 6 * SECOND
 
     stream.remove(1)
     held = len(stream.store)
-    for stamp, now in ((9, 9), (7, 9)):  # time moves on, and never back
-        outcome = stream.fire(Fire(1, following, stamp * SECOND), wanted=wanted)
+    for timestamp, now in ((9, 9), (7, 9)):  # time moves on, and never back
+        outcome = stream.fire(Fire(1, following, timestamp * SECOND), wanted=wanted)
         assert isinstance(outcome, Removed)
-        assert (outcome.count, len(stream.store), stream.store.last_seq, stream.stamp) == (0, held, 2, now * SECOND)
+        assert (outcome.count, len(stream.store), stream.store.last_seq, stream.timestamp) == (0, held, 2, now * SECOND)
 
 
 @pytest.mark.req("STR-SDM-001", "STR-SDM-003")
@@ -62,8 +62,8 @@ def test_the_last_message_of_a_subject_leaves_a_marker(headers: list[tuple[bytes
         "S", subjects=["a"], max_age=5 * SECOND, allow_msg_ttl=True, subject_delete_marker_ttl=9 * SECOND
     )
     stream = Stream(config, 0, DEFAULT)
-    for stamp in (1, 2):
-        stream.publish(offer(b"a", stamp * SECOND, *headers), wanted=True)
+    for timestamp in (1, 2):
+        stream.publish(offer(b"a", timestamp * SECOND, *headers), wanted=True)
     outcome = stream.apply(Expire(6 * SECOND))
     assert isinstance(outcome, Removed)
     assert (outcome.count, outcome.markers) == (1, [])

@@ -74,14 +74,14 @@ def test_a_purge_in_parts_is_a_purge(seed: int) -> None:
     below, part, first = rng.choice([0, 17, 41]), rng.choice([1, 7, 100]), rng.choice([1, 9])
     end = below or stream.store.last_seq + 1
     before = held(stream)
-    doomed = [(seq, name) for seq, name in before if first <= seq < end and (not pattern or matches(pattern, name))]
+    to_remove = [(seq, name) for seq, name in before if first <= seq < end and (not pattern or matches(pattern, name))]
     stream.store.append(b"a", 0, b"new", 2)
     parts = [PurgeRange(pattern, start, min(start + part, end), 3) for start in range(first, end, part)]
 
     whole = fork(stream)
-    assert applied(stream, parts) == len(doomed)
-    assert held(stream) == [each for each in [*before, (41, b"a")] if each not in doomed]
-    assert stream.stamp == 3
+    assert applied(stream, parts) == len(to_remove)
+    assert held(stream) == [each for each in [*before, (41, b"a")] if each not in to_remove]
+    assert stream.timestamp == 3
     if first == 1:
         applied(whole, [Purge(pattern, end, 0, 3)])
         assert held(whole) == held(stream)
@@ -110,7 +110,7 @@ def test_what_is_too_much_for_a_lower_limit_goes_in_parts(seed: int) -> None:
     applied(stream, [TrimPerSubject(start, min(start + part, last + 1), keep, 5) for start in range(1, last + 1, part)])
     assert held(stream) == newest
     applied(stream, [MessageLost(newest[0][0], 9), TrimRange(newest[-2][0], last + 1, 7)])
-    assert (held(stream), stream.stamp) == (newest[1:-2], 9)
+    assert (held(stream), stream.timestamp) == (newest[1:-2], 9)
 
 
 def _purged(error: str) -> ApiError:
@@ -148,7 +148,7 @@ def test_what_may_not_be_removed_stays(config: StreamConfig, entry: StreamEntry,
     outcome = stream.apply(entry)
     assert isinstance(outcome, Refused)
     assert outcome.error == error
-    assert (held(stream), stream.stamp) == ([(2, b"a"), (4, b"a")], 9)
+    assert (held(stream), stream.timestamp) == ([(2, b"a"), (4, b"a")], 9)
 
 
 @pytest.mark.req("STR-MDEL-002")
@@ -210,5 +210,5 @@ def test_a_message_that_no_consumer_wanted_is_known_by_its_id() -> None:
         outcome = stream.publish(Publish(b"a", len(block), block, 1), wanted=False)
         assert isinstance(outcome, kind)
         assert outcome.seq == 2
-    stream.let_go()
+    stream.free_memory()
     assert (stream.store.is_gone, len(stream.window.ages)) == (True, 0)

@@ -20,8 +20,8 @@ def test_an_id_is_known_for_its_window(seed: int) -> None:
         if rng.random() < 0.5:
             window.forget(now)
         for msg_id in (b"a", b"b", b"c", b"d"):
-            stamp, known = stored.get(msg_id, (0, 0))
-            assert window.find(msg_id, now) == (known if now < stamp + 10 else 0)
+            timestamp, known = stored.get(msg_id, (0, 0))
+            assert window.find(msg_id, now) == (known if now < timestamp + 10 else 0)
         msg_id = rng.choice([b"a", b"b", b"c", b"d"])
         if not window.find(msg_id, now):
             window.remember(msg_id, seq, now)

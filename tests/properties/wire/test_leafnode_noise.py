@@ -28,16 +28,16 @@ def test_noise_harms_nobody_else(domain: bool, noise: list[bytes]) -> None:  # n
     net = Net()
     hub = net.server("hub", "hub" if domain else "")
     here, there = hub.client(b"SUB mine 1"), hub.client()
-    stranger = End(net.server("nobody"), hub.new_conn())
-    net.attach(stranger, hub)
+    unknown = End(net.server("nobody"), hub.new_conn())
+    net.attach(unknown, hub)
     for piece in (b"CONNECT {}\r\n", *noise):
-        net.wire.append((stranger, piece))
+        net.wire.append((unknown, piece))
         net.settle()
     here.take()
     there.send(b"PUB mine 1", b"x")
     assert here.take() == b"MSG mine 1 1\r\nx\r\n"
     hub.broker.check_invariants()
-    if stranger.other is not None:
-        net.lose(stranger.other)
+    if unknown.other is not None:
+        net.lose(unknown.other)
     assert hub.broker.leafnodes.links == {}
     assert all(subscription.link is None for subscription in hub.broker.accounts.default.subscriptions())

@@ -11,13 +11,13 @@ from hypothesis import strategies as st
 
 from refjs.cluster import codec, frames
 from refjs.cluster.events import SendPeer
-from refjs.cluster.frames import RouteParser, RouteViolation, Told, Welcomed
+from refjs.cluster.frames import MessageBatch, RouteParser, RouteViolation, Welcomed
 from refjs.cluster.hello import Hello, parse_hello
 from refjs.cluster.messages import (
     GroupAbandoned,
+    GroupMembersFinal,
     GroupMessage,
-    GroupSettled,
-    InterestBeacon,
+    InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
     InterestUpdate,
@@ -79,13 +79,13 @@ messages: st.SearchStrategy[PeerMessage] = st.one_of(
     routed(),
     st.builds(GroupMessage, names, st.one_of(appends(), replies)),
     st.builds(InterestUpdate, servers, numbers, numbers, interest, interest),
-    st.builds(InterestBeacon, servers, numbers, numbers),
+    st.builds(InterestHeartbeat, servers, numbers, numbers),
     st.builds(InterestRequest, servers),
     st.builds(InterestSnapshot, servers, numbers, numbers, interest),
     statuses,
     st.builds(LeaderQuery, servers, numbers, names, names),
     st.builds(LeaderReply, servers, numbers, st.lists(st.tuples(names, st.binary(max_size=8)), max_size=3)),
-    st.builds(GroupSettled, servers, names, numbers, numbers),
+    st.builds(GroupMembersFinal, servers, names, numbers, numbers),
     st.builds(GroupAbandoned, servers, names),
 )
 hellos = st.builds(
@@ -111,12 +111,12 @@ BY_SLOTS = (
     GroupMessage,
     PeerInterest,
     InterestUpdate,
-    InterestBeacon,
+    InterestHeartbeat,
     InterestSnapshot,
     ServerStatus,
     LeaderQuery,
     LeaderReply,
-    GroupSettled,
+    GroupMembersFinal,
     GroupAbandoned,
 )
 
@@ -156,14 +156,19 @@ def test_a_hello_survives_the_route(hello: Hello) -> None:
 @given(hellos, st.lists(messages, max_size=5), st.data())
 def test_any_pieces_give_the_same(hello: Hello, sent: list[PeerMessage], data: st.DataObject) -> None:
     """However the network cuts a conversation, the same operations come of it."""
-    whole = frames.answer(hello) + b"".join([frames.frame(each) for each in sent]) + frames.PING + frames.news(hello)
+    whole = (
+        frames.answer(hello)
+        + b"".join([frames.frame(each) for each in sent])
+        + frames.PING
+        + frames.hello_update(hello)
+    )
     parser, operations = RouteParser(), []
     for piece in data.draw(pieces(whole)):
         operations += parser.feed(piece)
-    told = [message for each in operations if isinstance(each, Told) for message in each.messages]
-    assert [plain(each) for each in told] == [plain(each) for each in sent]
-    kinds = [type(each).__name__ for each in operations if not isinstance(each, Told)]
-    assert kinds == ["Answered", "RoutePing", "News"]
+    reported = [message for each in operations if isinstance(each, MessageBatch) for message in each.messages]
+    assert [plain(each) for each in reported] == [plain(each) for each in sent]
+    kinds = [type(each).__name__ for each in operations if not isinstance(each, MessageBatch)]
+    assert kinds == ["Answered", "RoutePing", "HelloUpdate"]
 
 
 LARGE: Final = GroupMessage(
@@ -174,10 +179,10 @@ LARGE: Final = GroupMessage(
 @given(st.lists(st.one_of(messages, st.just(LARGE)), max_size=5))
 def test_a_turn_is_told_in_frames(sent: list[PeerMessage]) -> None:
     """What a turn has for a server is the frames of its messages, one after the other, and nothing is done here."""
-    here, told = frames.split([SendPeer(ServerId("b"), each) for each in sent])
+    here, reported = frames.split([SendPeer(ServerId("b"), each) for each in sent])
     assert here == []
-    assert sum(outgoing.count for outgoing in told.values()) == len(sent)
-    written = [piece for outgoing in told.values() for piece in outgoing.pieces]
+    assert sum(outgoing.count for outgoing in reported.values()) == len(sent)
+    written = [piece for outgoing in reported.values() for piece in outgoing.pieces]
     assert b"".join(written) == b"".join([frames.frame(each) for each in sent])
 
 

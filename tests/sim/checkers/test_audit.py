@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from refjs.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Extend, PassTime, Refuse
+from refjs.consumer.entries import Acknowledge, AdvanceTime, ConsumerEntry, Deliver, InProgress, Nak
 from refjs.raft.messages import Entry, EntryKind
 from refjs.replica.entries import CreateConsumer, ForConsumer, GroupCodec, GroupEntry
 from refjs.replica.replica import Replica
@@ -16,11 +16,11 @@ from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
 from sim.histories.audit import Auditor
 from sim.histories.history import History
-from sim.histories.records import Settled, Unequal, Unlogged
+from sim.histories.records import AckConfirmed, Unequal, Unlogged
 from sim.mutants.operators import mutants_of
 from sim.mutants.patch import applied
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import draw_plan, run
+from sim.scenarios.scenario import generate_plan, run
 
 CONSUMER = ConsumerConfig(ack_policy=AckPolicy.EXPLICIT, ack_wait=SECOND, max_deliver=-1)
 
@@ -32,7 +32,7 @@ def replica(deliveries: int) -> Replica:
     made.apply(Publish(b"s", 0, b"", 0))
     for number in range(deliveries):
         made.apply(ForConsumer("c", Deliver([1], number * SECOND, 0)))
-        made.apply(ForConsumer("c", PassTime((number + 1) * SECOND)))
+        made.apply(ForConsumer("c", AdvanceTime((number + 1) * SECOND)))
     return made
 
 
@@ -108,9 +108,9 @@ class Member:
 WORK = (
     Deliver([1, 2, 3], 0, 0),
     Acknowledge(2, 2, 1),
-    Refuse(1, 5 * SECOND, 2),
-    Extend(3, SECOND // 2),
-    PassTime(SECOND * 2),
+    Nak(1, 5 * SECOND, 2),
+    InProgress(3, SECOND // 2),
+    AdvanceTime(SECOND * 2),
     Deliver([3], SECOND * 2, 0),
 )
 
@@ -140,7 +140,7 @@ def test_a_confirmed_acknowledgement_stands_in_the_log() -> None:
     """What was confirmed to a client and never committed is told at the end."""
     member = Member("$G/S-1")
     for seq in (2, 3):
-        member.history.add(Settled(1, "w", "S/c", seq))
+        member.history.add(AckConfirmed(1, "w", "S/c", seq))
     member.serve(Deliver([1, 2, 3], 0, 0), Acknowledge(2, 2, 1))
 
     member.auditor.confirm()
@@ -153,16 +153,16 @@ def test_a_log_that_is_not_on_the_disk_is_found() -> None:
     scenario = scenario_named("power_cuts")
     faults = [each for each in mutants_of("refjs.raft.durable_state") if each.function == "DiskStore.append"]
     with applied(next(each for each in faults if each.after == "pass")):
-        judgement = run(scenario, 1).judgement
+        result = run(scenario, 1).result
 
-    (found,) = [each for each in judgement.verdicts if each.property_id == "R10"]
+    (found,) = [each for each in result.verdicts if each.property_id == "R10"]
     assert "its disk has ()" in found.findings[0]
 
 
 def test_a_state_that_a_start_would_not_bring_back_is_found() -> None:
     """The state that the log begins with, and the entries behind it, make up what the server has."""
     scenario = scenario_named("power_cuts")
-    plan = draw_plan(scenario, 1)
+    plan = generate_plan(scenario, 1)
     assert plan.setup is not None
     plan = replace(plan, setup=replace(plan.setup, snapshot_entries=10))
     fault = next(each for each in mutants_of("refjs.replica.replica") if each.before == "replica.revision = revision")

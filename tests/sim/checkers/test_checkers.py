@@ -5,11 +5,12 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from refjs.cluster.logs import META
-from sim.checkers.catalogue import PROPERTY_IDS, judge
+from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.uptimes import overtaken_and_back
 from sim.checkers.verdict import Exit, Kind, Verdict
 from sim.histories.records import (
     CONNECTION_BROKE,
+    AckConfirmed,
     Action,
     Completed,
     Copies,
@@ -26,7 +27,6 @@ from sim.histories.records import (
     Pulled,
     PullEnded,
     Requested,
-    Settled,
     StreamTerms,
     Voted,
 )
@@ -64,18 +64,18 @@ def test_a_good_history_passes_every_judge() -> None:
         acked(2, 2, 30, 40),
         delivered(50, 1),
         delivered(51, 2),
-        Settled(60, "c1", CONSUMER, 1),
+        AckConfirmed(60, "c1", CONSUMER, 1),
         floor(70, 2),
         holds("n1", (1, "v1"), (2, "v2")),
         holds("n2", (1, "v1"), (2, "v2")),
         quiet(80, 80 + 30 * SECOND),
     )
 
-    judgement = judge(good)
+    result = check_history(good)
 
-    assert [v.property_id for v in judgement.verdicts] == list(PROPERTY_IDS)
-    assert [v.findings for v in judgement.verdicts if not v.ok] == []
-    assert judgement.exit_code is Exit.OK
+    assert [v.property_id for v in result.verdicts] == list(PROPERTY_IDS)
+    assert [v.findings for v in result.verdicts if not v.ok] == []
+    assert result.exit_code is Exit.OK
 
 
 class TestLinearizableAppends:
@@ -270,11 +270,11 @@ class TestConsumers:
 
     def test_a_delivery_after_the_double_ack_is_found(self) -> None:
         """A message delivered after its acknowledgement was confirmed breaks C6."""
-        confirmed = Settled(2, "c1", CONSUMER, 1)
+        confirmed = AckConfirmed(2, "c1", CONSUMER, 1)
 
         assert verdict("C6", delivered(1, 1), confirmed).ok
         assert breaks(verdict("C6", delivered(1, 1), confirmed, delivered(9, 1, 2)), Kind.SAFETY, "sequence 1")
-        again = Settled(10, "c1", CONSUMER, 1)
+        again = AckConfirmed(10, "c1", CONSUMER, 1)
         assert not verdict("C6", delivered(1, 1), confirmed, delivered(9, 1, 2), again).ok
 
     def test_a_leader_that_was_overtaken_ends_a_pull_for_itself_only(self) -> None:
@@ -489,7 +489,7 @@ class TestPlacement:
 
 def test_a_safety_violation_outweighs_a_liveness_violation() -> None:
     """The exit code of a run with both kinds is that of safety."""
-    both = judge(history(acked(1, 1, 0, 1), holds("n1", (1, "other"))))
+    both = check_history(history(acked(1, 1, 0, 1), holds("n1", (1, "other"))))
 
     assert {v.kind for v in both.verdicts} == {Kind.OK, Kind.SAFETY, Kind.LIVENESS}
     assert (both.kind, both.exit_code) == (Kind.SAFETY, Exit.SAFETY)

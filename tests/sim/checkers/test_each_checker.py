@@ -7,17 +7,17 @@ from typing import Final, NamedTuple
 import pytest
 from msgspec.structs import replace
 
-from sim.checkers.catalogue import PROPERTY_IDS, judge
+from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.determinism import one_history
 from sim.checkers.evidence import Bounds
 from sim.checkers.verdict import Kind
 from sim.histories.records import (
+    AckConfirmed,
     Acked,
     Action,
     Completed,
+    ConsumerInfoSeen,
     ConsumerTerms,
-    ConsumerTold,
-    Conversed,
     Copies,
     CutBack,
     Delivered,
@@ -25,6 +25,7 @@ from sim.histories.records import (
     FloorSeen,
     Heard,
     Invoked,
+    LeaksChecked,
     Listed,
     Logged,
     Mark,
@@ -39,13 +40,12 @@ from sim.histories.records import (
     Reading,
     Reanswered,
     Record,
-    Settled,
     Sized,
-    Stocked,
+    StreamInfoSeen,
     StreamTerms,
-    StreamTold,
     Summed,
     Unequal,
+    VectorPlayed,
     Voted,
 )
 from tests.sim.histories import (
@@ -102,7 +102,7 @@ def outrun(operation: int, at: int) -> list[Record]:
 
 def done(seq: int, at: int, consumer: str = CONSUMER) -> list[Record]:
     """An acknowledgement, confirmed after 1 ns."""
-    return [Acked(at, "c1", consumer, seq), Settled(at + 1, "c1", consumer, seq)]
+    return [Acked(at, "c1", consumer, seq), AckConfirmed(at + 1, "c1", consumer, seq)]
 
 
 def voters(*names: str, durable: tuple[str, ...]) -> Logged:
@@ -126,15 +126,15 @@ def postponed(delay: int) -> list[Record]:
     return [Pulled(0, "c1", CONSUMER, 1, 1), given(1, 1), Acked(1, "c1", CONSUMER, 1, "nak"), heard]
 
 
-def told(messages: int, at: int, terms: StreamTerms | None = None) -> StreamTold:
+def told(messages: int, at: int, terms: StreamTerms | None = None) -> StreamInfoSeen:
     """What ``n1`` says of a stream without gaps."""
     first = min(1, messages)
-    return StreamTold(at + 1, "i1", "S", at, "n1", first, messages, messages, 10, terms=terms)
+    return StreamInfoSeen(at + 1, "i1", "S", at, "n1", first, messages, messages, 10, terms=terms)
 
 
-def stands(at: int, *, unanswered: int, floor: int) -> ConsumerTold:
+def stands(at: int, *, unanswered: int, floor: int) -> ConsumerInfoSeen:
     """What ``n1`` says of a consumer that has made one delivery."""
-    return ConsumerTold(at + 1, "i1", CONSUMER, at, "n1", 1, 1, floor, 0, unanswered)
+    return ConsumerInfoSeen(at + 1, "i1", CONSUMER, at, "n1", 1, 1, floor, 0, unanswered)
 
 
 QUEUE: Final = created("S", terms=StreamTerms(retention="workqueue"))
@@ -214,7 +214,13 @@ CASES: Final = (
         [led(0, "n1", 1, group="G/S-1"), published(1, 1, 2, subject="a"), read(5, 0)],
         ("a read of c1 that found nothing", "came after v1"),
     ),
-    Case("P16", [Stocked(9, "n1")], [Stocked(9, "n1", ("the file a",))], ("n1 keeps the file a",), Kind.LIVENESS),
+    Case(
+        "P16",
+        [LeaksChecked(9, "n1")],
+        [LeaksChecked(9, "n1", ("the file a",))],
+        ("n1 keeps the file a",),
+        Kind.LIVENESS,
+    ),
     Case(
         "C1",
         [got(2, 5, number=2), got(1, 6, number=1)],
@@ -390,10 +396,10 @@ CASES: Final = (
     ),
     Case(
         "M5",
-        [quiet(10, 60 * SECOND), Conversed(55 * SECOND, "x1", "STR-DUP-001/1", 50 * SECOND)],
+        [quiet(10, 60 * SECOND), VectorPlayed(55 * SECOND, "x1", "STR-DUP-001/1", 50 * SECOND)],
         [
             quiet(10, 60 * SECOND),
-            Conversed(55 * SECOND, "x1", "STR-DUP-001/1", 50 * SECOND, "", "steps[2]", "2 at json.seq", "3"),
+            VectorPlayed(55 * SECOND, "x1", "STR-DUP-001/1", 50 * SECOND, "", "steps[2]", "2 at json.seq", "3"),
         ],
         ("STR-DUP-001/1, which x1 began", "steps[2]", "expected 2 at json.seq, came 3"),
     ),
@@ -468,7 +474,7 @@ def test_no_message_is_told_of_that_is_too_old() -> None:
     terms = created("S", terms=StreamTerms(max_age=3 * SECOND))
 
     def findings(stored: int) -> tuple[str, ...]:
-        seen = StreamTold(50 * SECOND, "i1", "S", 50 * SECOND, "n1", 1, 1, 1, 10, first_stored=stored)
+        seen = StreamInfoSeen(50 * SECOND, "i1", "S", 50 * SECOND, "n1", 1, 1, 1, 10, first_stored=stored)
         return verdict("P8", terms, quiet(10, 60 * SECOND), seen).findings
 
     assert findings(46 * SECOND) == ()
@@ -479,10 +485,12 @@ def test_no_message_is_told_of_that_is_too_old() -> None:
 
 def test_pulls_that_wait_are_counted() -> None:
     """A server tells of each pull that has waited for a while, and waits on."""
-    told = [FloorSeen(52 * SECOND, CONSUMER, "n1", 0, waiting=waiting) for waiting in (0, 1)]
+    reported = [FloorSeen(52 * SECOND, CONSUMER, "n1", 0, waiting=waiting) for waiting in (0, 1)]
 
-    assert verdict("C5", *WAITED, told[1]).ok
-    assert verdict("C5", *WAITED, told[0]).findings == (f"n1 reported at 52.000 s 0 pulls waiting of {CONSUMER}, of 1",)
+    assert verdict("C5", *WAITED, reported[1]).ok
+    assert verdict("C5", *WAITED, reported[0]).findings == (
+        f"n1 reported at 52.000 s 0 pulls waiting of {CONSUMER}, of 1",
+    )
 
 
 def test_what_is_due_again_comes_in_time() -> None:
@@ -503,7 +511,7 @@ def test_a_pull_is_ended_in_time() -> None:
     bounds = Bounds(pull_ns=4 * SECOND)
 
     def findings(*more: Record) -> tuple[str, ...]:
-        return judge(history(*records, *more), properties=["L3"], bounds=bounds).verdicts[0].findings
+        return check_history(history(*records, *more), properties=["L3"], bounds=bounds).verdicts[0].findings
 
     assert findings(PullEnded(53 * SECOND, "c1", 1, "408 Request Timeout")) == ()
     assert findings() == ("pull 1 of c1 from S/worker at 50.000 s was never ended, and got 1 of 2 messages",)
@@ -516,7 +524,7 @@ def test_a_client_that_asks_is_told_where_a_consumer_stands() -> None:
 
     def findings(*more: Record) -> tuple[str, ...]:
         whole = history(*records, *more, quiet(9 * SECOND, 10 * SECOND))
-        return judge(whole, properties=["L3"], bounds=Bounds(floor_ns=2 * SECOND)).verdicts[0].findings
+        return check_history(whole, properties=["L3"], bounds=Bounds(floor_ns=2 * SECOND)).verdicts[0].findings
 
     assert findings(killed) == ()
     assert findings() == (f"nothing was told of {CONSUMER} from 2.000 s to 9.000 s",)

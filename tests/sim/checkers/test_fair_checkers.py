@@ -6,10 +6,11 @@ from typing import Final
 
 import pytest
 
-from sim.checkers.catalogue import judge
-from sim.checkers.verdict import Judgement, Kind
+from sim.checkers.catalogue import check_history
+from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import (
+    AckConfirmed,
     Acked,
     Action,
     Began,
@@ -30,10 +31,9 @@ from sim.histories.records import (
     Reading,
     Record,
     Requested,
-    Settled,
     Sized,
+    StreamInfoSeen,
     StreamTerms,
-    StreamTold,
     Unlogged,
 )
 from tests.sim.histories import (
@@ -58,9 +58,9 @@ STREAM: Final = created("S", terms=StreamTerms())
 THREE: Final = (published(1, 1, 5), published(2, 2, 7), published(3, 3, 9))
 
 
-def judged(records: Records) -> Judgement:
+def judged(records: Records) -> CheckResult:
     """The judgement of a history in which no consumer must receive everything."""
-    return judge(History(records=[Began("by hand", 1, ("n1", "n2"), ("p1",)), *history(*records).records[1:]]))
+    return check_history(History(records=[Began("by hand", 1, ("n1", "n2"), ("p1",)), *history(*records).records[1:]]))
 
 
 def limited(operation: int = 900, at: int = 0, **terms: int | str) -> list[Record]:
@@ -153,7 +153,7 @@ HEALTHY: Final[dict[str, Records]] = {
     "one of two equal messages is gone": (
         limited(max_msgs=1), Invoked(5, "p1", 1, "S", "v"), Completed(6, "p1", 1, Outcome.OK, 1),
         Invoked(7, "p1", 2, "S", "v"), Completed(8, "p1", 2, Outcome.OK, 2), holds("n1", (2, "v")),
-        StreamTold(20, "i1", "S", 10, "n1", 2, 2, 1, 9),
+        StreamInfoSeen(20, "i1", "S", 10, "n1", 2, 2, 1, 9),
     ),
     "a view of an interest stream acknowledges nothing": (
         limited(retention="interest"), consumer(ordered=True), published(1, 1, 5), got(1, 6, number=1),
@@ -194,12 +194,13 @@ HEALTHY: Final[dict[str, Records]] = {
     ),
     "a work queue keeps few messages of a subject": (
         limited(retention="workqueue", max_msgs_per_subject=1), consumer(), published(1, 1, 5), published(2, 2, 7),
-        taken(2, 10, 1), Settled(20, "c1", CONSUMER, 2), holds("n1"),
+        taken(2, 10, 1), AckConfirmed(20, "c1", CONSUMER, 2), holds("n1"),
     ),
     "a consumer of an interest stream has done with a part of a batch": (
         limited(retention="interest"), consumer(), Invoked(1, "p", 1, "S", "v1", batch="b"),
         Completed(5, "p", 1, Outcome.OK, 1), Invoked(1, "p", 2, "S", "v2", batch="b"),
-        Completed(5, "p", 2, Outcome.OK, 2), taken(1, 10, 1), Settled(20, "c1", CONSUMER, 1), holds("n1", (2, "v2")),
+        Completed(5, "p", 2, Outcome.OK, 2), taken(1, 10, 1),
+        AckConfirmed(20, "c1", CONSUMER, 1), holds("n1", (2, "v2")),
     ),
     "a publish is stored by both of its attempts, and pushes another message out": (
         limited(max_msgs_per_subject=2, duplicate_window=1), published(1, 1, 5), Invoked(10, "p", 2, "S", "v2"),
@@ -210,11 +211,12 @@ HEALTHY: Final[dict[str, Records]] = {
         PullEnded(9 * SECOND, "c1", 1, "408 Request Timeout"), quiet(1, 60 * SECOND),
     ),
     "an acknowledgement is confirmed while its consumer is deleted": (
-        STREAM, consumer(), published(1, 1, 5), taken(1, 10, 1), Settled(20, "c1", CONSUMER, 1),
+        STREAM, consumer(), published(1, 1, 5), taken(1, 10, 1), AckConfirmed(20, "c1", CONSUMER, 1),
         requested(Action.DELETE_CONSUMER, CONSUMER, 19), Unlogged(21, "c1", CONSUMER, 1, 20),
     ),
     "a consumer was given more than it had to have, and does not answer": (
-        limited(retention="interest"), consumer(), published(1, 1, 5), taken(1, 10, 1), Settled(20, "c1", CONSUMER, 1),
+        limited(retention="interest"), consumer(), published(1, 1, 5), taken(1, 10, 1),
+        AckConfirmed(20, "c1", CONSUMER, 1),
         created("S/late", at=8, operation=902, terms=ConsumerTerms(deliver_policy="last")),
         got(1, 12, number=1, consumer="S/late"),
         holds("n1", (1, "v1")), quiet(10, 60 * SECOND),
@@ -261,7 +263,7 @@ HEALTHY: Final[dict[str, Records]] = {
         requested(Action.DELETE_CONSUMER, CONSUMER, 30), Observed(100, "n1", "S", 1, "", ()),
     ),
     "a stream is deleted of which a client was told": (
-        STREAM, published(1, 1, 5), StreamTold(20, "i1", "S", 19, "n1", 1, 1, 1, 50),
+        STREAM, published(1, 1, 5), StreamInfoSeen(20, "i1", "S", 19, "n1", 1, 1, 1, 50),
         requested(Action.DELETE_STREAM, "S", 30),
     ),
     "a wildcard lets through what was published on a subject that is not recorded": (

@@ -32,11 +32,11 @@ def test_a_snapshot_arrives_whatever_happens_on_the_way(trouble: Fault) -> None:
     away = Partition(15_000, BACK_MS - 15_000, ("n3",)), SlowLinks(BACK_MS - 1_000, 35_000, ("n3",), 300)
     publishing = Publish(15_500, "p1", 1_400, 5, padding=3_000), Publish(BACK_MS, "p2", 100)
     clients = AddStream(0, config={"max_msgs": 500}), *publishing  # so that the log is longer than the state
-    outcome = run(SCENARIOS["leader_crash"], 4, Plan(75_000, 110_000, (*away, trouble), clients), film=True)
+    outcome = run(SCENARIOS["leader_crash"], 4, Plan(75_000, 110_000, (*away, trouble), clients), capture=True)
 
     assert failed(outcome) == []
-    assert outcome.history.footage is not None
-    parts = [each for each in outcome.history.footage.messages if each.frame.kind == "snapshot" and each.arrivals]
+    assert outcome.history.capture is not None
+    parts = [each for each in outcome.history.capture.messages if each.frame.kind == "snapshot" and each.arrivals]
     before = [part for part in parts if part.sent < TROUBLE_MS * MILLISECOND]
     assert 0 < len(before) < PARTS <= len(parts) <= PARTS + len(before) + WINDOW
     assert {part.target for part in parts} == {"n3"}

@@ -7,9 +7,8 @@ from sim.histories.records import (
     Acked,
     Action,
     Completed,
+    ConsumerInfoSeen,
     ConsumerTerms,
-    ConsumerTold,
-    Conversed,
     Invoked,
     Mark,
     Marked,
@@ -18,8 +17,9 @@ from sim.histories.records import (
     Record,
     Requested,
     Sized,
+    StreamInfoSeen,
     StreamTerms,
-    StreamTold,
+    VectorPlayed,
 )
 from tests.sim.checkers.test_each_checker import done
 from tests.sim.histories import CONSUMER, SECOND, acked, breaks, created, got, holds, led, published, quiet, verdict
@@ -78,7 +78,7 @@ def test_what_a_server_tells_goes_together() -> None:
     """A stream that is told to have a limit has no more messages, as soon as that is said."""
     limited = StreamTerms(max_msgs_per_subject=2)
     good, bad = (
-        StreamTold(9, "i1", "S", 8, "n1", 1, 5, messages, 50, subjects=2, terms=limited) for messages in (4, 5)
+        StreamInfoSeen(9, "i1", "S", 8, "n1", 1, 5, messages, 50, subjects=2, terms=limited) for messages in (4, 5)
     )
 
     assert verdict("P8", good).ok
@@ -108,11 +108,11 @@ def test_the_floor_follows_what_was_confirmed() -> None:
     """An ack floor that stays behind is told, and so is a delivery that is given up before its time."""
     begun = [*created(CONSUMER, terms=ConsumerTerms(max_deliver=3)), got(1, 5, number=1), got(2, 6, number=2)]
     stands = {name: (2, 2, floor, 0, open_) for name, floor, open_ in (("good", 1, 1), ("low", 0, 1), ("gone", 1, 0))}
-    told = {name: ConsumerTold(11, "i1", CONSUMER, 10, "n1", *place) for name, place in stands.items()}
+    reported = {name: ConsumerInfoSeen(11, "i1", CONSUMER, 10, "n1", *position) for name, position in stands.items()}
 
-    assert verdict("C12", *begun, *done(1, 7), told["good"]).ok
-    assert breaks(verdict("C12", *begun, *done(1, 7), told["low"]), Kind.SAFETY, "the ack floor 0", "up to 1")
-    assert breaks(verdict("C12", *begun, *done(1, 7), told["gone"]), Kind.SAFETY, "0 deliveries without", "of 1")
+    assert verdict("C12", *begun, *done(1, 7), reported["good"]).ok
+    assert breaks(verdict("C12", *begun, *done(1, 7), reported["low"]), Kind.SAFETY, "the ack floor 0", "up to 1")
+    assert breaks(verdict("C12", *begun, *done(1, 7), reported["gone"]), Kind.SAFETY, "0 deliveries without", "of 1")
 
 
 def test_what_was_given_up_holds_the_floor_back() -> None:
@@ -122,13 +122,13 @@ def test_what_was_given_up_holds_the_floor_back() -> None:
     again = got(1, 5 * SECOND, number=3, delivery=2)
     refused, clock = Acked(6 * SECOND, "c1", CONSUMER, 1, "nak"), Marked(8, Mark.STRUCK, "n1", detail="clock set")
     in_time, late = done(1, 7 * SECOND), done(1, 12 * SECOND)
-    told = {last: ConsumerTold(20 * SECOND, "i1", CONSUMER, 19 * SECOND, "n1", 2, last) for last in (2, 3)}
+    reported = {last: ConsumerInfoSeen(20 * SECOND, "i1", CONSUMER, 19 * SECOND, "n1", 2, last) for last in (2, 3)}
 
-    assert verdict("C12", *begun, again, *late, told[3]).ok
-    assert verdict("C12", *begun, again, refused, *in_time, told[3]).ok
-    assert verdict("C12", *begun, clock, again, *in_time, told[3]).ok
-    assert breaks(verdict("C12", *begun, again, *in_time, told[3]), Kind.SAFETY, "the ack floor 0", "up to 2")
-    assert breaks(verdict("C12", *begun, *late, told[2]), Kind.SAFETY, "the ack floor 0", "up to 2")
+    assert verdict("C12", *begun, again, *late, reported[3]).ok
+    assert verdict("C12", *begun, again, refused, *in_time, reported[3]).ok
+    assert verdict("C12", *begun, clock, again, *in_time, reported[3]).ok
+    assert breaks(verdict("C12", *begun, again, *in_time, reported[3]), Kind.SAFETY, "the ack floor 0", "up to 2")
+    assert breaks(verdict("C12", *begun, *late, reported[2]), Kind.SAFETY, "the ack floor 0", "up to 2")
 
 
 def test_no_message_comes_more_often_than_it_may() -> None:
@@ -176,7 +176,7 @@ def test_interest_keeps_nothing_that_no_consumer_wanted() -> None:
 def test_a_leader_that_was_overtaken_answers_from_the_past() -> None:
     """It does so as well when the server that has overtaken it is down: what it tells is as old as its leadership."""
     begun = [*created(CONSUMER, terms=ConsumerTerms()), led(2, "n1", 1, group="G/S-1"), got(1, 5, number=1)]
-    late = [*done(1, 7), ConsumerTold(11, "i1", CONSUMER, 10, "n1", 1, 1, 0, 0, 1)]
+    late = [*done(1, 7), ConsumerInfoSeen(11, "i1", CONSUMER, 10, "n1", 1, 1, 0, 0, 1)]
     overtaken = [led(6, "n2", 2, group="G/S-1"), Marked(9, Mark.POWER_FAILED, "n2")]
 
     assert not verdict("C12", *begun, *late).ok
@@ -194,16 +194,18 @@ def test_no_delivery_is_expected_where_no_client_asks() -> None:
 def test_what_was_tried_twice_may_be_there_twice() -> None:
     """A publish whose first answer was lost for longer than IDs are remembered counts once for each attempt."""
     begun = [*created(CONSUMER), *published(1, 1, 5), Invoked(7, "p1", 2, "S", "v2")]
-    told = ConsumerTold(20, "i1", CONSUMER, 15, "n1", 1, 1, 1, 2)
+    reported = ConsumerInfoSeen(20, "i1", CONSUMER, 15, "n1", 1, 1, 1, 2)
 
-    assert verdict("C10", *begun, Completed(9, "p1", 2, Outcome.OK, 3, attempts=2), told).ok
-    assert breaks(verdict("C10", *begun, Completed(9, "p1", 2, Outcome.OK, 3), told), Kind.SAFETY, "2 messages to come")
+    assert verdict("C10", *begun, Completed(9, "p1", 2, Outcome.OK, 3, attempts=2), reported).ok
+    assert breaks(
+        verdict("C10", *begun, Completed(9, "p1", 2, Outcome.OK, 3), reported), Kind.SAFETY, "2 messages to come"
+    )
 
 
 def test_by_clocks_that_differ_no_conversation_is_judged() -> None:
     """Messages go by their age, and are found by their time: where clocks were wrong, otherwise than it is written."""
     wrong = Marked(1, Mark.STRUCK, "n1", detail="clock drifts by 200000 ppm")
-    told = Conversed(90 * SECOND, "x1", "STR-LIM-010/1", 80 * SECOND, "", "steps[5]", "0", "1")
+    reported = VectorPlayed(90 * SECOND, "x1", "STR-LIM-010/1", 80 * SECOND, "", "steps[5]", "0", "1")
 
-    assert verdict("M5", wrong, quiet(2, 99 * SECOND), told).ok
-    assert breaks(verdict("M5", quiet(2, 99 * SECOND), told), Kind.SAFETY, "STR-LIM-010/1", "steps[5]")
+    assert verdict("M5", wrong, quiet(2, 99 * SECOND), reported).ok
+    assert breaks(verdict("M5", quiet(2, 99 * SECOND), reported), Kind.SAFETY, "STR-LIM-010/1", "steps[5]")

@@ -12,7 +12,7 @@ from refjs.raft.state import Role
 from refjs.types.units import SECOND, ServerId
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
-from sim.cluster.witness import Seen, Witness
+from sim.cluster.witness import RaftObserver, Seen
 from sim.commands.plan_commands import follow
 from sim.faults import (
     Bridge,
@@ -48,7 +48,7 @@ from sim.plans.actions import (
     appending,
 )
 from sim.plans.plan import Plan, load_plan
-from sim.scenarios.judgement import judge_run
+from sim.scenarios.judgement import check_run
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
 from sim.world.setup import Setup
@@ -103,7 +103,7 @@ def test_members_that_change_twice_in_one_turn_are_no_second_truth() -> None:
     )
     outcome = run(SCENARIOS["chaos"], 1003, Plan(23_000, 29_000, faults))
 
-    assert [finding for v in outcome.judgement.verdicts if v.property_id == "R9" for finding in v.findings] == []
+    assert [finding for v in outcome.result.verdicts if v.property_id == "R9" for finding in v.findings] == []
 
 
 def test_members_of_an_older_change_did_not_count_again() -> None:
@@ -118,9 +118,9 @@ def test_members_of_an_older_change_did_not_count_again() -> None:
         net.change("a", members)
         net.settle()
     net.propose("a", b"kept")
-    told, net.sync = len(net.wire), False
+    reported, net.sync = len(net.wire), False
     net.change("a", "abc")
-    del net.wire[told:]
+    del net.wire[reported:]
     net.sync = True
     net.settle()
     net.crash(NAMES[0])
@@ -136,7 +136,7 @@ class Watched(Net):
 
     def __init__(self, size: int = 3) -> None:
         self.history = History(World(1))
-        self.witness = Witness(self.history)
+        self.witness = RaftObserver(self.history)
         self.seen: dict[ServerId, Seen] = {}
         super().__init__(size)
 
@@ -163,7 +163,7 @@ def test_a_server_that_is_asked_back_before_it_has_left_begins_anew() -> None:
     faults = (StepDown(12_000, 500, 5_000), Partition(15_000, 5_000, ("n2",)), Reshape(15_500, 3_000, ("n1",)))
     outcome = run(SCENARIOS["chaos"], 2, Plan(21_500, 24_500, faults))
 
-    assert [finding for v in outcome.judgement.verdicts if v.property_id == "R6" for finding in v.findings] == []
+    assert [finding for v in outcome.result.verdicts if v.property_id == "R6" for finding in v.findings] == []
 
 
 def test_a_server_that_starts_again_still_has_its_log() -> None:
@@ -183,7 +183,7 @@ def test_a_server_that_starts_again_still_has_its_log() -> None:
     )
     outcome = run(SCENARIOS["chaos"], 6, Plan(49_000, 50_000, faults))
 
-    assert [finding for v in outcome.judgement.verdicts if v.property_id == "R8" for finding in v.findings] == []
+    assert [finding for v in outcome.result.verdicts if v.property_id == "R8" for finding in v.findings] == []
 
 
 def test_a_deposed_leader_may_learn_of_a_commit_when_most_copies_have_gone() -> None:
@@ -209,7 +209,7 @@ def test_a_deposed_leader_may_learn_of_a_commit_when_most_copies_have_gone() -> 
         net.deliver(message)
 
     assert net.rafts[NAMES[0]].commit == net.rafts[NAMES[0]].last_index
-    (verdict,) = judge_run(net.history, ("R8",)).verdicts
+    (verdict,) = check_run(net.history, ("R8",)).verdicts
     assert verdict.findings == ()
     assert verdict.examined
 
@@ -231,7 +231,7 @@ def test_messages_keep_their_sequences_when_first_seq_is_changed(servers: int, b
 
     outcome = run(SCENARIOS["anything"], 1, Plan(5_000, 13_000, (), clients, Setup(servers, quicker=8)))
 
-    assert [finding for verdict in outcome.judgement.verdicts for finding in verdict.findings] == []
+    assert [finding for verdict in outcome.result.verdicts for finding in verdict.findings] == []
 
 
 def test_a_clock_that_is_set_ahead_may_end_a_pause() -> None:
@@ -245,7 +245,7 @@ def test_a_clock_that_is_set_ahead_may_end_a_pause() -> None:
     )
     plan = Plan(4_000, 12_000, (ClockJump(1_000, 2_000, by_ms=5_000),), clients, Setup(1))
 
-    assert run(SCENARIOS["anything"], 1, plan).judgement.kind is Kind.OK
+    assert run(SCENARIOS["anything"], 1, plan).result.kind is Kind.OK
 
 
 def test_a_request_that_a_server_without_jetstream_refuses_may_be_done_by_another() -> None:
@@ -255,7 +255,7 @@ def test_a_request_that_a_server_without_jetstream_refuses_may_be_done_by_anothe
 
     for fault in sleeping:
         plan = Plan(4_000, 14_000, (fault,), clients, Setup(3, quicker=8))
-        assert run(SCENARIOS["anything"], 1, plan).judgement.kind is Kind.OK
+        assert run(SCENARIOS["anything"], 1, plan).result.kind is Kind.OK
 
 
 def test_a_failure_whose_cause_was_never_raised_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -268,13 +268,13 @@ def test_a_failure_whose_cause_was_never_raised_is_told(monkeypatch: pytest.Monk
 
     outcome = run(SCENARIOS["anything"], 1, Plan(1, 2_000, (), (AddStream(0, replicas=1),), Setup(1)))
 
-    assert "the core is broken" in outcome.judgement.verdicts[0].findings[0]
+    assert "the core is broken" in outcome.result.verdicts[0].findings[0]
 
 
 def test_a_snapshot_may_take_the_place_of_a_longer_log() -> None:
     """What a deposed leader had synced behind the snapshot's index counts as a copy no more.
 
-    Found by ``raft_anything``: the witness looked for a checksum behind the end of the new log.
+    Found by ``raft_fuzz``: the witness looked for a checksum behind the end of the new log.
     """
     faults = (
         Partition(3_902, 6, ("n1", "n2", "n3"), heard=True),
@@ -288,7 +288,7 @@ def test_a_snapshot_may_take_the_place_of_a_longer_log() -> None:
     setup = Setup(3, 5_000_000, snapshot_entries=20)
     plan = Plan(6_000, 20_000, faults, appending(publishers=4, every_ms=20, count=100), setup)
 
-    assert run(SCENARIOS["raft_anything"], 3_923_002_265, plan).judgement.kind is Kind.OK
+    assert run(SCENARIOS["raft_anything"], 3_923_002_265, plan).result.kind is Kind.OK
 
 
 def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there() -> None:
@@ -312,7 +312,7 @@ def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there() -> 
     outcome = run(SCENARIOS["anything"], 1_758_286_447, Plan(5_238, 13_238, faults, clients, setup))
 
     assert "consumer not found" in [each.error for each in outcome.history.of(Completed)]
-    assert outcome.judgement.kind is Kind.OK
+    assert outcome.result.kind is Kind.OK
 
 
 FOUND = sorted(Path(__file__).with_name("found").glob("*.yaml"))
@@ -321,4 +321,4 @@ FOUND = sorted(Path(__file__).with_name("found").glob("*.yaml"))
 @pytest.mark.parametrize("path", FOUND, ids=lambda path: path.stem)
 def test_what_an_exploration_objected_to_holds(path: Path) -> None:
     """Each plan is the small one of an objection; its first line says what was wrong, with the core or a judge."""
-    assert follow(load_plan(path)).judgement.kind in {Kind.OK, Kind.ALLOWED_LOSS}
+    assert follow(load_plan(path)).result.kind in {Kind.OK, Kind.ALLOWED_LOSS}

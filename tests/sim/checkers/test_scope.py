@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from sim.checkers.catalogue import PROPERTY_IDS, judge
-from sim.checkers.scope import WITHOUT_EVIDENCE, not_judged, summary
-from sim.checkers.verdict import Judgement, Kind, conclude
+from sim.checkers.catalogue import PROPERTY_IDS, check_history
+from sim.checkers.scope import WITHOUT_EVIDENCE, not_checked, summary
+from sim.checkers.verdict import CheckResult, Kind, conclude
 from sim.histories.records import Ended
 from sim.wording import counted
 from tests.sim.histories import acked, history, holds
@@ -12,29 +12,29 @@ from tests.sim.histories import acked, history, holds
 
 def test_each_property_says_what_it_lacked() -> None:
     """Of an empty history no property is judged, and each has a reason."""
-    judgement = judge(history(Ended(1, 1, 1)))
+    result = check_history(history(Ended(1, 1, 1)))
 
     assert WITHOUT_EVIDENCE.keys() == PROPERTY_IDS.keys()
-    assert (not_judged(judgement).keys(), summary(judgement)) == (PROPERTY_IDS.keys(), "no property was judged")
+    assert (not_checked(result).keys(), summary(result)) == (PROPERTY_IDS.keys(), "no property was judged")
 
 
 def test_only_what_was_judged_is_said_to_hold() -> None:
     """What was not examined, or not asked, counts as not judged."""
-    judgement = judge(
+    result = check_history(
         history(acked(1, 1, 1, 2), holds("n1", (1, "v1")), Ended(5, 1, 1)), properties=["P3", "P4", "P10"]
     )
 
-    assert summary(judgement) == f"all 2 properties that were judged hold; {len(PROPERTY_IDS) - 2} were not judged"
-    assert not_judged(judgement)["P10"] == "no atomic batch was published"
-    assert not_judged(judgement)["P1"] == "not promised in this run"
+    assert summary(result) == f"all 2 properties that were judged hold; {len(PROPERTY_IDS) - 2} were not judged"
+    assert not_checked(result)["P10"] == "no atomic batch was published"
+    assert not_checked(result)["P1"] == "not promised in this run"
 
 
 def test_a_run_that_broke_off_judges_nothing_else() -> None:
     """Of a run that broke off only that is judged."""
-    judgement = Judgement((conclude("time", "time goes on", ["it stood still"], examined=1, kind=Kind.STUCK),))
+    result = CheckResult((conclude("time", "time goes on", ["it stood still"], examined=1, kind=Kind.STUCK),))
 
-    assert summary(judgement) == f"1 of 1 judged property does not hold; {len(PROPERTY_IDS)} were not judged"
-    assert set(not_judged(judgement).values()) == {"the run broke off"}
+    assert summary(result) == f"1 of 1 judged property does not hold; {len(PROPERTY_IDS)} were not judged"
+    assert set(not_checked(result).values()) == {"the run broke off"}
 
 
 def test_numbers_agree_with_their_nouns() -> None:

@@ -57,8 +57,8 @@ def test_the_judges_of_a_bucket_agree_with_the_search(
     explained = linearization(operations, (ABSENT, "")) is not None
     event(f"linearizable: {explained}")
 
-    judged = disorder_of_key(writes, reads) == 0 and conditions_met(Evidence(publishes={"S": writes})).ok
-    assert judged is explained
+    checked = disorder_of_key(writes, reads) == 0 and conditions_met(Evidence(publishes={"S": writes})).ok
+    assert checked is explained
 
 
 @settings(max_examples=400, deadline=None)

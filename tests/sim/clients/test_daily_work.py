@@ -8,10 +8,11 @@ from functools import cache
 from sim import SCENARIOS, Plan, Setup, run
 from sim.faults import Bridge, ClockDrift, Kill, Reconfigure, Reshape, RollingRestart
 from sim.histories.records import (
+    AckConfirmed,
     Acked,
     Action,
     Completed,
-    ConsumerTold,
+    ConsumerInfoSeen,
     Delivered,
     Failed,
     Heard,
@@ -21,8 +22,7 @@ from sim.histories.records import (
     Outcome,
     Placed,
     Requested,
-    Settled,
-    StreamTold,
+    StreamInfoSeen,
 )
 from sim.plans.actions import (
     AddConsumer,
@@ -71,12 +71,12 @@ def test_all_answers_are_given_and_heard() -> None:
     """Messages are done, given back, terminated and worked on, and what is forgotten comes again."""
     history = day().history
 
-    assert day().judgement.verdicts
-    assert [verdict for verdict in day().judgement.verdicts if not verdict.ok] == []
+    assert day().result.verdicts
+    assert [verdict for verdict in day().result.verdicts if not verdict.ok] == []
     assert {acked.kind for acked in history.of(Acked)} == {"ack", "nak", "term", "progress"}
     assert {heard.kind for heard in history.of(Heard)} == {"nak", "progress"}
     assert any(delivered.delivery > 1 for delivered in history.of(Delivered))
-    assert {settled.consumer for settled in history.of(Settled)} == {"ORDERS/worker", "ORDERS/pushed"}
+    assert {settled.consumer for settled in history.of(AckConfirmed)} == {"ORDERS/worker", "ORDERS/pushed"}
 
 
 def test_an_order_is_given_once() -> None:
@@ -90,23 +90,23 @@ def test_an_order_is_given_once() -> None:
 
 def test_what_clients_are_told_is_recorded() -> None:
     """In the end the stream has what the purge has left, under its new limit, and no message is still to come."""
-    stream = list(day().history.of(StreamTold))[-1]
-    consumers = {told.consumer: told for told in day().history.of(ConsumerTold)}
+    stream = list(day().history.of(StreamInfoSeen))[-1]
+    consumers = {reported.consumer: reported for reported in day().history.of(ConsumerInfoSeen)}
 
     assert stream.messages == 10
     assert stream.terms is not None
     assert stream.terms.max_msgs == 30
-    assert {told.pending for told in consumers.values()} == {0}
+    assert {reported.pending for reported in consumers.values()} == {0}
 
 
 def test_each_action_is_told_in_words() -> None:
     """A plan says what administrators and clients do in sentences."""
-    told = [describe_action(action) for action in CLIENTS[5:]]
+    reported = [describe_action(action) for action in CLIENTS[5:]]
 
     assert describe_action(CLIENTS[4]).endswith(
         "naks one in 3 with a delay of 0.5 s, terminates one in 4, ignores the first delivery of one in 5"
     )
-    assert told == [
+    assert reported == [
         "c2 processes messages from ORDERS/pushed",
         "i1 requests stream and consumer info for ORDERS every 0.5 s",
         "2 messages of ORDERS are deleted, starting at sequence 2",
@@ -126,7 +126,7 @@ def test_streams_leave_servers_and_servers_have_little_room() -> None:
     (placed,) = done.history.of(Placed)
     waits = [record.attempts for record in done.history.of(Completed) if record.client == "p1"]
 
-    assert [verdict for verdict in done.judgement.verdicts if not verdict.ok] == []
+    assert [verdict for verdict in done.result.verdicts if not verdict.ok] == []
     assert "n1" not in placed.servers
     assert max(waits) > 5
 
@@ -136,12 +136,12 @@ def test_a_bucket_has_what_its_users_wrote_last() -> None:
     bucket = AddStream(0, "KEYS", config={"allow_rollup_hdrs": True, "max_msgs_per_subject": 5})
     users = KeyValue(0, "k1", 25, 100, stream="KEYS"), KeyValue(0, "k2", 25, 100, stream="KEYS")
     done = run(SCENARIOS["maintenance"], 1, Plan(12_000, 42_000, clients=(bucket, *users)))
-    judged = {verdict.property_id: verdict for verdict in done.judgement.verdicts}
+    checked = {verdict.property_id: verdict for verdict in done.result.verdicts}
 
-    assert [verdict for verdict in judged.values() if not verdict.ok] == []
+    assert [verdict for verdict in checked.values() if not verdict.ok] == []
     assert sum(record.rolls_up for record in done.history.of(Invoked)) == 10
-    assert judged["P11"].examined > 5
-    assert judged["P15"].examined > 30
+    assert checked["P11"].examined > 5
+    assert checked["P15"].examined > 30
 
 
 def test_what_an_administrator_deletes_is_gone_and_may_be_created_anew() -> None:
@@ -161,9 +161,9 @@ def test_what_an_administrator_deletes_is_gone_and_may_be_created_anew() -> None
     )
     done = run(SCENARIOS["daily_work"], 1, Plan(15_000, 40_000, clients=clients))
     held = {record.stream: [seq for seq, _ in record.messages] for record in done.history.of(Observed)}
-    (deletions,) = [verdict for verdict in done.judgement.verdicts if verdict.property_id == "M6"]
+    (deletions,) = [verdict for verdict in done.result.verdicts if verdict.property_id == "M6"]
 
-    assert [verdict for verdict in done.judgement.verdicts if not verdict.ok] == []
+    assert [verdict for verdict in done.result.verdicts if not verdict.ok] == []
     assert held == {"ORDERS": [*range(11, 21)], "OTHER": [1, 2, 3]}
     assert deletions.examined > 0
     assert {name for record in done.history.of(Listed) for name in record.names} == {"ORDERS", "OTHER"}
@@ -183,9 +183,9 @@ def test_a_message_comes_again_within_its_window_and_after_it() -> None:
     plan = Plan(15_000, 40_000, clients=(*streams, late, later))
     history = run(SCENARIOS["daily_work"], 1, plan).history
 
-    told = {client: [r.duplicate for r in history.of(Completed) if r.client == client] for client in ("p1", "p2")}
+    reported = {client: [r.duplicate for r in history.of(Completed) if r.client == client] for client in ("p1", "p2")}
 
-    assert told == {"p1": [False, False, True, False, False, True], "p2": [False] * 6}
+    assert reported == {"p1": [False, False, True, False, False, True], "p2": [False] * 6}
 
 
 def test_a_message_that_is_never_answered_is_given_up() -> None:
@@ -195,7 +195,7 @@ def test_a_message_that_is_never_answered_is_given_up() -> None:
     done = run(SCENARIOS["daily_work"], 1, Plan(15_000, 40_000, clients=clients))
     times = Counter(delivered.seq for delivered in done.history.of(Delivered))
 
-    assert [verdict for verdict in done.judgement.verdicts if not verdict.ok] == []
+    assert [verdict for verdict in done.result.verdicts if not verdict.ok] == []
     assert times == {1: 1, 2: 1, 3: 3, 4: 1, 5: 1, 6: 3}
 
 

@@ -22,7 +22,7 @@ from sim.checkers.verdict import Kind
 from sim.cluster.keys import Keys
 from sim.faults import DiskFull, Fault, Kill, Quota, Rekey
 from sim.histories.history import History
-from sim.histories.records import Conversed, Delivered, Mark, Marked
+from sim.histories.records import Delivered, Mark, Marked, VectorPlayed
 from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Meddle, Publish, Pull, UpdateConsumer, Work
 from sim.scenarios.scenario import Cluster, Run
 from sim.world import s2_blocks
@@ -34,7 +34,7 @@ MEDDLING = Plan(1, 30_000, (), (Meddle(1_200, "x1", 50, 10_000, 20, wishes=5),),
 
 
 def findings(outcome: Run) -> list[str]:
-    return [finding for verdict in outcome.judgement.verdicts for finding in verdict.findings]
+    return [finding for verdict in outcome.result.verdicts for finding in verdict.findings]
 
 
 def busy(servers: int, *faults: Fault, more: tuple[Action, ...] = ()) -> Plan:
@@ -48,7 +48,7 @@ def test_what_meddling_has_left_works() -> None:
     outcome = run(SCENARIOS["meddling"], 1, MEDDLING)
 
     assert findings(outcome) == []
-    assert [talk.vector for talk in outcome.history.of(Conversed)] == ["meddling", "what meddling has left"]
+    assert [talk.vector for talk in outcome.history.of(VectorPlayed)] == ["meddling", "what meddling has left"]
 
 
 def test_streams_that_share_a_subject_are_objected_to(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -76,7 +76,7 @@ def test_what_is_told_after_meddling_must_be_true(function: str, words: str, mon
 
 def test_a_deleted_stream_that_stays_in_memory_is_objected_to(monkeypatch: pytest.MonkeyPatch) -> None:
     """The finding says who still refers to it."""
-    monkeypatch.setattr(StreamHost, "discard", lambda host: host.engine.farewells.append(lambda _conn: bool(host)))
+    monkeypatch.setattr(StreamHost, "discard", lambda host: host.engine.shutdown_hooks.append(lambda _conn: bool(host)))
 
     found = findings(run(SCENARIOS["meddling"], 1, MEDDLING))
 
@@ -145,9 +145,9 @@ def test_a_simulated_key_opens_only_what_it_has_sealed_at_that_place() -> None:
     sealed = new.seal(b"text", b"here")
 
     assert new.open(sealed, b"here") == b"text"
-    for cipher, place in ((new, b"there"), (old, b"here")):
+    for cipher, position in ((new, b"there"), (old, b"here")):
         with pytest.raises(Exception, match="another key"):
-            cipher.open(sealed, place)
+            cipher.open(sealed, position)
 
 
 @pytest.mark.parametrize("off", [("n1",), ("n1", "n2", "n3")])
@@ -198,7 +198,7 @@ def test_a_lone_server_that_answers_before_it_has_synced_is_objected_to(monkeypa
 
     outcome = run(SCENARIOS["anything"], 1, busy(1))
 
-    assert outcome.judgement.kind is Kind.SAFETY
+    assert outcome.result.kind is Kind.SAFETY
     assert "answered clients when its stream had come to 1, and its disk to 0" in findings(outcome)[0]
 
 

@@ -29,11 +29,11 @@ from sim.histories.records import Action as Asked
 from sim.histories.records import Mark, Marked, Outcome, Placed
 from sim.mutants.campaign import attempt
 from sim.mutants.patch import load
-from sim.pictures.story import tell
+from sim.pictures.story import narrate
 from sim.plans.actions import Action, AddConsumer, AddStream, Publish, Pull, Purge, RemovePeer, Update
 from sim.plans.plan import BadPlanError, Plan
 from sim.report.content import content
-from sim.scenarios.drawing import BEGIN_MS, draw
+from sim.scenarios.drawing import BEGIN_MS, generate
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
 from sim.scenarios.survivable_faults import survivable
@@ -55,7 +55,7 @@ def planned(*faults: Fault, clients: tuple[Action, ...] = CLIENTS, servers: int 
 def borne(plan: Plan) -> Run:
     """Run a plan to which no judge may object."""
     done = run(SCENARIOS["anything"], 1, plan)
-    assert [verdict for verdict in done.judgement.verdicts if not verdict.ok] == []
+    assert [verdict for verdict in done.result.verdicts if not verdict.ok] == []
     return done
 
 
@@ -181,14 +181,14 @@ def test_an_account_that_is_full_refuses_until_there_is_room(servers: int, *, re
 def test_stories_and_pictures_know_who_came_and_went() -> None:
     """A new server has a lane in which it is down until it joins."""
     done = borne(planned(Replace(3_000, 2_000, "n1", 4_000)))
-    story = " ".join(tell(done.history, done.judgement))
+    story = " ".join(narrate(done.history, done.result))
     old, *_, new = lanes(collect(done.history), META)
 
     for words in ("3 servers", "n1 is gone for good", "n4 is added to the cluster in the place of n1", "n1 is removed"):
         assert words in story
     assert (new.server, new.spans[0].role, new.spans[0].end) == ("n4", Role.DOWN, 5_000 * MILLISECOND)
     assert (old.spans[-1].role, old.spans[-1].begin) == (Role.DOWN, 3_000 * MILLISECOND)
-    assert content(done.history, done.judgement).servers == ("n1", "n2", "n3", "n4")
+    assert content(done.history, done.result).servers == ("n1", "n2", "n3", "n4")
 
 
 @pytest.mark.parametrize(
@@ -223,7 +223,7 @@ def test_a_machine_that_dies_for_good_counts_as_a_lost_disk() -> None:
 
 def test_anything_draws_all_that_operators_do() -> None:
     """Each kind comes up in a few hundred plans, and so do tags, and faults of servers that have joined."""
-    plans = [draw(Rng(seed)) for seed in range(400)]
+    plans = [generate(Rng(seed)) for seed in range(400)]
     faults = [fault for plan in plans for fault in plan.faults]
     actions = [action for plan in plans for action in plan.clients or ()]
 
@@ -244,4 +244,4 @@ def test_a_replacement_that_goes_wrong_is_objected_to(name: str, judge: str) -> 
     mutant = next(each for each in load() if each.name == name)
     done = attempt(mutant, 1, replace(planned(Replace(3_000, 6_000, "n1", 0)), end_ms=40_000))
 
-    assert judge in [verdict.property_id for verdict in done.judgement.verdicts if not verdict.ok]
+    assert judge in [verdict.property_id for verdict in done.result.verdicts if not verdict.ok]

@@ -22,5 +22,5 @@ def test_one_client_is_served_while_it_can(policy: str) -> None:
     done = run(SCENARIOS["anything"], 1, Plan(5_000, 12_000, (), clients, Setup(servers=1)))
     given = {delivered.client for delivered in done.history.of(Delivered)}
 
-    assert [verdict.findings for verdict in done.judgement.verdicts if not verdict.ok] == []
+    assert [verdict.findings for verdict in done.result.verdicts if not verdict.ok] == []
     assert len(given) == 1

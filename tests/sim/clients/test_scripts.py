@@ -7,8 +7,8 @@ import pytest
 from refjs.conform.traces.run import play_here
 from refjs.conform.traces.trace import Request
 from sim import SCENARIOS, Plan, run
-from sim.clients.scripts import named, quiet_places, up_to
-from sim.histories.records import Conversed, Mark, Marked
+from sim.clients.scripts import named, safe_restart_points, up_to
+from sim.histories.records import Mark, Marked, VectorPlayed
 from sim.mutants.operators import mutants_of
 from sim.mutants.patch import Mutant, applied
 from sim.plans.actions import Ending, Play
@@ -28,9 +28,7 @@ def played(servers: int, *scripts: str, restarts: int = 0, ending: Ending = Endi
 
 
 def findings(done: Run) -> list[str]:
-    return [
-        finding for verdict in done.judgement.verdicts if verdict.property_id == "M5" for finding in verdict.findings
-    ]
+    return [finding for verdict in done.result.verdicts if verdict.property_id == "M5" for finding in verdict.findings]
 
 
 def left_out(module: str, statement: str) -> Mutant:
@@ -42,9 +40,9 @@ def test_servers_that_are_killed_between_requests_answer_as_one_that_is_not(serv
     """Each script is played, all servers are killed twice in it, and no judge objects."""
     done = played(servers, ACKS, "streams/requests/delete-99/full/memory", restarts=2)
 
-    talks = [*done.history.of(Conversed)]
+    talks = [*done.history.of(VectorPlayed)]
     kills = [each for each in done.history.of(Marked) if each.mark is Mark.KILLED]
-    assert done.judgement.kind == "ok"
+    assert done.result.kind == "ok"
     assert len(talks) == 2
     assert len(kills) == 2 * servers * len(talks)
 
@@ -56,7 +54,7 @@ def test_neither_a_loss_of_power_nor_one_of_a_disk_changes_an_answer(ending: End
     """All three servers lose their power between two requests, or one of them its disk."""
     done = played(3, ACKS, restarts=2, ending=ending)
 
-    assert done.judgement.kind == "ok"
+    assert done.result.kind == "ok"
     assert sum(one.mark is mark for one in done.history.of(Marked)) == 2 * each
 
 
@@ -74,7 +72,7 @@ def test_what_only_a_restart_shows_is_found() -> None:
     fault = next(each for each in mutants_of("refjs.consumer.entries") if each.before.startswith("return Deliver"))
     with applied(fault):
         assert not findings(played(1, ACKS))
-        assert played(1, ACKS, restarts=20).judgement.kind == "safety"
+        assert played(1, ACKS, restarts=20).result.kind == "safety"
 
 
 def test_a_reference_that_goes_wrong_does_not_take_the_judge_along() -> None:
@@ -91,10 +89,10 @@ def test_no_server_is_killed_while_a_pull_waits() -> None:
     steps = script.trace.steps
     pull = next(n for n, step in enumerate(steps) if isinstance(step, Request) and ".MSG.NEXT." in step.subject)
 
-    places = quiet_places(script.trace, play_here(script.trace))
+    positions = safe_restart_points(script.trace, play_here(script.trace))
 
-    assert pull in places
-    assert pull + 1 not in places
+    assert pull in positions
+    assert pull + 1 not in positions
 
 
 def test_a_name_that_no_script_has_is_refused() -> None:
@@ -108,8 +106,8 @@ def test_drawn_scripts_go_as_with_one_server(seed: int) -> None:
     """The scenario plays what it has drawn, and judges it."""
     done = run(SCENARIOS["scripts"], seed)
 
-    assert done.judgement.kind == "ok"
-    assert next(verdict for verdict in done.judgement.verdicts if verdict.property_id == "M5").examined >= 5
+    assert done.result.kind == "ok"
+    assert next(verdict for verdict in done.result.verdicts if verdict.property_id == "M5").examined >= 5
 
 
 def test_a_last_heartbeat_may_have_come_after_the_end() -> None:

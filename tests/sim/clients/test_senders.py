@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from sim import SCENARIOS, Plan, Setup, run
-from sim.histories.records import Conversed, Observed
+from sim.histories.records import Observed, VectorPlayed
 from sim.plans.actions import AddStream, Publish, Send, describe_action
 
 SECOND = 1_000_000_000
@@ -24,9 +24,9 @@ def test_messages_go_by_themselves_are_counted_and_come_by_a_schedule() -> None:
     """A lone server has in the end what the headers of its messages asked for."""
     done = run(SCENARIOS["anything"], 1, Plan(5_000, 12_000, (), CLIENTS, Setup(servers=1)))
     held = {record.stream: [value for _, value in record.messages] for record in done.history.of(Observed)}
-    said = {record.client: record.said for record in done.history.of(Conversed)}
+    said = {record.client: record.said for record in done.history.of(VectorPlayed)}
 
-    assert [verdict.findings for verdict in done.judgement.verdicts if not verdict.ok] == []
+    assert [verdict.findings for verdict in done.result.verdicts if not verdict.ok] == []
     assert held["BRIEF"] == []
     assert held["SUMS"][-1] == '{"val":"20"}'
     assert held["FAST"] == ["x"] * 12
@@ -47,5 +47,5 @@ def test_a_lone_server_copies_streams() -> None:
     done = run(SCENARIOS["anything"], 1, Plan(5_000, 12_000, (), clients, Setup(servers=1)))
     held = {record.stream: [seq for seq, _ in record.messages] for record in done.history.of(Observed)}
 
-    assert [verdict.findings for verdict in done.judgement.verdicts if not verdict.ok] == []
+    assert [verdict.findings for verdict in done.result.verdicts if not verdict.ok] == []
     assert held == {"S": [1, 2, 3, 4, 5], "TWIN": [1, 2, 3, 4, 5]}

@@ -38,10 +38,10 @@ def test_headers_count() -> None:
     """A message ID is remembered for the window."""
     bench = Workbench()
     bench.stream("S", "s", duplicate_window=seconds(10))
-    told = [bench.publish("s", "x", {"Nats-Msg-Id": "1"}).duplicate for _ in range(2)]
+    reported = [bench.publish("s", "x", {"Nats-Msg-Id": "1"}).duplicate for _ in range(2)]
     bench.advance(11)
 
-    assert [*told, bench.publish("s", "x", {"Nats-Msg-Id": "1"}).duplicate] == [False, True, False]
+    assert [*reported, bench.publish("s", "x", {"Nats-Msg-Id": "1"}).duplicate] == [False, True, False]
 
 
 def test_a_subscription_takes_each_message_once() -> None:

@@ -70,7 +70,7 @@ def test_a_lone_server_gives_the_cues_of_its_files(cue: Cue) -> None:
     outcome = run(SCENARIOS["anything"], 1, plan)
 
     assert len(marked(outcome, Mark.KILLED)) == 1
-    assert outcome.judgement.kind is Kind.OK
+    assert outcome.result.kind is Kind.OK
 
 
 @pytest.mark.parametrize("cue", [cue for cue in Cue if cue not in OF_FILES])
@@ -80,7 +80,7 @@ def test_every_cue_is_given(cue: Cue) -> None:
     runs = (ran(*BAIT.get(cue, ()), ambush, seed=seed, entries=entries) for seed in range(8))
     outcome = next(each for each in runs if marked(each, Mark.KILLED))
 
-    assert outcome.judgement.kind is Kind.OK
+    assert outcome.result.kind is Kind.OK
 
 
 def test_without_its_cue_it_changes_nothing() -> None:
@@ -126,7 +126,7 @@ def test_the_blow_falls_on_its_victims(blow: Blow, mark: Mark, victim: Victim, o
     winner, struck = marked(outcome, Mark.LED)[0].server, [each.server for each in marked(outcome, mark)]
 
     assert (len(set(struck) - {winner}), struck.count(winner)) == (others, itself)
-    assert outcome.judgement.kind is Kind.OK
+    assert outcome.result.kind is Kind.OK
 
 
 def test_power_fails_within_the_step_that_gave_the_cue() -> None:
@@ -137,9 +137,9 @@ def test_power_fails_within_the_step_that_gave_the_cue() -> None:
 
     assert (failed.server, failed.at) == (killed.server, killed.at)
     assert failed.detail != "0 writes lost"
-    assert cut.judgement.kind is Kind.OK
+    assert cut.result.kind is Kind.OK
 
 
 def test_members_may_be_named_in_any_order() -> None:
     """And twice."""
-    assert ran(Reshape(2_000, 2_000, ("n3", "n1", "n3"))).judgement.kind is Kind.OK
+    assert ran(Reshape(2_000, 2_000, ("n3", "n1", "n3"))).result.kind is Kind.OK

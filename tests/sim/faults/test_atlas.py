@@ -62,7 +62,7 @@ def test_an_only_copy_is_no_minority() -> None:
     clients = AddStream(0, replicas=1), Publish(0, "p1", count=1_200, every_ms=10)
     plan = Plan(36_000, 66_000, (BitFlips(30_000, 2_000, files=FileClass.STREAMS, bits=3),), clients=clients)
 
-    (verdict,) = [each for each in run(SCENARIOS["chaos"], 5, plan).judgement.verdicts if not each.ok]
+    (verdict,) = [each for each in run(SCENARIOS["chaos"], 5, plan).result.verdicts if not each.ok]
 
     assert (verdict.property_id, verdict.kind) == ("P3", Kind.ALLOWED_LOSS)
     assert verdict.findings[0].startswith("2 acknowledged publishes of p1 are lost on every server (middle)")
@@ -101,7 +101,7 @@ def test_scenarios_draw_what_is_covered(name: str) -> None:
 
 def test_a_loss_that_no_server_could_have_known_is_allowed() -> None:
     """Where a log loses its end without a trace, runs lose messages, and each is judged an allowed loss."""
-    kinds = {run(SCENARIOS["silent_damage"], seed).judgement.kind for seed in range(1, 7)}
+    kinds = {run(SCENARIOS["silent_damage"], seed).result.kind for seed in range(1, 7)}
 
     assert Kind.ALLOWED_LOSS in kinds
     assert kinds <= {Kind.OK, Kind.ALLOWED_LOSS}

@@ -21,12 +21,12 @@ from sim.world.disk import Fate
 from sim.world.disk_corruption import FileClass
 from sim.world.network import Network, full_mesh
 from sim.world.releases import Release
-from sim.world.server import Life
+from sim.world.server import ProcessState
 from sim.world.setup import Setup, Weather
 from sim.world.world import World
 
 BEGIN, LASTING, HEAL = 20_000, 4_000, 30_000
-LOG, BALLOT = "raft/log", "raft/ballot.a"
+LOG, HARD_STATE = "raft/log", "raft/ballot.a"
 
 
 @dataclass
@@ -128,7 +128,7 @@ def test_a_lame_duck_whose_grace_outlasts_the_fault_is_back_at_its_end() -> None
     """It is ended once, and does not stay down until the heal."""
     stage = Stage((faults.LameDuck(BEGIN, 1_000, "n1", grace_ms=2_000),)).at(BEGIN + 3_000)
 
-    assert (stage.group.servers["n1"].life, stage.marks(Mark.KILLED)) == (Life.RUNNING, ["n1"])
+    assert (stage.group.servers["n1"].life, stage.marks(Mark.KILLED)) == (ProcessState.RUNNING, ["n1"])
 
 
 def test_swizzled_servers_are_held_up_in_one_order_and_let_go_in_another() -> None:
@@ -178,36 +178,36 @@ def test_bad_weather_passes() -> None:
 @pytest.mark.parametrize(
     ("fault", "life", "mark"),
     [
-        (faults.Kill(BEGIN, LASTING, "n2"), Life.DOWN, Mark.KILLED),
-        (faults.PowerFailure(BEGIN, LASTING, ("n2",)), Life.DOWN, Mark.POWER_FAILED),
-        (faults.Pause(BEGIN, LASTING, "n2"), Life.PAUSED, Mark.PAUSED),
-        (faults.LameDuck(BEGIN, LASTING, "n2", 0), Life.DOWN, Mark.KILLED),
-        (faults.LostDisk(BEGIN, LASTING, "n2"), Life.DOWN, Mark.POWER_FAILED),
-        (faults.BitFlips(BEGIN, LASTING, "n2"), Life.DOWN, Mark.KILLED),
-        (faults.Truncation(BEGIN, LASTING, "n2"), Life.DOWN, Mark.KILLED),
+        (faults.Kill(BEGIN, LASTING, "n2"), ProcessState.DOWN, Mark.KILLED),
+        (faults.PowerFailure(BEGIN, LASTING, ("n2",)), ProcessState.DOWN, Mark.POWER_FAILED),
+        (faults.Pause(BEGIN, LASTING, "n2"), ProcessState.PAUSED, Mark.PAUSED),
+        (faults.LameDuck(BEGIN, LASTING, "n2", 0), ProcessState.DOWN, Mark.KILLED),
+        (faults.LostDisk(BEGIN, LASTING, "n2"), ProcessState.DOWN, Mark.POWER_FAILED),
+        (faults.BitFlips(BEGIN, LASTING, "n2"), ProcessState.DOWN, Mark.KILLED),
+        (faults.Truncation(BEGIN, LASTING, "n2"), ProcessState.DOWN, Mark.KILLED),
     ],
 )
-def test_a_process_ends_and_comes_back(fault: Fault, life: Life, mark: Mark) -> None:
+def test_a_process_ends_and_comes_back(fault: Fault, life: ProcessState, mark: Mark) -> None:
     """While the fault lasts the server is down or paused, afterwards it runs, and the others always do."""
     stage = Stage((fault,)).at(BEGIN + 1)
 
-    assert [server.life for server in stage.group.hosts] == [Life.RUNNING, life, Life.RUNNING]
+    assert [server.life for server in stage.group.hosts] == [ProcessState.RUNNING, life, ProcessState.RUNNING]
     assert stage.marks(mark) == ["n2"]
-    assert {server.life for server in stage.at(BEGIN + LASTING + 1).group.hosts} == {Life.RUNNING}
+    assert {server.life for server in stage.at(BEGIN + LASTING + 1).group.hosts} == {ProcessState.RUNNING}
 
 
 def test_a_lame_duck_that_is_mended_before_its_end_stays_up() -> None:
     """The heal ends every fault; what was planned for later does not happen any more."""
     stage = Stage((faults.LameDuck(HEAL - 100, LASTING, "n2", LASTING),)).at(HEAL + LASTING + 1)
 
-    assert {server.life for server in stage.group.hosts} == {Life.RUNNING}
+    assert {server.life for server in stage.group.hosts} == {ProcessState.RUNNING}
 
 
 def test_a_rolling_restart_takes_one_after_the_other() -> None:
     """Each server is down in its turn, for as long as the fault says."""
     stage = Stage((faults.RollingRestart(BEGIN, 6_000, ("n2", "n1", "n3"), 500),))
     down = [
-        [server.name for server in stage.at(when).group.hosts if server.life is Life.DOWN]
+        [server.name for server in stage.at(when).group.hosts if server.life is ProcessState.DOWN]
         for when in range(BEGIN + 400, BEGIN + 6_000, 1_000)
     ]
 
@@ -219,7 +219,7 @@ def test_a_rolling_restart_of_the_leader_leaves_alone_servers_that_are_all_down(
     power = faults.PowerFailure(BEGIN, LASTING, ("n1", "n2", "n3"))
     stage = Stage((power, faults.RollingRestart(BEGIN + 100, 500, (faults.LEADER,)))).at(BEGIN + 1_000)
 
-    assert {server.life for server in stage.group.hosts} == {Life.DOWN}
+    assert {server.life for server in stage.group.hosts} == {ProcessState.DOWN}
 
 
 def test_an_upgrade_replaces_one_after_the_other_and_lasts() -> None:
@@ -308,11 +308,11 @@ def test_an_old_piece_comes_back_where_it_stood() -> None:
     """What was remembered stands there again at the end of the fault, whatever was written since."""
     stage = Stage((faults.StaleRestore(BEGIN, LASTING, "n1", FileClass.VOTES),)).at(BEGIN + 1)
     disk = stage.group.servers["n1"].disk
-    old = disk.read(BALLOT)
-    disk.replace(BALLOT, bytes(2 * len(old)))
+    old = disk.read(HARD_STATE)
+    disk.replace(HARD_STATE, bytes(2 * len(old)))
 
     stage.world.run_until((BEGIN + LASTING) * MILLISECOND + 1)
-    assert disk.read(BALLOT) == old + bytes(len(old))
+    assert disk.read(HARD_STATE) == old + bytes(len(old))
 
 
 def test_a_misdirected_write_leaves_a_gap_and_damages_another_place() -> None:
@@ -387,15 +387,15 @@ def test_a_server_is_down_until_the_last_fault_that_keeps_it_so_is_over(earlier:
     stage = Stage((earlier, later))
     lives = [stage.at(when).group.servers["n2"].life for when in (BEGIN + 501, BEGIN + 3_499, BEGIN + 3_501)]
 
-    assert lives == [Life.DOWN, Life.DOWN, Life.RUNNING]
+    assert lives == [ProcessState.DOWN, ProcessState.DOWN, ProcessState.RUNNING]
 
 
 def test_a_server_is_paused_until_its_last_pause_is_over() -> None:
     """The end of a short pause within a long one lets nobody go on."""
     stage = Stage((faults.Pause(BEGIN, 3_000, "n2"), faults.Pause(BEGIN + 500, 1_000, "n2")))
 
-    assert stage.at(BEGIN + 2_999).group.servers["n2"].life is Life.PAUSED
-    assert stage.at(BEGIN + 3_001).group.servers["n2"].life is Life.RUNNING
+    assert stage.at(BEGIN + 2_999).group.servers["n2"].life is ProcessState.PAUSED
+    assert stage.at(BEGIN + 3_001).group.servers["n2"].life is ProcessState.RUNNING
 
 
 @pytest.mark.parametrize("first_ends", [1_000, 3_000, 60_000], ids=["before", "after", "with the heal"])

@@ -16,7 +16,7 @@ from refjs.testing.virtual import VirtualServer
 from refjs.types.rng import Rng
 from sim.checkers.verdict import Kind
 from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.lone_server import LoneServer
+from sim.cluster.lone_server import StandaloneServer
 from sim.histories.records import Completed, Delivered, FloorSeen, Mark, Marked, Outcome
 from sim.scenarios.campaign import campaign
 from sim.scenarios.registry import SCENARIOS
@@ -88,9 +88,9 @@ class Life:
         assert not self.acknowledged.keys() & set(seqs), "a sequence was given twice"
         self.acknowledged.update(zip(seqs, bodies, strict=True))
         if self.rng.below(4) == 0:
-            doomed = seqs[0]
-            self.erased.add(doomed)
-            self._ask(server, b"$JS.API.STREAM.MSG.DELETE.S", b'{"seq":%d}' % doomed)
+            to_remove = seqs[0]
+            self.erased.add(to_remove)
+            self._ask(server, b"$JS.API.STREAM.MSG.DELETE.S", b'{"seq":%d}' % to_remove)
 
     def _judge(self) -> None:
         server = VirtualServer(self.options, disk=self.disk)
@@ -151,13 +151,13 @@ def test_the_power_cuts_strike_where_it_matters(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "deploy", "found"),
     [
-        ("lone_server", partial(LoneServer, sync_always=False), "P3"),
+        ("lone_server", partial(StandaloneServer, sync_always=False), "P3"),
         ("power_cuts", partial(JetStreamCluster, quicker=8, rules=RaftRules(ack_before_sync=True)), "R8"),
     ],
 )
 def test_power_cuts_find_acknowledgements_that_come_too_early(name: str, deploy: Deploy, found: str) -> None:
     """The judges notice servers that acknowledge what is not durable yet."""
     hasty = replace(SCENARIOS[name], deploy=deploy)
-    violated = {v.property_id for seed in range(5) for v in run(hasty, seed).judgement.verdicts if not v.ok}
+    violated = {v.property_id for seed in range(5) for v in run(hasty, seed).result.verdicts if not v.ok}
 
     assert found in violated

@@ -40,7 +40,7 @@ def test_a_seeded_fault_is_found(name: str) -> None:
     assert found.smallest is not None
     assert size(found.smallest) < size(attempt(BY_NAME[name], found.seed).plan)
     again = attempt(BY_NAME[name], found.smallest.seed or 0, found.smallest)
-    assert not all(verdict.ok for verdict in again.judgement.verdicts)
+    assert not all(verdict.ok for verdict in again.result.verdicts)
 
 
 @pytest.mark.slow
@@ -56,8 +56,8 @@ def test_what_the_sound_core_cannot_help_does_not_count() -> None:
     lost = tuple(LostDisk(25_000, 1_000, server) for server in ("n1", "n2", "n3"))
     plan = Plan(30_000, 60_000, lost, (Publish(20_000, "p1", 4, ids=Ids.NONE),))
 
-    assert run(SCENARIOS["raft_group"], 2, plan).judgement.kind is Kind.ALLOWED_LOSS
-    assert attempt(harmless, 2, plan).judgement.kind is Kind.OK
+    assert run(SCENARIOS["raft_group"], 2, plan).result.kind is Kind.ALLOWED_LOSS
+    assert attempt(harmless, 2, plan).result.kind is Kind.OK
 
 
 def test_the_table_names_what_nobody_found() -> None:

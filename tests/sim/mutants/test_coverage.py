@@ -12,7 +12,7 @@ from sim.mutants.operators import mutants_of
 from sim.mutants.patch import Edit, Mutant, load
 from sim.mutants.probes import Probes
 from sim.scenarios.registry import SCENARIOS
-from sim.scenarios.scenario import draw_plan
+from sim.scenarios.scenario import generate_plan
 
 SCENARIO = "power_cuts"
 
@@ -24,7 +24,7 @@ def mutant(module: str, before: str) -> Mutant:
 def surveyed(faults: list[Mutant], seeds: range) -> list[Counts]:
     survey = Survey(faults, tries=len(seeds))
     for seed in seeds:
-        survey.add(draw_plan(SCENARIOS[SCENARIO], seed))
+        survey.add(generate_plan(SCENARIOS[SCENARIO], seed))
     return survey.rows
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sim.analysis.disturbances import stretches, troubles
-from sim.analysis.fates import Became, fates
+from sim.analysis.disturbances import fault_intervals, stretches
+from sim.analysis.fates import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import collect
 from sim.histories.records import Action, Ended, Listed, Mark, Marked, Outcome, Requested, StreamTerms
 from tests.sim.histories import acked, history, holds, unknown
@@ -25,7 +25,7 @@ def test_a_fault_lasts_until_its_end() -> None:
         Marked(40, Mark.WEATHER),
         Ended(50, 1, 1),
     )
-    found = troubles(collect(run))
+    found = fault_intervals(collect(run))
 
     assert [(trouble.begin, trouble.end, str(trouble)) for trouble in found] == [
         (10, 20, "n1 killed"),
@@ -47,7 +47,7 @@ def test_a_start_ends_all_that_kept_a_server_down() -> None:
         Ended(50, 1, 1),
     )
 
-    assert [(trouble.begin, trouble.end) for trouble in troubles(collect(run))] == [(10, 20), (12, 20)]
+    assert [(trouble.begin, trouble.end) for trouble in fault_intervals(collect(run))] == [(10, 20), (12, 20)]
 
 
 def test_what_may_go_is_not_lost() -> None:
@@ -55,15 +55,15 @@ def test_what_may_go_is_not_lost() -> None:
     terms = Requested(0, "admin", 1, Action.CREATE_STREAM, "S", stream=StreamTerms(max_msgs=1))
     run = history(terms, acked(2, 1, 0, 1), acked(3, 2, 2, 3), holds("n1", (2, "v3")), Ended(10, 1, 1))
 
-    assert fates(collect(run), "S") == [Became.REMOVED, Became.ACKNOWLEDGED]
+    assert publish_outcomes(collect(run), "S") == [PublishOutcome.REMOVED, PublishOutcome.ACKNOWLEDGED]
 
 
 def test_a_stream_that_no_server_holds_is_lost() -> None:
     """An acknowledged publish is lost with its stream, unless nothing says what servers hold."""
     publish, end = acked(1, 1, 0, 1), Ended(10, 1, 1)
 
-    assert fates(collect(history(publish, Listed(9, "n1", ()), end)), "S") == [Became.LOST]
-    assert fates(collect(history(publish, end)), "S") == [Became.ACKNOWLEDGED]
+    assert publish_outcomes(collect(history(publish, Listed(9, "n1", ()), end)), "S") == [PublishOutcome.LOST]
+    assert publish_outcomes(collect(history(publish, end)), "S") == [PublishOutcome.ACKNOWLEDGED]
 
 
 def test_the_fate_of_each_publish() -> None:
@@ -83,14 +83,14 @@ def test_the_fate_of_each_publish() -> None:
         Ended(10, 1, 1),
     )
 
-    assert fates(collect(run), "S") == [
-        Became.ACKNOWLEDGED,
-        Became.LOST,
-        Became.ACKNOWLEDGED,
-        Became.DUPLICATE,
-        Became.TWICE,
-        Became.ACKNOWLEDGED,
-        Became.RECOVERED,
-        Became.UNKNOWN,
-        Became.REFUSED,
+    assert publish_outcomes(collect(run), "S") == [
+        PublishOutcome.ACKNOWLEDGED,
+        PublishOutcome.LOST,
+        PublishOutcome.ACKNOWLEDGED,
+        PublishOutcome.DUPLICATE,
+        PublishOutcome.TWICE,
+        PublishOutcome.ACKNOWLEDGED,
+        PublishOutcome.RECOVERED,
+        PublishOutcome.UNKNOWN,
+        PublishOutcome.REFUSED,
     ]

@@ -35,7 +35,7 @@ def test_a_broken_route_is_quicker_than_silence() -> None:
 
     def took(setup: Setup) -> list[int]:
         outcome = run(SCENARIOS["leader_crash"], 1, Plan(plan.heal_ms, plan.end_ms, plan.faults, plan.clients, setup))
-        assert outcome.judgement.kind == "ok"
+        assert outcome.result.kind == "ok"
         return failovers(outcome.history)
 
     assert 3 * SECOND < min(took(Setup())) < 10 * SECOND

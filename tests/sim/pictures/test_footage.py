@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.messages import GroupMessage, InterestBeacon
+from refjs.cluster.messages import GroupMessage, InterestHeartbeat
 from refjs.raft.messages import AppendEntries, Entry, EntryKind, Message, RequestVote, VoteReply
 from refjs.types.units import ServerId
 from sim.faults import BadWeather, Kill
@@ -25,25 +25,25 @@ N2: Final = ServerId("n2")
 def test_a_filmed_run_is_the_same_run(name: str) -> None:
     """The history has the same bytes, filmed or not; only the filmed one has footage beside it."""
     plan = Plan(heal_ms=13_000, end_ms=20_000, faults=(Kill(12_000, 500),))
-    plain, filmed = run(SCENARIOS[name], 3, plan), run(SCENARIOS[name], 3, plan, film=True)
+    plain, filmed = run(SCENARIOS[name], 3, plan), run(SCENARIOS[name], 3, plan, capture=True)
 
     assert plain.history.fingerprint() == filmed.history.fingerprint()
-    assert plain.history.footage is None
-    footage = filmed.history.footage
-    assert footage is not None
+    assert plain.history.capture is None
+    capture = filmed.history.capture
+    assert capture is not None
     servers = {"n1", "n2", "n3"}
-    assert {message.source for message in footage.messages} >= {*servers, "p1"}
-    assert {position.server for position in footage.positions} == servers
-    assert all(reached.applied <= reached.commit <= reached.last for reached in footage.positions)
+    assert {message.source for message in capture.messages} >= {*servers, "p1"}
+    assert {position.server for position in capture.positions} == servers
+    assert all(reached.applied <= reached.commit <= reached.last for reached in capture.positions)
 
 
 def test_what_a_server_holds() -> None:
     """Of each stream the footage knows how many messages every server held, and when."""
     plan = Plan(heal_ms=13_000, end_ms=20_000)
-    outcome = run(SCENARIOS["leader_crash"], 3, plan, film=True)
-    footage = outcome.history.footage
-    assert footage is not None
-    held = {one.server: one.messages for one in footage.holdings if one.stream == "ORDERS"}
+    outcome = run(SCENARIOS["leader_crash"], 3, plan, capture=True)
+    capture = outcome.history.capture
+    assert capture is not None
+    held = {one.server: one.messages for one in capture.holdings if one.stream == "ORDERS"}
 
     assert held == {seen.server: len(seen.messages) for seen in outcome.history.of(Observed)}
     assert holdings(outcome.history, "ORDERS").axes[0].get_title(loc="left") == "messages of ORDERS on each server"
@@ -53,11 +53,11 @@ def test_what_a_server_holds() -> None:
 def test_a_lost_message_never_arrives() -> None:
     """Where links lose half and double some, messages arrive never, once or twice."""
     plan = Plan(heal_ms=29_000, end_ms=30_000, faults=(BadWeather(0, 29_000, 500_000, 300_000),))
-    footage = run(SCENARIOS["raft_group"], 1, plan, film=True).history.footage
+    capture = run(SCENARIOS["raft_group"], 1, plan, capture=True).history.capture
 
-    assert footage is not None
-    assert {len(message.arrivals) for message in footage.messages} == {0, 1, 2}
-    assert all(when > message.sent for message in footage.messages for when in message.arrivals)
+    assert capture is not None
+    assert {len(message.arrivals) for message in capture.messages} == {0, 1, 2}
+    assert all(when > message.sent for message in capture.messages for when in message.arrivals)
 
 
 @pytest.mark.parametrize(
@@ -99,4 +99,4 @@ def test_the_protocol_speaks_for_itself(data: bytes, kind: str) -> None:
 
 def test_what_is_not_about_streams_is_gossip() -> None:
     """Messages by which servers get to know each other are named, not spelt out."""
-    assert of_peer(InterestBeacon(N1, 1, 2)).text == "interest beacon"
+    assert of_peer(InterestHeartbeat(N1, 1, 2)).text == "interest beacon"

@@ -10,9 +10,9 @@ from typing import Final
 import msgspec
 import pytest
 
-from sim.analysis.fates import Became
-from sim.checkers.catalogue import judge
-from sim.checkers.verdict import Judgement, Kind
+from sim.analysis.fates import PublishOutcome
+from sim.checkers.catalogue import check_history
+from sim.checkers.verdict import CheckResult, Kind
 from sim.faults import BadWeather, Kill
 from sim.histories.records import Ended, Mark, Marked
 from sim.plans.plan import Plan
@@ -53,12 +53,12 @@ console.log("all is well");
 @cache
 def filmed() -> Content:
     """What the report of a short run shows, in which a finding is made up."""
-    outcome = run(SCENARIOS["raft_group"], 1, PLAN, film=True)
-    said = content(outcome.history, outcome.judgement, "Is it <safe> & sound?")
+    outcome = run(SCENARIOS["raft_group"], 1, PLAN, capture=True)
+    said = content(outcome.history, outcome.result, "Is it <safe> & sound?")
     first = said.properties[0]
     finding = msgspec.structs.replace(first, kind=Kind.SAFETY, findings=("p1-3 of p1 (from 7.000 s) is a sample",))
-    judged = [finding, *said.properties[1:]]
-    return msgspec.structs.replace(said, verdict=Kind.SAFETY, summary="one of many is broken", properties=judged)
+    checked = [finding, *said.properties[1:]]
+    return msgspec.structs.replace(said, verdict=Kind.SAFETY, summary="one of many is broken", properties=checked)
 
 
 def test_the_content_is_the_history() -> None:
@@ -71,11 +71,11 @@ def test_the_content_is_the_history() -> None:
         holds("n1", (1, "v1")),
         Ended(20, 1, 1),
     )
-    shown = content(past, judge(past, properties=["P3"]))
+    shown = content(past, check_history(past, properties=["P3"]))
 
     assert [(row[1], row[2], shown.fates[row[3]], shown.texts[row[6]]) for row in shown.publishes] == [
-        (2, 5, Became.ACKNOWLEDGED, "v1"),
-        (6, -1, Became.UNKNOWN, "v2"),
+        (2, 5, PublishOutcome.ACKNOWLEDGED, "v1"),
+        (6, -1, PublishOutcome.UNKNOWN, "v2"),
     ]
     assert shown.groups["g"]["n1"] == ServerLane(((0, 1, "up", 0), (1, 20, "leader", 4)), (), [])
     assert [(fault.begin, fault.end, fault.text) for fault in shown.faults] == [(8, 20, "n2 killed")]
@@ -86,18 +86,18 @@ def test_servers_are_shown_without_leaders() -> None:
     """A recorded cluster whose leaders are unknown still shows which servers were down."""
     past = history(Marked(8, Mark.KILLED, "n2"), Ended(20, 1, 1))
 
-    assert content(past, judge(past)).groups[""]["n2"].spans == ((0, 8, "up", 0), (8, 20, "down", 0))
+    assert content(past, check_history(past)).groups[""]["n2"].spans == ((0, 8, "up", 0), (8, 20, "down", 0))
 
 
 def test_every_copy_of_a_message_is_shown() -> None:
     """A message that arrived twice has two rows, and one that was lost has one without arrival."""
-    outcome = run(SCENARIOS["raft_group"], 1, PLAN, film=True)
-    footage = outcome.history.footage
-    assert footage is not None
-    rows = content(outcome.history, Judgement(())).messages
+    outcome = run(SCENARIOS["raft_group"], 1, PLAN, capture=True)
+    capture = outcome.history.capture
+    assert capture is not None
+    rows = content(outcome.history, CheckResult(())).messages
 
-    assert len(rows) == sum(max(1, len(message.arrivals)) for message in footage.messages)
-    assert sum(row[1] < 0 for row in rows) == sum(not message.arrivals for message in footage.messages) > 0
+    assert len(rows) == sum(max(1, len(message.arrivals)) for message in capture.messages)
+    assert sum(row[1] < 0 for row in rows) == sum(not message.arrivals for message in capture.messages) > 0
 
 
 def test_the_page_needs_nothing_else() -> None:
@@ -184,9 +184,9 @@ def test_a_hundred_thousand_events(tmp_path: Path) -> None:
     with browser(tmp_path / "home") as reader:
         reader.open(file)
         reader.frame()
-        told = "document.getElementById('shown').textContent.includes('zoom in to see each message')"
-        assert reader.ask(told) is True
+        reported = "document.getElementById('shown').textContent.includes('zoom in to see each message')"
+        assert reader.ask(reported) is True
         for _ in range(8):
             reader.key("+")
-        assert reader.ask(told) is False
+        assert reader.ask(reported) is False
         assert reader.errors == []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from sim.checkers.catalogue import PROPERTY_IDS, judge
+from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.histories.history import History
 from sim.histories.records import (
     Action,
@@ -16,14 +16,14 @@ from sim.histories.records import (
     Requested,
     StreamTerms,
 )
-from sim.pictures.story import CHAPTERS_MAX, tell
+from sim.pictures.story import INCIDENTS_MAX, narrate
 from tests.sim.histories import SECOND, acked, history, holds, led, quiet, unknown
 from tests.tools.tidy import ROOT
 
 
 def told(run: History) -> list[str]:
     """The story of a history, judged by whether anything was lost."""
-    return tell(run, judge(run, properties=["P3", "P10"]))  # there are no batches to judge
+    return narrate(run, check_history(run, properties=["P3", "P10"]))  # there are no batches to judge
 
 
 def test_a_crash_is_told_with_its_consequences() -> None:
@@ -129,5 +129,5 @@ def test_a_story_fits_a_screen() -> None:
     ]
     lines = told(history(kills, quiet(9000, 9999)))
 
-    assert len(lines) == CHAPTERS_MAX + 5
+    assert len(lines) == INCIDENTS_MAX + 5
     assert "Not shown: 21 more fault periods with less impact." in lines

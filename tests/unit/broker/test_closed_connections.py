@@ -74,9 +74,9 @@ def test_subscriptions_are_shown_as_they_were() -> None:
     answer = server.broker.page("connz", {"state": "closed", "subs": "detail"}, server.now)
     assert answer is not None
     shown = json.loads(answer.text)["connections"][0]["subscriptions_list_detail"]
-    place = {"account": "$G", "account_tag": "$G", "cid": client.conn}
+    position = {"account": "$G", "account_tag": "$G", "cid": client.conn}
 
     assert shown == [
-        {**place, "subject": "a.*", "qgroup": "workers", "sid": "x1", "msgs": 1, "max": 7},
-        {**place, "subject": "caf\u00e9", "sid": "2", "msgs": 0},
+        {**position, "subject": "a.*", "qgroup": "workers", "sid": "x1", "msgs": 1, "max": 7},
+        {**position, "subject": "caf\u00e9", "sid": "2", "msgs": 0},
     ]

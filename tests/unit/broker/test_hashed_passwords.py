@@ -117,9 +117,9 @@ def test_what_waited_is_said_by_who_said_it() -> None:
     talk = Talk()
     ask = b"SUB in 1\r\nPUB $SYS.REQ.USER.INFO in 0\r\n\r\n"
     talk.say(ONE, login("a", "secret") + ask)
-    (told,) = talk.broker.step(PasswordChecked(ONE, matches=True), 0)
-    assert isinstance(told, Send)
-    assert b'"user":"a"' in told.data
+    (reported,) = talk.broker.step(PasswordChecked(ONE, matches=True), 0)
+    assert isinstance(reported, Send)
+    assert b'"user":"a"' in reported.data
     assert talk.broker.engine.router.speaker is None
 
 

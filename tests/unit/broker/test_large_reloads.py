@@ -136,8 +136,8 @@ def test_forbidden_subscriptions_end_in_parts_and_receive_nothing_meanwhile() ->
 
     assert clients[-1].receive() == b""
     server.advance(MILLISECOND)
-    told = [b'Permissions Violation for Subscription to "news.%d" (sid "%d")' % (sid, sid) for sid in range(10)]
-    assert {client.receive() for client in clients} == {b"".join(b"-ERR '%b'\r\n" % each for each in told)}
+    reported = [b'Permissions Violation for Subscription to "news.%d" (sid "%d")' % (sid, sid) for sid in range(10)]
+    assert {client.receive() for client in clients} == {b"".join(b"-ERR '%b'\r\n" % each for each in reported)}
     assert sum("Removed sub" in line.text for line in server.log) == 10 * _TENANTS
 
 

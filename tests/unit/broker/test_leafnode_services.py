@@ -109,10 +109,10 @@ def test_the_system_account_hears_of_leafs() -> None:
     hub = net.server("hub", security=SecurityConfig((system, account), system_account="SYS"))
     watcher = hub.client(b"SUB $SYS.ACCOUNT.B.> 1", user="sys")
     here, _ = net.join(net.server("leaf"), hub, LeafRemoteOptions(user="bb", password="bb"))
-    came = watcher.take()
-    assert b"MSG $SYS.ACCOUNT.B.CONNECT " in came
-    assert b'"leafnodes":1' in came
-    assert b'"kind":"Leafnode"' in came
+    actual = watcher.take()
+    assert b"MSG $SYS.ACCOUNT.B.CONNECT " in actual
+    assert b'"leafnodes":1' in actual
+    assert b'"kind":"Leafnode"' in actual
     net.lose(here)
     gone = watcher.take()
     assert b"MSG $SYS.ACCOUNT.B.DISCONNECT " in gone
@@ -165,6 +165,6 @@ def test_advisories_cross_with_their_domain() -> None:
     watcher = hub.client(b"SUB $JS.EVENT.ADVISORY.STREAM.> 1")
     body = b'{"name":"S","subjects":["s"]}'
     leaf.client(b"SUB in 1", b"PUB $JS.API.STREAM.CREATE.S in %d" % len(body), body)
-    told = watcher.take()
-    assert b"$JS.EVENT.ADVISORY.STREAM.CREATED.S" in told
-    assert b'"domain":"leaf"' in told
+    reported = watcher.take()
+    assert b"$JS.EVENT.ADVISORY.STREAM.CREATED.S" in reported
+    assert b'"domain":"leaf"' in reported

@@ -216,8 +216,8 @@ def limited(net: Net) -> tuple[Server, Server, End, End]:
 def test_a_leaf_keeps_to_the_permissions_of_its_user() -> None:
     """Interest that overlaps what may cross is told, messages that may cross do."""
     hub, leaf, here, there = limited(Net())
-    told = b'"import":{"allow":["sub.>"],"deny":["sub.no"]},"export":{"allow":["pub.>"],"deny":["pub.no"]}'
-    assert told in here.seen
+    reported = b'"import":{"allow":["sub.>"],"deny":["sub.no"]},"export":{"allow":["pub.>"],"deny":["pub.no"]}'
+    assert reported in here.seen
     crossed(here)
     at_leaf = leaf.client(b"SUB sub.x 1", b"SUB sub.no 2", b"SUB other 3", b"SUB *.x 4", b"SUB > 5")
     assert crossed(there) == [b"LS+ sub.x", b"LS+ *.x", b"LS+ >"]
@@ -331,8 +331,8 @@ def test_a_loop_is_refused() -> None:
     one, two = net.server("one"), net.server("two")
     net.join(one, two)
     here, there = net.join(two, one)
-    told = b"-ERR 'Loop detected for leafnode account=\"$G\". Delaying attempt to reconnect for 30s'\r\n"
-    assert told in here.seen + there.seen
+    reported = b"-ERR 'Loop detected for leafnode account=\"$G\". Delaying attempt to reconnect for 30s'\r\n"
+    assert reported in here.seen + there.seen
     assert here.other is None
     assert here.retry_after == 30 * SECOND or there.closed == "Protocol Violation"
 

@@ -111,11 +111,11 @@ def test_no_token_no_entry(token: str) -> None:
 def test_strangers_are_kept_out() -> None:
     """Users of unknown accounts, and of accounts for which no trusted operator vouches, do not get in."""
     world = World()
-    stranger, key = account_key(), user_key()
-    world.kept[stranger.public] = account_token(stranger, operator_key())
+    unknown, key = account_key(), user_key()
+    world.kept[unknown.public] = account_token(unknown, operator_key())
     server = world.serve()
     assert not enters(server, user_token(key, account_key()), key)
-    assert not enters(server, user_token(key, stranger), key)
+    assert not enters(server, user_token(key, unknown), key)
     assert not enters(server, account_token(world.account, world.operator), key)
     assert enters(server, world.user(key), key)
 

@@ -157,8 +157,8 @@ def test_every_replica_counts_for_the_account() -> None:
     client.api("STREAM.CREATE.M", {"name": "M", "storage": "memory", "max_bytes": 500, "num_replicas": 3})
 
     assert _stored(client, "s") == 3
-    told = client.api("INFO")
-    assert (told["storage"], told["reserved_memory"]) == (900, 500)
+    reported = client.api("INFO")
+    assert (reported["storage"], reported["reserved_memory"]) == (900, 500)
 
 
 @pytest.mark.req("STR-ACC-002")

@@ -38,10 +38,10 @@ class Listeners:
 
     def take(self) -> list[dict[str, Any]]:
         """Return what the account was told, after comparing it to what the system account was."""
-        told, beside = _take(self.account), _take(self.system)
-        assert [each.pop("account") for each in beside] == ["A"] * len(told)
-        assert beside == told, "it is one event, told twice"
-        return told
+        reported, beside = _take(self.account), _take(self.system)
+        assert [each.pop("account") for each in beside] == ["A"] * len(reported)
+        assert beside == reported, "it is one event, told twice"
+        return reported
 
 
 def _take(client: Client) -> list[dict[str, Any]]:
@@ -107,10 +107,10 @@ def test_a_lost_quorum_is_announced(with_leader: bool) -> None:  # noqa: FBT001 
     told_at = []
     while net.now < killed_at + 60 * SECOND:
         net.run(SECOND // 2)
-        told = listeners.take()
-        if told:
+        reported = listeners.take()
+        if reported:
             told_at.append(net.now - killed_at)
-            stream, consumer = told
+            stream, consumer = reported
             assert list(stream) == ["type", "id", "timestamp", "stream", "replicas"]
             assert stream["type"] == f"{TYPE}stream_quorum_lost"
             assert list(consumer) == ["type", "id", "timestamp", "stream", "consumer", "replicas"]
@@ -153,11 +153,11 @@ def test_a_leader_of_the_metadata_is_announced() -> None:
     assert admin.api("META.LEADER.STEPDOWN", {"placement": {"preferred": other}})["success"]
     net.run(2 * SECOND)
 
-    (told,) = _take(admin)
-    assert list(told) == ["type", "id", "timestamp", "leader", "replicas", "cluster"]
-    assert told["type"] == f"{TYPE}domain_leader_elected"
-    assert (told["leader"], told["cluster"]) == (peer_id(other), "test")
-    assert [each["name"] for each in told["replicas"]] == net.names
+    (reported,) = _take(admin)
+    assert list(reported) == ["type", "id", "timestamp", "leader", "replicas", "cluster"]
+    assert reported["type"] == f"{TYPE}domain_leader_elected"
+    assert (reported["leader"], reported["cluster"]) == (peer_id(other), "test")
+    assert [each["name"] for each in reported["replicas"]] == net.names
     assert client.take() == []
 
 
@@ -182,10 +182,10 @@ def test_requests_beyond_the_limit_are_dropped() -> None:
     inboxes = [client.ask(f"$JS.API.STREAM.CREATE.T{number}", body) for number, body in enumerate(bodies)]
     net.run(SECOND)
 
-    told = _take(admin)
-    assert list(told[0]) == ["type", "id", "timestamp", "server", "dropped"]
-    assert (told[0]["type"], told[0]["server"]) == (f"{TYPE}api_limit_reached", leader)
-    assert sum(each["dropped"] for each in told) == 7
+    reported = _take(admin)
+    assert list(reported[0]) == ["type", "id", "timestamp", "server", "dropped"]
+    assert (reported[0]["type"], reported[0]["server"]) == (f"{TYPE}api_limit_reached", leader)
+    assert sum(each["dropped"] for each in reported) == 7
     assert client.take() == []
     net.heal()
     net.run(5 * SECOND)

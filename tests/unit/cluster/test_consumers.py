@@ -319,7 +319,7 @@ def test_consumers_that_are_made_at_once_do_not_contradict(
     net: ClusterNet, clients: list[Client], stream: dict[str, object], names: str, refusal: int
 ) -> None:
     """Of two that cannot both be, one is made, and the other is told why not."""
-    wishes = [{"name": name, "durable_name": name, "description": f"{place}"} for place, name in enumerate(names)]
+    wishes = [{"name": name, "durable_name": name, "description": f"{position}"} for position, name in enumerate(names)]
     assert race(net, clients, stream, *wishes) == [0, refusal]
 
 

@@ -107,8 +107,8 @@ def test_a_server_without_the_others_says_so(net: ClusterNet, client: Client) ->
 def test_a_server_cannot_be_replaced(client: Client) -> None:
     """Who does not keep the stream cannot be taken from it, and who does needs somebody in its place."""
     stream(client, num_replicas=3)
-    stranger = client.api("STREAM.PEER.REMOVE.S", {"peer": "zz"})
-    assert error(stranger) == (400, 10040, "peer not a member")
+    unknown = client.api("STREAM.PEER.REMOVE.S", {"peer": "zz"})
+    assert error(unknown) == (400, 10040, "peer not a member")
     assert error(client.api("STREAM.PEER.REMOVE.S", {"peer": "n2"})) == (503, 10075, "peer remap failed")
 
 
@@ -127,8 +127,8 @@ def test_one_server_leaves_at_a_time(net: ClusterNet) -> None:
     """A server that nobody knows cannot leave, and none can while another one is about to."""
     leader = net.leader()
     admin = net.connect(leader, "s")
-    stranger = admin.api("SERVER.REMOVE", {"peer": "zz"})
-    assert error(stranger) == (400, 10044, "server is not a member of the cluster")
+    unknown = admin.api("SERVER.REMOVE", {"peer": "zz"})
+    assert error(unknown) == (400, 10044, "server is not a member of the cluster")
     first, second = (name for name in net.names if name != leader)
     net.isolate(leader)
     admin.ask("$JS.API.SERVER.REMOVE", b'{"peer":"%b"}' % first.encode())

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.cluster.founding import Founding
-from refjs.cluster.hello import STRANGER, Hello, why_not
+from refjs.cluster.founding import Bootstrap
+from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, why_not
 
 
 class Talk:
@@ -15,8 +15,8 @@ class Talk:
 
     def __init__(self, **routes: str) -> None:
         self.routes = {name: words.split() for name, words in routes.items()}
-        self.minds = {name: Founding(name) for name in routes}
-        self.said = {name: Hello(name, name, jetstream=True, founders=(name,)) for name in routes}
+        self.minds = {name: Bootstrap(name) for name in routes}
+        self.said = {name: Hello(name, name, jetstream=True, initial_members=(name,)) for name in routes}
         self.founded: dict[str, tuple[str, ...]] = {}
 
     def meet(self, *there: str) -> dict[str, tuple[str, ...]]:
@@ -33,11 +33,11 @@ class Talk:
             return
         mind = self.minds[name]
         reached = [self.said[other] for other in there if other != name]
-        places = [self.said[other] if other in there else None for other in self.routes[name]]
-        members = mind.consider(reached, places)
+        positions = [self.said[other] if other in there else None for other in self.routes[name]]
+        members = mind.consider(reached, positions)
         if members:
             self.founded[name] = members
-        self.said[name] = replace(self.said[name], founders=mind.founders)
+        self.said[name] = replace(self.said[name], initial_members=mind.initial_members)
 
 
 @pytest.mark.req("CLU-MET-003")
@@ -75,16 +75,16 @@ def test_a_seed_waits_for_another_server() -> None:
 
 def test_who_meets_a_member_founds_nothing() -> None:
     """A server that comes back without its disk, or comes anew, waits until it is let in."""
-    mind = Founding("c")
-    member = Hello("a", "a", jetstream=True, founded=True, founders=("a", "b", "c"))
-    fresh = Hello("b", "b", jetstream=True, founders=("a", "b", "c"))
+    mind = Bootstrap("c")
+    member = Hello("a", "a", jetstream=True, bootstrapped=True, initial_members=("a", "b", "c"))
+    fresh = Hello("b", "b", jetstream=True, initial_members=("a", "b", "c"))
     assert mind.consider([member, fresh], [member, fresh]) == ()
 
 
 def test_servers_without_jetstream_are_no_founders() -> None:
     """A route to a server without JetStream is as good as one to nobody who counts."""
     other = Hello("b", "b")
-    assert Founding("a").consider([other], [other]) == ("a",)
+    assert Bootstrap("a").consider([other], [other]) == ("a",)
 
 
 OURS = Hello("IDA", "a", "C", route="h:8")
@@ -96,7 +96,7 @@ ALIKE = 'Remote server has a duplicate name: "a" is at h:7 and at h:8; give one 
     [
         (Hello("IDB", "b", "C"), ""),
         (Hello("IDB", "b", "D", dynamic=True), ""),
-        (Hello("IDB", "b", "C", protocol=0), STRANGER),
+        (Hello("IDB", "b", "C", protocol=0), NOT_REFJS_TEXT),
         (Hello("IDB", "b", "C", protocol=7), "version 7 of refjs's route protocol does not go together with version 2"),
         (Hello("IDB", "b", "D"), 'Rejecting connection, cluster name "D" does not match "C"'),
         (Hello("IDB", "a", "C", route="h:7"), ALIKE),

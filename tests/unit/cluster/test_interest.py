@@ -10,7 +10,7 @@ from refjs.account.subscription import Subscription
 from refjs.cluster.events import SendPeer
 from refjs.cluster.interest import SILENCE_MAX, ClusterInterest
 from refjs.cluster.messages import (
-    InterestBeacon,
+    InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
     InterestUpdate,
@@ -278,14 +278,14 @@ class Two:
 
     def told(self) -> PeerMessage:
         """Return the update that ``a`` sends now."""
-        self.a.tell(EPOCH)
+        self.a.send_updates(EPOCH)
         (message,) = self.take("a")
         return message
 
     def hear(self, *messages: PeerMessage) -> list[PeerMessage]:
         """Give messages to ``b`` and return its own."""
         for message in messages:
-            assert isinstance(message, InterestUpdate | InterestBeacon | InterestRequest | InterestSnapshot)
+            assert isinstance(message, InterestUpdate | InterestHeartbeat | InterestRequest | InterestSnapshot)
             self.b.receive(message, EPOCH)
         return self.take("b")
 
@@ -340,7 +340,7 @@ def test_another_life_counts_whatever_its_number() -> None:
     two.accounts["a"] = Account(GLOBAL)
     two.accounts["a"].subscribe(Subscription(b"new", sink=lambda *_: True))
     two.a = two.begin("a", "b", birth=0)
-    beacon = InterestBeacon(ServerId("a"), 0, 0)
+    beacon = InterestHeartbeat(ServerId("a"), 0, 0)
     assert [type(message) for message in two.hear(beacon)] == [InterestRequest]
     two.hear(two.snapshot())
     assert two.known() == [b"new"]
@@ -367,7 +367,7 @@ def test_strangers_are_not_listened_to() -> None:
     """What a server that is not of the cluster says changes nothing and is not answered."""
     two = Two()
 
-    assert two.hear(InterestRequest(ServerId("c")), InterestBeacon(ServerId("c"), 1, 7)) == []
+    assert two.hear(InterestRequest(ServerId("c")), InterestHeartbeat(ServerId("c"), 1, 7)) == []
 
 
 def test_the_whole_does_not_hide_a_change_that_is_undone() -> None:
@@ -379,6 +379,6 @@ def test_the_whole_does_not_hide_a_change_that_is_undone() -> None:
     account.unsubscribe(again)
     two.a.receive(InterestRequest(ServerId("b")), EPOCH)
     account.subscribe(Subscription(b"x"))
-    two.a.tell(EPOCH)
+    two.a.send_updates(EPOCH)
     two.hear(*two.take("a"))
     assert two.known() == [b"x"]

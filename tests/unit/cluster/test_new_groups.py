@@ -15,11 +15,11 @@ from refjs.types.units import MILLISECOND, ServerId
 from tests.support.cluster_net import cluster
 
 
-def held_back(late: str, told: list[PeerMessage], _source: str, target: str, message: PeerMessage) -> bool:
+def held_back(late: str, reported: list[PeerMessage], _source: str, target: str, message: PeerMessage) -> bool:
     """Keep what a server would hear of the metadata."""
     if target != late or not isinstance(message, GroupMessage) or message.group != META:
         return False
-    told.append(message)
+    reported.append(message)
     return True
 
 
@@ -32,13 +32,13 @@ def test_who_hears_late_of_a_new_stream_votes_all_the_same() -> None:
     net = cluster(rules=RaftRules(guard_empty_votes=True))
     client, late = net.connect(net.leader()), net.followers()[0]
     for number in range(6):
-        told: list[PeerMessage] = []
-        net.loses = partial(held_back, late, told)
+        reported: list[PeerMessage] = []
+        net.loses = partial(held_back, late, reported)
         config = {"name": f"S{number}", "subjects": [f"s.{number}"], "num_replicas": 3}
         inbox = client.ask(f"$JS.API.STREAM.CREATE.S{number}", json.dumps(config).encode())
         net.run(20 * MILLISECOND)
         net.loses = lambda _source, _target, _message: False
-        for message in told:
+        for message in reported:
             net.deliver(late, message)
         net.run(20 * MILLISECOND)
         answer = client.answer(inbox)

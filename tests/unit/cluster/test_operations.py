@@ -246,7 +246,7 @@ def _tenants() -> ClusterNet:
 @pytest.mark.req("CLU-CHG-009", "ERR-10035", "ERR-10040", "ERR-10044", "ERR-10124", "EVT-REQ-007")
 def test_an_operator_moves_a_stream(tenants: ClusterNet) -> None:
     """Who operates a cluster, or owns the stream, takes it from one server to another, and back; nobody else can."""
-    client, stranger, admin = tenants.connect("n1", "A"), tenants.connect("n1", "B"), tenants.connect("n2", "s")
+    client, unknown, admin = tenants.connect("n1", "A"), tenants.connect("n1", "B"), tenants.connect("n2", "s")
     create(client, num_replicas=3, placement={"tags": ["a"]})
     update(client, num_replicas=3)
     assert members(client) == ["n1", "n2", "n3"]
@@ -259,7 +259,7 @@ def test_an_operator_moves_a_stream(tenants: ClusterNet) -> None:
     assert [refusal("NO.S"), refusal("A.NO"), refusal("A.S", server="zz")] == [10035, 10059, 10044]
     wishes: tuple[dict[str, object], ...] = ({"server": "n5"}, {"tags": ["zz"]}, {"name": "n1"})
     assert [refusal("A.S", **wish) for wish in wishes] == [10040, 10005, 10025]
-    assert stranger.api("ACCOUNT.STREAM.MOVE.A.S", timeout=SECOND) is None
+    assert unknown.api("ACCOUNT.STREAM.MOVE.A.S", timeout=SECOND) is None
     assert admin.api("ACCOUNT.STREAM.CANCEL_MOVE.A.S")["error"]["err_code"] == 10129
 
     leader = tenants.leader(STREAM)
@@ -358,10 +358,10 @@ def test_a_leader_that_is_to_go_finds_who_can_take_over(net: ClusterNet, client:
     """A member that has lost its vote, and may not lead, keeps no other from it."""
     create(client, num_replicas=3, placement={"tags": ["!only-n1"]})
     sick, _, leader = members(client)
-    ballot = f"{net.groups(STREAM)[sick].name}/ballot."
+    hard_state = f"{net.groups(STREAM)[sick].name}/ballot."
     net.kill(sick)
     for copy in "ab":
-        net.disks[sick].replace(ballot + copy, b"?")
+        net.disks[sick].replace(hard_state + copy, b"?")
     net.start(sick)
     net.crown(leader, STREAM)
     assert client.api("STREAM.PEER.REMOVE.S", {"peer": leader})["success"]

@@ -10,7 +10,7 @@ import pytest
 from refjs.cluster.group import Group
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import Ballot, NullStore, Recovered
+from refjs.raft.durable_state import HardState, NullStore, Recovered
 from refjs.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Members, Snapshot
 from refjs.raft.node import Raft
 from refjs.storage.disk import DiskError
@@ -33,7 +33,7 @@ ROWS: Final = [
 def started(*, damage: str = "", alone: bool = False) -> Group:
     """Return the group of a server that has started with one entry on its disk."""
     config = RaftConfig(ME, (ME,) if alone else (ME, OTHER))
-    recovered = Recovered(Ballot(1), entries=HELD, fresh=False, damage=damage)
+    recovered = Recovered(HardState(1), entries=HELD, fresh=False, damage=damage)
     group = Group("g", Raft.start(config, NullStore(), recovered, Rng(1), 0), [])
     sync(group)
     return group
@@ -55,7 +55,7 @@ def fill_the_log(group: Group) -> None:
 
 def go_on_alone(group: Group) -> None:
     """Give up what is lost."""
-    group.raft.go_on_alone(b"", SECOND)
+    group.raft.recover_as_sole_member(b"", SECOND)
 
 
 def bring_the_state(group: Group) -> None:

@@ -118,13 +118,13 @@ def test_a_message_that_was_moved_ahead_is_erased_whole() -> None:
     bodies = GroupBodies(disk, "g/shelf", None)
     replica = _filled(bodies, first=b"secret")
     store = replica.stream.store
-    place = store.must_get(1).place
-    while store.must_get(1).place == place:
+    position = store.must_get(1).location
+    while store.must_get(1).location == position:
         assert bodies.prepare(replica)
     replica.apply(DeleteMessage(1, 2, erases=True))
     assert bodies.may_have_copies([1])
     bodies.save(replica)
-    bodies.erase([message.place for message in replica.erased])
+    bodies.erase([message.location for message in replica.erased])
     assert not [name for name in disk.list("") if b"secret" in disk.read(name)]
 
 

@@ -40,8 +40,8 @@ def test_syncs_that_end_together_are_answered_together() -> None:
     effects = [effect for message in news for effect in node.step(PeerReceived(message), net.now)]
     tickets = [effect.ticket for effect in effects if isinstance(effect, SyncDisk)]
     assert (len(news), len(tickets), len(effects)) == (2, 2, 2)
-    told = [effect.message for effect in node.step(SyncsDone(tickets), net.now) if isinstance(effect, SendPeer)]
-    answers = [message.message for message in told if isinstance(message, GroupMessage)]
+    reported = [effect.message for effect in node.step(SyncsDone(tickets), net.now) if isinstance(effect, SendPeer)]
+    answers = [message.message for message in reported if isinstance(message, GroupMessage)]
     accepted = [answer.match for answer in answers if isinstance(answer, AppendAccepted)]
     last = net.groups("/S-")[follower].raft.last_index
     assert accepted == [last - 1, last]

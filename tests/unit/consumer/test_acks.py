@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.consumer.consumer import Consumer, Start
-from refjs.consumer.entries import Acknowledge, Extend, GiveUp, PassTime, PutBack, Refuse
+from refjs.consumer.entries import Acknowledge, AdvanceTime, ExhaustDeliveries, InProgress, Nak, Requeue
 from refjs.types.config import AckPolicy, ConsumerConfig
 from refjs.types.units import SECOND, Seq
 from tests.unit.consumer.test_reset import consumer_at, deliver
@@ -13,7 +13,7 @@ from tests.unit.consumer.test_reset import consumer_at, deliver
 
 def ack(consumer: Consumer, seq: Seq, consumer_seq: Seq, second: int) -> list[Seq]:
     """Acknowledge a message at ``second``; return what that settled."""
-    settled = consumer.apply(Acknowledge(seq, consumer_seq, second * SECOND)).settled
+    settled = consumer.apply(Acknowledge(seq, consumer_seq, second * SECOND)).removed
     consumer.check_invariants()
     return settled
 
@@ -29,7 +29,7 @@ def test_an_explicit_ack_settles_one_message() -> None:
     """Pending, given up or settled before: the stream may let go of it; what was not delivered stays."""
     consumer = consumer_at()
     deliver(consumer, 1, 2, 3)
-    consumer.apply(GiveUp(2, SECOND))
+    consumer.apply(ExhaustDeliveries(2, SECOND))
     for second, (seq, settled) in enumerate([(1, [1]), (2, [2]), (1, [1]), (4, []), (0, []), (3, [3])], 2):
         assert ack(consumer, seq, seq, second) == settled
         assert floor(consumer)[2] == second
@@ -64,19 +64,19 @@ def test_what_is_refused_comes_again_in_the_order_of_its_time() -> None:
     consumer = consumer_at()
     deliver(consumer, 1, 2, 3, 4)
     for entry, expected in (
-        (Refuse(2, 0, SECOND), [2]),
-        (Refuse(1, 0, SECOND), [2, 1]),
-        (PutBack(2, SECOND), [1, 2]),
-        (PutBack(3, SECOND), [1, 2]),
-        (Refuse(9, 0, SECOND), [1, 2]),
-        (Extend(9, SECOND), [1, 2]),
-        (PutBack(9, SECOND), [1, 2]),
-        (Refuse(3, 5 * SECOND, SECOND), [1, 2]),
-        (Extend(4, 3 * SECOND), [1, 2]),
-        (PassTime(6 * SECOND - 1), [1, 2]),
-        (PassTime(6 * SECOND), [1, 2, 3]),
-        (PassTime(33 * SECOND - 1), [1, 2, 3]),
-        (PassTime(33 * SECOND), [1, 2, 3, 4]),
+        (Nak(2, 0, SECOND), [2]),
+        (Nak(1, 0, SECOND), [2, 1]),
+        (Requeue(2, SECOND), [1, 2]),
+        (Requeue(3, SECOND), [1, 2]),
+        (Nak(9, 0, SECOND), [1, 2]),
+        (InProgress(9, SECOND), [1, 2]),
+        (Requeue(9, SECOND), [1, 2]),
+        (Nak(3, 5 * SECOND, SECOND), [1, 2]),
+        (InProgress(4, 3 * SECOND), [1, 2]),
+        (AdvanceTime(6 * SECOND - 1), [1, 2]),
+        (AdvanceTime(6 * SECOND), [1, 2, 3]),
+        (AdvanceTime(33 * SECOND - 1), [1, 2, 3]),
+        (AdvanceTime(33 * SECOND), [1, 2, 3, 4]),
     ):
         consumer.apply(entry)
         assert due(consumer) == expected, entry

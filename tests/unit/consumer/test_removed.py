@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.consumer.consumer import Consumer
-from refjs.consumer.entries import GiveUp
+from refjs.consumer.entries import ExhaustDeliveries
 from refjs.types.message import StoredMessage
 from refjs.types.units import SECOND, Seq
 from tests.unit.consumer.test_reset import consumer_at, deliver
@@ -46,7 +46,7 @@ def test_what_was_given_up_is_forgotten(*, purged: bool) -> None:
     """It was pending no more; only where it is not purged the consumer is said to have heard of it."""
     consumer = consumer_at()
     deliver(consumer, 1)
-    consumer.apply(GiveUp(1, SECOND))
+    consumer.apply(ExhaustDeliveries(1, SECOND))
     assert remove(consumer, 1, purged=purged) is None
     assert (consumer.outstanding(), consumer.deliveries) == ([], {})
     assert consumer.ack_floor.last_active == (0 if purged else 9 * SECOND)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.consumer.consumer import Applied, Consumer, Start
-from refjs.consumer.entries import Acknowledge, Deliver, GiveUp, PassTime, Refuse, Reset, Skip
+from refjs.consumer.entries import Acknowledge, AdvanceTime, Deliver, ExhaustDeliveries, Nak, Reset, Skip
 from refjs.types.config import AckPolicy, ConsumerConfig
 from refjs.types.units import SECOND, Seq
 
@@ -27,15 +27,15 @@ def test_a_reset_forgets_what_is_pending() -> None:
     consumer = consumer_at()
     deliver(consumer, 1, 2, 3, 4)
     deliver(consumer, 2)
-    consumer.apply(Refuse(3, 0, SECOND))
-    consumer.apply(GiveUp(4, SECOND))
+    consumer.apply(Nak(3, 0, SECOND))
+    consumer.apply(ExhaustDeliveries(4, SECOND))
     before = consumer.revision
     consumer.apply(Reset(1, SECOND))
     consumer.check_invariants()
     assert (len(consumer.pending), consumer.pending.count_due(), consumer.next_deadline()) == (0, 0, None)
     assert (consumer.outstanding(), consumer.deliveries) == ([], {})
-    late = consumer.apply(PassTime(100 * SECOND))
-    assert (late.deliveries, late.settled, late.exhausted) == ([], [], [])
+    late = consumer.apply(AdvanceTime(100 * SECOND))
+    assert (late.deliveries, late.removed, late.exhausted) == ([], [], [])
     assert deliver(consumer, 1, revision=before) == []  # which was picked before the reset
     assert deliver(consumer, 1, 2, 3, 4) == [(seq, seq, 1) for seq in (1, 2, 3, 4)]
     assert (consumer.ack_floor.consumer_seq, consumer.ack_floor.stream_seq) == (0, 0)
@@ -49,7 +49,7 @@ def test_an_ack_from_before_a_reset_settles_what_comes_no_more(seq: Seq, settled
     deliver(consumer, 1, 2, 3)
     consumer.apply(Reset(seq, SECOND))
     applied: Applied = consumer.apply(Acknowledge(2, 2, SECOND))
-    assert applied.settled == settled
+    assert applied.removed == settled
     consumer.check_invariants()
     assert (consumer.delivered.consumer_seq, consumer.delivered.stream_seq) == (0, seq - 1)
     assert (consumer.ack_floor.consumer_seq, consumer.ack_floor.stream_seq) == (0, seq - 1)
@@ -80,7 +80,7 @@ def test_a_reset_without_a_sequence_begins_behind_what_is_settled(
     for seq in acked:
         consumer.apply(Acknowledge(seq, delivered.index(seq) + 1, SECOND))
     for seq in given_up:
-        consumer.apply(GiveUp(seq, SECOND))
+        consumer.apply(ExhaustDeliveries(seq, SECOND))
     consumer.apply(Reset(0, SECOND))
     assert (consumer.next_seq, consumer.delivered.stream_seq, consumer.ack_floor.stream_seq) == (
         begins,

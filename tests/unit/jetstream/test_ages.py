@@ -81,11 +81,11 @@ def test_a_start_time_finds_its_message_while_the_clock_is_behind() -> None:
     client = connect(VirtualServer(disk=disk))
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
     _store(client)
-    behind = VirtualServer(disk=disk, now=EPOCH - SECOND)
-    client = connect(behind)
+    after = VirtualServer(disk=disk, now=EPOCH - SECOND)
+    client = connect(after)
     for _ in range(3):
         _store(client)
-        behind.advance(MILLISECOND)
+        after.advance(MILLISECOND)
     message = ask(client, "STREAM.MSG.GET.S", {"seq": 3})["message"]
     assert isinstance(message, dict)
     config = {"name": "C", "deliver_policy": "by_start_time", "opt_start_time": message["time"]}

@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from refjs.replica.entries import Adopt, GroupCodec, Refill
+from refjs.replica.entries import Adopt, GroupCodec, RestorePart
 from refjs.replica.replica import Replica
 from refjs.storage import archive, s2
 from refjs.storage.memory import MemoryDisk
@@ -143,7 +143,7 @@ def test_a_stream_that_was_restored_half_way_is_born_empty() -> None:
     config = StreamConfig(name="S", subjects=["s"])
     replica = Replica(config, 0, DEFAULT)
     codec = GroupCodec()
-    part = Refill([StoredMessage(3, 1, b"s", 0, b"x")], 3, [], 5, more=True)
+    part = RestorePart([StoredMessage(3, 1, b"s", 0, b"x")], 3, [], 5, more=True)
     replica.apply(codec.decode(codec.encode(part)))
     replica = replica.fork()
     assert len(replica.stream.store) == 1

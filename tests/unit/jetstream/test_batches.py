@@ -100,8 +100,8 @@ def test_only_an_unknown_batch_is_too_large_by_its_sequence(
 ) -> None:
     """An open batch is too large when it is full; a sequence that is not its next one is a gap, however large."""
     client = _client(VirtualServer())
-    for place in range(1, taken + 1):
-        _publish(client, b"open", place)
+    for position in range(1, taken + 1):
+        _publish(client, b"open", position)
     assert answer in _publish(client, b"open", sequence, commit)
 
 
@@ -134,8 +134,8 @@ _WRONG = [
 def test_of_several_faults_the_first_in_the_order_of_batches_is_told() -> None:
     """With each fault taken away the next one is told."""
     client = _client(VirtualServer())
-    for place, (_, _, code) in enumerate(_WRONG):
-        batch = [(b"Nats-Batch-Id", b"%d" % place), (b"Nats-Batch-Sequence", b"1"), (b"Nats-Batch-Commit", b"1")]
-        faults = [(name, value) for name, value, _ in reversed(_WRONG[place:])]
+    for position, (_, _, code) in enumerate(_WRONG):
+        batch = [(b"Nats-Batch-Id", b"%d" % position), (b"Nats-Batch-Sequence", b"1"), (b"Nats-Batch-Commit", b"1")]
+        faults = [(name, value) for name, value, _ in reversed(_WRONG[position:])]
         client.send(wire.hpub(b"b", headers.build(b"", [*batch, *faults]), b"x", b"answer"))
         assert b'"err_code":%d,' % code in client.receive()

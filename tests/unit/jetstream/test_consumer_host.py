@@ -173,10 +173,10 @@ def test_where_a_filter_begins(
     for subject in stored:
         client.send(b"PUB u.%c 0\r\n\r\n" % subject)
     client.receive()
-    for name, place in zip("abcd", places, strict=True):
+    for name, position in zip("abcd", places, strict=True):
         config = {"name": name, "deliver_policy": policy, "filter_subject": f"u.{name}", **start}
         answer = ask(client, f"CONSUMER.CREATE.U.{name}", {"stream_name": "U", "config": config})
-        assert f'"delivered":{{"consumer_seq":0,"stream_seq":{place}}}' in answer, name
+        assert f'"delivered":{{"consumer_seq":0,"stream_seq":{position}}}' in answer, name
 
 
 @pytest.mark.req("CON-POS-006")

@@ -193,11 +193,11 @@ def test_flow_control_waits_for_its_answer(place: bytes, *, new: bool) -> None:
     user.publish(40, 100_000)
     user.create(storage="memory", deliver_subject="out", flow_control=True, idle_heartbeat=SECOND)
     user.publish(80, 100_000)
-    came = user.client.receive()
+    actual = user.client.receive()
     acks, flow, other = b"$JS.ACK.%bS.C." % place, b"$JS.FC.%bS.C." % place, b"" if place else b"_.szMpdrwD."
-    assert 0 < came.count(acks) < 80
-    token = came.partition(flow)[2].partition(b" ")[0]
-    assert b"NATS/1.0 100 FlowControl Request" in came
+    assert 0 < actual.count(acks) < 80
+    token = actual.partition(flow)[2].partition(b" ")[0]
+    assert b"NATS/1.0 100 FlowControl Request" in actual
     user.client.send(wire.pub(b"$JS.FC.%bS.C.%b" % (other, token), b""))
     assert user.client.receive().count(acks) == 0
     user.client.send(wire.pub(flow + token, b""))
@@ -238,8 +238,8 @@ def test_a_new_deliver_subject_gets_what_is_pending() -> None:
     user.client.receive()
     user.client.send(wire.pub(b"$JS.ACK.S.C.1.2.2.0.1", b"+ACK") + wire.unsub(b"3") + wire.sub(b"new", b"4"))
     config = {"name": "C", "durable_name": "C", "ack_policy": "explicit", "deliver_subject": "new"}
-    came = user.ask("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config})
-    assert re.findall(rb"\$JS\.ACK\.S\.C\.(\d\.\d)\.", came) == [b"2.1", b"2.3"]
+    actual = user.ask("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config})
+    assert re.findall(rb"\$JS\.ACK\.S\.C\.(\d\.\d)\.", actual) == [b"2.1", b"2.3"]
 
 
 @pytest.mark.req("CON-PSH-001")
@@ -341,10 +341,10 @@ def test_who_waits_for_messages_is_told() -> None:
     assert [message.payload for message in received(client)] == [b"m"]
     server.turn(Stopping())
     left = {message.subject: message.headers.split(b"\r\n")[:3] for message in received(client)}
-    told = b"NATS/1.0 409 Server Shutdown"
+    reported = b"NATS/1.0 409 Server Shutdown"
     assert left == {
-        b"in.1": [told, b"Nats-Pending-Messages: 2", b"Nats-Pending-Bytes: 0"],
-        b"in.2": [told, b"Nats-Pending-Messages: 7", b"Nats-Pending-Bytes: 900"],
+        b"in.1": [reported, b"Nats-Pending-Messages: 2", b"Nats-Pending-Bytes: 0"],
+        b"in.2": [reported, b"Nats-Pending-Messages: 7", b"Nats-Pending-Bytes: 900"],
     }
 
 

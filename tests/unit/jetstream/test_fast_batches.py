@@ -42,9 +42,9 @@ def _play(flow: int, mode: str, steps: str) -> str:
     """Return the answers to ``steps``: sequence, operation, then m: known ID, !: refused, ^: needs a newer server."""
     client = _client()
     for step in steps.split():
-        place = step.rstrip("m!^")
-        reply = f"R.b.{flow}.{mode}.{place}.$FI".encode()
-        block = _KINDS[step[len(place) :]]
+        position = step.rstrip("m!^")
+        reply = f"R.b.{flow}.{mode}.{position}.$FI".encode()
+        block = _KINDS[step[len(position) :]]
         client.send(wire.hpub(b"b", block, b"x", reply) if block else wire.pub(b"b", b"x", reply))
     answers = client.receive().decode().split("\r\n")[1::2]
     for pattern, short in _ANSWERS:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.replica.entries import GroupCodec, Refill
+from refjs.replica.entries import GroupCodec, RestorePart
 from refjs.replica.replica import Replica
 from refjs.stream.copied import MIRROR, Copied, Unexpected
 from refjs.stream.entries import Publish
@@ -37,7 +37,7 @@ def test_a_restored_stream_goes_on_copying_where_it_was(config: StreamConfig) ->
         replica.apply(copied(key, 0, 3))
         replica.apply(copied(key, 3, 8))
     store = replica.stream.store
-    restored.apply(Refill(list(store.messages()), store.last_seq, [], 5, more=False))
+    restored.apply(RestorePart(list(store.messages()), store.last_seq, [], 5, more=False))
     for key in keys:
         assert isinstance(restored.apply(copied(key, 0, 3)), Unexpected)
         assert isinstance(restored.apply(copied(key, 3, 8)), Unexpected)

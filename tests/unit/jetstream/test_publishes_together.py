@@ -21,8 +21,8 @@ def _stream(**config: object) -> VirtualClient:
 
 def _answers(client: VirtualClient) -> list[tuple[int, int]]:
     """Return of each answer the sequence and the error it tells."""
-    told = [json.loads(message.payload) for message in received(client)]
-    return [(answer.get("seq", 0), answer.get("error", {}).get("err_code", 0)) for answer in told]
+    reported = [json.loads(message.payload) for message in received(client)]
+    return [(answer.get("seq", 0), answer.get("error", {}).get("err_code", 0)) for answer in reported]
 
 
 @pytest.mark.req("STR-PUB-001", "STR-PUB-002", "STR-CFG-011")

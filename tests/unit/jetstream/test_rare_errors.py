@@ -105,8 +105,8 @@ def test_a_request_needs_no_reply_subject() -> None:
     """What is asked for without a reply subject is done, and the audit alone tells the answer."""
     client = _plain(VirtualServer())
     client.send(wire.sub(b"$JS.EVENT.ADVISORY.API", b"2") + wire.pub(b"$JS.API.STREAM.CREATE.S", b'{"name":"S"}'))
-    told = _answer(client)
-    assert told["subject"] == "$JS.API.STREAM.CREATE.S"
-    assert '"name":"S"' in str(told["response"])
+    reported = _answer(client)
+    assert reported["subject"] == "$JS.API.STREAM.CREATE.S"
+    assert '"name":"S"' in str(reported["response"])
     client.send(wire.pub(b"$JS.API.STREAM.INFO.S", b"", b"inbox.a"))
     assert "error" not in _answer(client)

@@ -225,8 +225,8 @@ def test_what_fires_while_the_clock_is_behind_has_a_time_of_its_own() -> None:
     client = _client(VirtualServer(now=START + 100 * SECOND, disk=disk))
     for subject in (b"s.1", b"s.2"):
         _schedule(client, f"@at {_at(1)}", subject=subject)
-    behind = VirtualServer(now=START, disk=disk)
-    client = _client(behind)
-    behind.advance(2 * SECOND)
+    after = VirtualServer(now=START, disk=disk)
+    client = _client(after)
+    after.advance(2 * SECOND)
 
     assert [parse_time(time) - START - 100 * SECOND for time, _ in _fired(client)] == [1, 2]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import Ballot, NullStore, Recovered
+from refjs.raft.durable_state import HardState, NullStore, Recovered
 from refjs.raft.messages import AppendEntries, Entry, EntryKind, RequestVote, TimeoutNow, VoteReply
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
@@ -344,7 +344,7 @@ def test_a_candidate_claims_what_it_has_and_no_more(terms: tuple[int, ...]) -> N
     Only who was asked to lead passes over the loyalty of others to their leader.
     """
     entries = [Entry(index, term, EntryKind.NORMAL, b"") for index, term in enumerate(terms, 1)]
-    recovered = Recovered(Ballot(4), None, entries, fresh=False)
+    recovered = Recovered(HardState(4), None, entries, fresh=False)
     raft = Raft.start(RaftConfig(B, (A, B, C)), NullStore(), recovered, Rng(1), 0)
     raft.synced(raft.ready().sync, 0)
     raft.advance(9 * SECOND)
@@ -365,7 +365,7 @@ def test_a_pre_vote_is_no_vote() -> None:
     deadline = net.rafts[B].next_deadline()
     net.deliver(asked)
     assert [(reply.granted, reply.pre, reply.term) for reply in replies(net)] == [(True, True, 1)]
-    assert (net.rafts[B].term, net.rafts[B].state.ballot.vote, net.rafts[B].next_deadline()) == (0, "", deadline)
+    assert (net.rafts[B].term, net.rafts[B].state.hard_state.vote, net.rafts[B].next_deadline()) == (0, "", deadline)
     net.deliver(request(C, B, 1))
     net.deliver(request(A, B, 1))
     assert [reply.granted for reply in replies(net) if not reply.pre] == [True, False]
@@ -417,7 +417,7 @@ def test_where_all_votes_are_needed_one_server_asks_again_soon(
     """The first of the members of an empty group does so with each heartbeat, and all others after their timeouts."""
     config = RaftConfig(me, (A, B, C), rules=RaftRules(guard_empty_votes=guarded))
     entries = [Entry(1, 1, EntryKind.NORMAL, b"")] * terms
-    raft = Raft.start(config, NullStore(), Recovered(Ballot(1), None, entries, fresh=False), Rng(1), 0)
+    raft = Raft.start(config, NullStore(), Recovered(HardState(1), None, entries, fresh=False), Rng(1), 0)
     raft.synced(raft.ready().sync, 0)
     raft.advance(9 * SECOND)
     deadline = raft.next_deadline()
@@ -469,5 +469,5 @@ def test_who_has_voted_lets_the_candidate_win_first() -> None:
 def test_the_first_leader_of_a_new_group_campaigns_when_it_is_told_to() -> None:
     """It waits for no timeout of its own."""
     net = Net()
-    net.rafts[B].hasten(5)
+    net.rafts[B].campaign_now(5)
     assert net.rafts[B].next_deadline() == 5

@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 
 from refjs.raft.config import RaftConfig, RaftRules
-from refjs.raft.durable_state import Ballot, DiskStore, NullStore, Recovered
+from refjs.raft.durable_state import DiskStore, HardState, NullStore, Recovered
 from refjs.raft.messages import AppendEntries, RequestVote, VoteReply
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
@@ -178,8 +178,10 @@ def test_an_entry_that_outlived_the_record_of_its_term_is_believed() -> None:
     """A log whose last term is above the ballot's puts the server into that term, without a vote given."""
     net = with_entries()
     entries = net.rafts[A].state.memory_log.slice(1, 3)
-    raft = Raft.start(RaftConfig(B, (A, B)), NullStore(), Recovered(Ballot(0), None, entries, fresh=False), Rng(1), 0)
-    assert (raft.term, raft.state.ballot.vote) == (1, "")
+    raft = Raft.start(
+        RaftConfig(B, (A, B)), NullStore(), Recovered(HardState(0), None, entries, fresh=False), Rng(1), 0
+    )
+    assert (raft.term, raft.state.hard_state.vote) == (1, "")
 
 
 def refilling(net: Net) -> Raft:
@@ -246,7 +248,7 @@ def test_a_server_that_is_as_young_as_its_group_needs_no_refill(restarts: int) -
     Found by exploring whether groups come back: one log was damaged, and there was no leader for good.  A server that
     was restarted in the meantime remembers how young it is.
     """
-    net = Net(newborn=True)
+    net = Net(is_new_group=True)
     for _ in range(restarts):
         net.crash(C)
     for name in (A, B):
@@ -271,7 +273,7 @@ def test_a_server_that_is_as_young_as_its_group_needs_no_refill(restarts: int) -
 @pytest.mark.parametrize("names", ["c", "bc", "abc"])
 def test_the_power_may_fail_in_the_first_sync_of_a_group(names: str, left: tuple[str, ...]) -> None:
     """Whichever files are there afterwards, and on however many servers, the group is led, and each has its vote."""
-    net = Net(newborn=True, rules=RaftRules(guard_empty_votes=True))
+    net = Net(is_new_group=True, rules=RaftRules(guard_empty_votes=True))
     for name in map(ServerId, names):
         for file in net.disks[name].list("group/"):
             if file.removeprefix("group/") not in left:

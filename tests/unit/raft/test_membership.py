@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import Ballot, NullStore, Recovered
+from refjs.raft.durable_state import HardState, NullStore, Recovered
 from refjs.raft.messages import Entry, EntryKind, Peers
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
@@ -201,7 +201,7 @@ def test_a_group_that_runs_is_not_founded_again(peers: Peers) -> None:
 def test_a_log_without_members_founds_no_group() -> None:
     """A server that has entries belongs to a group already, though its log does not say of which servers."""
     entries = [Entry(1, 1, EntryKind.NORMAL, b"one")]
-    recovered = Recovered(Ballot(1), None, entries, fresh=False)
+    recovered = Recovered(HardState(1), None, entries, fresh=False)
     raft = Raft.start(RaftConfig(B, ()), NullStore(), recovered, Rng(1), 0)
     assert not raft.found((A, B), 0)
     assert raft.peers == ()

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.raft.durable_state import Ballot, DiskStore
+from refjs.raft.durable_state import DiskStore, HardState
 from refjs.raft.messages import AppendRejected, Entry, EntryKind, InstallSnapshot
 from refjs.raft.node import Raft
 from refjs.types.units import SECOND, ServerId
@@ -30,7 +30,7 @@ class Parted(Net):
             store.recover()
             for index, term in enumerate(terms, 1):
                 store.append(Entry(index, term, EntryKind.NORMAL, b"%d.%d" % (index, term)))
-            store.save_ballot(Ballot(TERM))
+            store.save_hard_state(HardState(TERM))
             store.flush()
             self.crash(name, keep=True)
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from refjs.raft.config import RaftConfig
-from refjs.raft.durable_state import Ballot, NullStore, Recovered
+from refjs.raft.durable_state import HardState, NullStore, Recovered
 from refjs.raft.messages import (
     AppendAccepted,
     AppendEntries,
@@ -128,7 +128,7 @@ def test_a_leader_commits_without_its_own_disk() -> None:
 def follower(entries: list[Entry], *, term: int, peers: str = "ab") -> Raft:
     """Return server ``b`` with a log, ready to hear from its leader ``a``."""
     config = RaftConfig(B, tuple(ServerId(name) for name in peers))
-    raft = Raft.start(config, NullStore(), Recovered(Ballot(term), None, entries, fresh=False), Rng(1), 0)
+    raft = Raft.start(config, NullStore(), Recovered(HardState(term), None, entries, fresh=False), Rng(1), 0)
     raft.synced(raft.ready().sync, 0)
     return raft
 
@@ -151,7 +151,7 @@ def test_what_is_committed_is_handed_out_in_parts() -> None:
     """Of many entries that commit together each turn applies what ``ready_bytes`` allows, and one entry at least."""
     entries = [Entry(index, 1, EntryKind.NORMAL, b"x" * size) for index, size in enumerate((4, 4, 4, 40, 1), 1)]
     config = RaftConfig(B, (A, B), ready_bytes=10)
-    raft = Raft.start(config, NullStore(), Recovered(Ballot(1), None, entries, fresh=False), Rng(1), 0)
+    raft = Raft.start(config, NullStore(), Recovered(HardState(1), None, entries, fresh=False), Rng(1), 0)
     raft.synced(raft.ready().sync, 0)
     raft.step(AppendEntries(A, B, 1, 5, 1, 5, []), 0)
     parts: list[list[int]] = []
@@ -194,11 +194,11 @@ def test_a_sync_of_entries_that_were_replaced_says_nothing_of_those_in_their_pla
             raft.synced(syncs[0], 0)
         raft.step(message, 0)
         syncs.append(raft.ready().sync)
-    told = []
+    reported = []
     for sync in syncs[1:]:
         raft.synced(sync, 0)
-        told.append([message.match for message in raft.ready().messages if isinstance(message, AppendAccepted)])
-    assert told == [[2], [3]]
+        reported.append([message.match for message in raft.ready().messages if isinstance(message, AppendAccepted)])
+    assert reported == [[2], [3]]
 
 
 def test_entries_are_refused_where_the_log_before_them_differs() -> None:
@@ -416,7 +416,7 @@ def test_who_tells_of_commits_at_once_is_settled_when_all_know() -> None:
     """A leader has something to send as long as a follower has stored what it does not know to be committed."""
     net = _PromptNet()
     leader = net.elect("a")
-    assert leader.is_settled()
+    assert leader.is_idle()
     net.propose("a", b"one")
     to_b, to_c = net.wire
     net.wire = [to_b]
@@ -425,12 +425,12 @@ def test_who_tells_of_commits_at_once_is_settled_when_all_know() -> None:
     net.deliver(to_c)
     (accepted,) = net.wire
     leader.step(accepted, net.now)
-    assert not leader.is_settled()
+    assert not leader.is_idle()
     net.wire = []
     net.take(A)
     net.settle()
     assert net.data("c") == [b"one"]
-    assert leader.is_settled()
+    assert leader.is_idle()
 
 
 def test_who_refuses_is_heard_of() -> None:

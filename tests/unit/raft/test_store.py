@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from refjs.raft.durable_state import NOBODY, REFILLED, Ballot, DiskStore, Recovered
+from refjs.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, DiskStore, HardState, Recovered
 from refjs.raft.messages import Entry, EntryKind, Members, Snapshot
 from refjs.storage.disk import DiskError
 from refjs.storage.memory import MemoryDisk
@@ -15,7 +15,7 @@ from refjs.types.units import ServerId
 
 A: Final = ServerId("a")
 LOG: Final = "group/log"
-BALLOTS: Final = ("group/ballot.a", "group/ballot.b")
+HARD_STATES: Final = ("group/ballot.a", "group/ballot.b")
 
 
 def entries(*indexes: int) -> list[Entry]:
@@ -28,7 +28,7 @@ def kept() -> MemoryDisk:
     store = DiskStore(disk, "group")
     store.recover()
     store.create()
-    store.save_ballot(Ballot(2, A))
+    store.save_hard_state(HardState(2, A))
     for entry in entries(1, 2, 3):
         store.append(entry)
     store.flush()
@@ -47,7 +47,7 @@ def flip(disk: MemoryDisk, name: str, at: int) -> None:
 
 def test_what_was_kept_is_recovered() -> None:
     """Term, vote and entries are there after a restart."""
-    assert found(kept()) == Recovered(Ballot(2, A), None, entries(1, 2, 3), fresh=False)
+    assert found(kept()) == Recovered(HardState(2, A), None, entries(1, 2, 3), fresh=False)
 
 
 def test_a_store_that_kept_nothing_is_fresh() -> None:
@@ -81,41 +81,45 @@ def test_a_snapshot_takes_the_place_of_the_entries_before_it() -> None:
     size = len(disk.read(LOG))
     store.append(entries(4)[0])
     store.flush()
-    assert found(disk) == Recovered(Ballot(2, A), snapshot, entries(3, 4), fresh=False)
+    assert found(disk) == Recovered(HardState(2, A), snapshot, entries(3, 4), fresh=False)
     assert store.entries_size == 2 * (len(disk.read(LOG)) - size)
 
 
-@pytest.mark.parametrize("name", BALLOTS)
+@pytest.mark.parametrize("name", HARD_STATES)
 def test_one_copy_of_the_vote_is_enough(name: str) -> None:
     """A flipped bit in one copy, or its loss, is outvoted by the other."""
     disk = kept()
     flip(disk, name, 6)
-    assert found(disk).ballot == Ballot(2, A)
+    assert found(disk).hard_state == HardState(2, A)
     disk.remove(name)
-    assert (found(disk).ballot, found(disk).ballot_lost) == (Ballot(2, A), False)
+    assert (found(disk).hard_state, found(disk).hard_state_lost) == (HardState(2, A), False)
 
 
-def torn(*ballots: Ballot) -> MemoryDisk:
+def torn(*hard_states: HardState) -> MemoryDisk:
     """Return a disk whose copies of the vote differ."""
     disk = MemoryDisk()
-    for name, ballot in zip(BALLOTS, ballots, strict=True):
+    for name, hard_state in zip(HARD_STATES, hard_states, strict=True):
         copy = MemoryDisk()
-        DiskStore(copy, "group").save_ballot(ballot)
+        DiskStore(copy, "group").save_hard_state(hard_state)
         disk.replace(name, copy.read(name))
     return disk
 
 
 def test_the_newer_copy_of_the_vote_counts() -> None:
     """Of two copies, one of which a crash left behind, the later term counts, and in a term the vote once given."""
-    for older, newer in ((Ballot(2, A), Ballot(3)), (Ballot(3), Ballot(3, A)), (Ballot(3, fence=3), Ballot(3))):
-        assert found(torn(older, newer)).ballot == found(torn(newer, older)).ballot == newer
+    for older, newer in (
+        (HardState(2, A), HardState(3)),
+        (HardState(3), HardState(3, A)),
+        (HardState(3, fence=3), HardState(3)),
+    ):
+        assert found(torn(older, newer)).hard_state == found(torn(newer, older)).hard_state == newer
 
 
 @pytest.mark.req("CLU-REC-001")
 def test_one_copy_is_enough_to_keep_who_is_refilled_from_voting() -> None:
     """A server that has lost its log has no vote, though a crash kept that in one copy only."""
-    lost, before = Ballot(3, fence=REFILLED), Ballot(3)
-    assert found(torn(before, lost)).ballot == found(torn(lost, before)).ballot == lost
+    lost, before = HardState(3, fence=UNTIL_CAUGHT_UP), HardState(3)
+    assert found(torn(before, lost)).hard_state == found(torn(lost, before)).hard_state == lost
 
 
 def test_a_store_remembers_that_it_is_as_young_as_its_group() -> None:
@@ -123,25 +127,25 @@ def test_a_store_remembers_that_it_is_as_young_as_its_group() -> None:
     disk = MemoryDisk()
     store = DiskStore(disk, "group")
     store.recover()
-    store.create(newborn=True)
-    assert found(disk) == Recovered(newborn=True)
+    store.create(is_new_group=True)
+    assert found(disk) == Recovered(is_new_group=True)
     for term in range(1, 500):  # the files begin anew now and then
-        store.save_ballot(Ballot(term, A))
-    assert found(disk) == Recovered(Ballot(499, A), fresh=False, newborn=True)
+        store.save_hard_state(HardState(term, A))
+    assert found(disk) == Recovered(HardState(499, A), fresh=False, is_new_group=True)
 
     missing, fenced, filled = disk.fork(), disk.fork(), disk.fork()
     missing.remove(LOG)
-    assert not found(missing).newborn
-    for other, ballot in ((fenced, Ballot(500, fence=500)), (filled, Ballot(500))):
+    assert not found(missing).is_new_group
+    for other, hard_state in ((fenced, HardState(500, fence=500)), (filled, HardState(500))):
         store = DiskStore(other, "group")
         store.recover()
         if other is filled:
             store.append(entries(1)[0])
             store.flush()
-            assert not found(other).newborn
-        store.save_ballot(ballot)
+            assert not found(other).is_new_group
+        store.save_hard_state(hard_state)
         store.truncate_from(1)
-        assert found(other) == Recovered(ballot, fresh=False)
+        assert found(other) == Recovered(hard_state, fresh=False)
 
 
 def test_votes_take_little_room_and_the_last_whole_one_counts() -> None:
@@ -151,24 +155,24 @@ def test_votes_take_little_room_and_the_last_whole_one_counts() -> None:
     store.recover()
     store.create()
     for term in range(1, 1_000):
-        store.save_ballot(Ballot(term, A))
-    for name in BALLOTS:
+        store.save_hard_state(HardState(term, A))
+    for name in HARD_STATES:
         assert len(disk.read(name)) <= 4096
         flip(disk, name, 6)
-    assert found(disk).ballot == Ballot(999, A)
-    for name in BALLOTS:
+    assert found(disk).hard_state == HardState(999, A)
+    for name in HARD_STATES:
         disk.truncate(name, len(disk.read(name)) - 1)
-    assert found(disk).ballot == Ballot(998, A)
+    assert found(disk).hard_state == HardState(998, A)
 
 
 def test_a_vote_that_cannot_be_read_is_reported() -> None:
     """When both copies of the vote are damaged the store says so, whether or not there are entries."""
     for disk in (kept(), MemoryDisk()):
-        DiskStore(disk, "group").save_ballot(Ballot(2, A))
-        for name in BALLOTS:
+        DiskStore(disk, "group").save_hard_state(HardState(2, A))
+        for name in HARD_STATES:
             flip(disk, name, 6)
-        assert found(disk).ballot_lost
-        assert found(disk).ballot.vote == NOBODY
+        assert found(disk).hard_state_lost
+        assert found(disk).hard_state.vote == NOBODY
         assert not found(disk).fresh
 
 
@@ -191,7 +195,7 @@ def test_a_torn_tail_is_no_damage() -> None:
     """The last record, cut by a crash, was never acknowledged and is simply gone."""
     disk = kept()
     disk.truncate(LOG, len(disk.read(LOG)) - 3)
-    assert found(disk) == Recovered(Ballot(2, A), None, entries(1, 2), fresh=False)
+    assert found(disk) == Recovered(HardState(2, A), None, entries(1, 2), fresh=False)
 
 
 def test_a_saved_snapshot_is_read_from_the_disk() -> None:
@@ -218,11 +222,11 @@ def test_a_vote_outlives_flipped_bits_in_both_of_its_copies(seed: int) -> None:
     disk, rng = kept(), Random(seed)
     store = DiskStore(disk, "group")
     store.recover()
-    store.save_ballot(Ballot(3))
-    before = len(disk.read(BALLOTS[0]))
-    store.save_ballot(Ballot(3, A))
-    places = rng.sample(range(before, len(disk.read(BALLOTS[0]))), 2 + seed % 5)
-    for number, at in enumerate(places):
-        flip(disk, BALLOTS[number % 2], at)
+    store.save_hard_state(HardState(3))
+    before = len(disk.read(HARD_STATES[0]))
+    store.save_hard_state(HardState(3, A))
+    positions = rng.sample(range(before, len(disk.read(HARD_STATES[0]))), 2 + seed % 5)
+    for number, at in enumerate(positions):
+        flip(disk, HARD_STATES[number % 2], at)
 
-    assert found(disk).ballot == Ballot(3, A)
+    assert found(disk).hard_state == HardState(3, A)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.replica.entries import DeleteConsumer, GroupCodec, GroupEntry, LetGo, ReleaseForConsumer
+from refjs.replica.entries import DeleteConsumer, GroupCodec, GroupEntry, ReleaseForConsumer, RemoveUnneeded
 from refjs.replica.metadata_entries import (
     AssignStream,
     MetadataCodec,
@@ -16,7 +16,7 @@ from refjs.replica.metadata_entries import (
 from refjs.storage.codec import CorruptData
 from refjs.stream.entries import MessageLost, Purge, PurgeRange, TrimPerSubject, TrimRange
 
-FIELDS = ("name", "subject", "seq", "keep", "stamp", "start", "end", "limit")
+FIELDS = ("name", "subject", "seq", "keep", "timestamp", "start", "end", "limit")
 """Of entries that remove something; compiled, a class does not tell its own."""
 
 
@@ -35,7 +35,7 @@ def test_bytes_behind_an_entry_are_corrupt() -> None:
 @pytest.mark.parametrize("upload", [None, Upload(b"reply", "subject", "{}")])
 def test_a_snapshot_of_the_metadata_keeps_in_which_term_a_stream_had_its_members(upload: Upload | None) -> None:
     """Who comes back to a stream believes no leader of an earlier term, however the stream began."""
-    settled = AssignStream("A", "S", b"{}", "A/S-1", ["n1"], b"", 0, upload=upload).settled(7)
+    settled = AssignStream("A", "S", b"{}", "A/S-1", ["n1"], b"", 0, upload=upload).finalized(7)
     assert [each.term for each in read_assignments(write_assignments([settled]))] == [7]
 
 
@@ -49,7 +49,7 @@ def test_a_snapshot_of_the_metadata_keeps_in_which_term_a_stream_had_its_members
         (TrimPerSubject(3, 8, 2, 5), "010c070a0203"),
         (DeleteConsumer("C"), "030143"),
         (ReleaseForConsumer("C", 3, 7), "0b01430703"),
-        (LetGo(3, 7), "0c0703"),
+        (RemoveUnneeded(3, 7), "0c0703"),
     ],
 )
 def test_removal_entries_keep_their_stored_format(entry: GroupEntry, stored: str) -> None:

@@ -7,10 +7,19 @@ from dataclasses import replace
 import pytest
 
 from refjs.consumer.consumer import Applied, Consumer
-from refjs.consumer.entries import Acknowledge, ConsumerEntry, Deliver, Extend, GiveUp, PassTime, Refuse, Terminate
+from refjs.consumer.entries import (
+    Acknowledge,
+    AdvanceTime,
+    ConsumerEntry,
+    Deliver,
+    ExhaustDeliveries,
+    InProgress,
+    Nak,
+    Terminate,
+)
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.jetstream.consumers.reply_subjects import parse_place
-from refjs.replica.entries import Adopt, CreateConsumer, ForConsumer, GroupEntry, Refill
+from refjs.jetstream.consumers.reply_subjects import parse_position
+from refjs.replica.entries import Adopt, CreateConsumer, ForConsumer, GroupEntry, RestorePart
 from refjs.replica.replica import Replica
 from refjs.stream.entries import DeleteMessage, Publish, Purge
 from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, Retention, StreamConfig
@@ -57,7 +66,7 @@ class Bench:
             order.take()
             seqs.append(message.seq)
         for seq in order.exhausted:
-            self.apply(GiveUp(seq, at))
+            self.apply(ExhaustDeliveries(seq, at))
         return [delivery.seq for delivery in self.apply(Deliver(seqs, at, self.consumer.revision)).deliveries]
 
     def stored(self) -> list[Seq]:
@@ -78,7 +87,7 @@ def test_the_floor_stays_below_what_was_given_up() -> None:
     """What was given up is not acknowledged: later acks do not move the floor, until nothing is pending any more."""
     bench = Bench("aaaa", replace(EXPLICIT, max_deliver=1))
     bench.deliver(1)
-    assert bench.apply(PassTime(T0 + SECOND)).exhausted == [1]
+    assert bench.apply(AdvanceTime(T0 + SECOND)).exhausted == [1]
     bench.deliver(3, at=T0 + SECOND)
     bench.apply(Acknowledge(2, 2, T0))
     bench.apply(Acknowledge(4, 4, T0))
@@ -93,12 +102,12 @@ def test_a_late_ack_settles_what_was_given_up(kind: type[Acknowledge | Terminate
     """A work queue lets a message go whose ack arrives after it was given up."""
     bench = Bench("aa", replace(EXPLICIT, max_deliver=1), Retention.WORK_QUEUE)
     bench.deliver(2)
-    bench.apply(PassTime(T0 + SECOND))
+    bench.apply(AdvanceTime(T0 + SECOND))
     assert bench.stored() == [1, 2]
-    bench.apply(Refuse(1, 0, T0))
-    bench.apply(Extend(1, T0))
+    bench.apply(Nak(1, 0, T0))
+    bench.apply(InProgress(1, T0))
     assert (bench.stored(), bench.pending()) == ([1, 2], [])
-    assert bench.apply(kind(1, 1, T0)).settled == [1]
+    assert bench.apply(kind(1, 1, T0)).removed == [1]
     assert bench.stored() == [2]
 
 
@@ -107,7 +116,7 @@ def test_term_under_ack_all_settles_all_below() -> None:
     """With ack policy all, +TERM settles everything up to its message."""
     bench = Bench("aaaa", ACK_ALL)
     bench.deliver(4)
-    assert bench.apply(Terminate(2, 2, T0)).settled == [1, 2]
+    assert bench.apply(Terminate(2, 2, T0)).removed == [1, 2]
     assert (bench.pending(), bench.floor()) == ([3, 4], (2, 2))
 
 
@@ -117,7 +126,7 @@ def test_an_ack_of_what_never_was_delivered_settles_nothing(seq: Seq, consumer_s
     """With ack policy all, a forged ack moves nothing."""
     bench = Bench("aaa", ACK_ALL)
     bench.deliver(3)
-    assert bench.apply(Acknowledge(seq, consumer_seq, T0)).settled == []
+    assert bench.apply(Acknowledge(seq, consumer_seq, T0)).removed == []
     assert (bench.pending(), bench.floor()) == ([1, 2, 3], (0, 0))
 
 
@@ -126,11 +135,11 @@ def test_ack_all_does_not_reach_what_was_given_up() -> None:
     """With ack policy all, the ack of a message that was given up settles nothing, and later acks leave it stored."""
     bench = Bench("aaaa", replace(ACK_ALL, max_deliver=1), Retention.INTEREST)
     bench.deliver(3)
-    bench.apply(PassTime(T0 + SECOND))
-    assert bench.apply(Acknowledge(2, 2, T0)).settled == []
+    bench.apply(AdvanceTime(T0 + SECOND))
+    assert bench.apply(Acknowledge(2, 2, T0)).removed == []
     assert bench.floor() == (0, 0)
     bench.deliver(1, at=T0 + SECOND)
-    assert bench.apply(Acknowledge(4, 4, T0)).settled == [4]
+    assert bench.apply(Acknowledge(4, 4, T0)).removed == [4]
     assert bench.stored() == [1, 2, 3]
 
 
@@ -148,7 +157,7 @@ def test_a_purge_raises_the_floor_over_what_was_given_up() -> None:
     """A purge moves the floor to the last sequence before what is pending still."""
     bench = Bench("aaaa", replace(EXPLICIT, max_deliver=1))
     bench.deliver(2)
-    bench.apply(PassTime(T0 + SECOND))
+    bench.apply(AdvanceTime(T0 + SECOND))
     bench.deliver(1, at=T0 + SECOND)
     bench.replica.apply(DeleteMessage(1))
     assert bench.floor() == (0, 0)
@@ -213,8 +222,8 @@ def test_replicas_redeliver_in_one_order() -> None:
     bench = Bench("aa", EXPLICIT)
     follower = bench.replica.fork()
     entries: list[ConsumerEntry] = [
-        Deliver([1, 2], T0, 0), Refuse(1, 0, T0), Refuse(2, 0, T0), Deliver([1, 2], T0, 0), Refuse(2, 0, T0),
-        Refuse(1, 0, T0),
+        Deliver([1, 2], T0, 0), Nak(1, 0, T0), Nak(2, 0, T0), Deliver([1, 2], T0, 0), Nak(2, 0, T0),
+        Nak(1, 0, T0),
     ]  # fmt: skip
     for entry in entries:
         bench.apply(entry)
@@ -242,8 +251,8 @@ def test_where_nothing_matches_the_place_is_the_servers() -> None:
     bench.replica.apply(Purge(b"", 4, 0))
     bench.create("l", replace(EXPLICIT, deliver_policy=DeliverPolicy.LAST, filter_subject="z"))
     bench.create("p", replace(EXPLICIT, deliver_policy=DeliverPolicy.LAST_PER_SUBJECT, filter_subject="z"))
-    places = [bench.replica.consumers[name].delivered.stream_seq for name in ("l", "p")]
-    assert places == [3, 5]
+    positions = [bench.replica.consumers[name].delivered.stream_seq for name in ("l", "p")]
+    assert positions == [3, 5]
     bench.replica.check_invariants()
 
 
@@ -261,18 +270,18 @@ def test_waits_may_be_as_long_as_64_bits() -> None:
     """A wait beyond the end of time ends there, and the state can still be written."""
     bench = Bench("a", replace(EXPLICIT, ack_wait=(1 << 63) - 1))
     bench.deliver(1)
-    bench.apply(Refuse(1, (1 << 63) - 1, T0))
+    bench.apply(Nak(1, (1 << 63) - 1, T0))
     assert bench.replica.fork().digest() == bench.replica.digest()
 
 
 @pytest.mark.req("CON-DLV-002")
 def test_an_ack_subject_may_hold_any_number() -> None:
     """Numbers of an ack subject that are too large name no delivery."""
-    place = parse_place(b"1.1.%b.0.0" % (b"9" * 4000))
-    assert place is not None
+    position = parse_position(b"1.1.%b.0.0" % (b"9" * 4000))
+    assert position is not None
     bench = Bench("a", ACK_ALL)
     bench.deliver(1)
-    assert bench.apply(Acknowledge(place.seq, place.consumer_seq, T0)).settled == []
+    assert bench.apply(Acknowledge(position.seq, position.consumer_seq, T0)).removed == []
 
 
 @pytest.mark.req("CON-PRG-003", "CON-CFG-035")
@@ -304,7 +313,7 @@ def test_a_log_leads_to_one_state_whatever_the_stream_is_configured_as_by_now(
     born: StreamConfig, now: StreamConfig, *, restored: bool
 ) -> None:
     """A server that starts or joins opens a replica with the latest configuration, and reads its log from birth."""
-    backup = [Refill([StoredMessage(3, T0, b"a", 0, b"")], 4, [], T0, more=False)] if restored else []
+    backup = [RestorePart([StoredMessage(3, T0, b"a", 0, b"")], 4, [], T0, more=False)] if restored else []
     log: list[GroupEntry] = [*backup, Adopt(encode_config(born), 1, T0), Publish(b"a", 0, b"", T0)]
     first, late = Replica(born, T0, DEFAULT), Replica(now, T0, DEFAULT)
 
@@ -312,5 +321,5 @@ def test_a_log_leads_to_one_state_whatever_the_stream_is_configured_as_by_now(
         first.apply(entry)
         late.apply(entry)
 
-        assert isinstance(entry, Refill) or late.snapshot() == first.snapshot()
+        assert isinstance(entry, RestorePart) or late.snapshot() == first.snapshot()
     assert late.stream.store.last_seq == (5 if restored else max(born.first_seq, 1))

@@ -305,10 +305,10 @@ def test_an_erased_message_is_on_no_disk(moved: int, batch: bool) -> None:  # no
         apply(log)
         log.flush()
         log.checkpoint()
-    doomed = log.replica.stream.store.must_get(2)
+    to_remove = log.replica.stream.store.must_get(2)
     log.propose(DeleteMessage(2, 99))
     apply(log)
-    log.erase(doomed)
+    log.erase(to_remove)
     log.flush()
 
     assert words_left(disk) - {b"SECRET-1", b"SECRET-3"} == set()

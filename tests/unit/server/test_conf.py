@@ -62,8 +62,8 @@ def outcome(text: str) -> str:
     """Return the digest of the values, or the complaint."""
     try:
         return digest(parse_text(text, "f", {"a": "$a", "k": "1k"}))
-    except ConfigError as complaint:
-        return str(complaint)
+    except ConfigError as error_text:
+        return str(error_text)
 
 
 @pytest.mark.req("CFG-GRM-001", "CFG-GRM-002")
@@ -104,9 +104,9 @@ def test_files_that_include_themselves(tmp_path: Path) -> None:
 def test_places() -> None:
     """A value stands where its key begins: columns are bytes, from 0 on the first line and from 1 on others."""
     values = parse_text('port: 1, "\u00e9": 2\n  c: {\n\u00e9: [1 2]}'.replace("1 2", "a"), "f", {})
-    assert str(values["port"].place) == "f:1:0"
-    assert str(values["\u00e9"].place) == "f:1:10"
-    assert str(values["c"].place) == "f:2:3"
+    assert str(values["port"].location) == "f:1:0"
+    assert str(values["\u00e9"].location) == "f:1:10"
+    assert str(values["c"].location) == "f:2:3"
     inner = values["c"].content
     assert isinstance(inner, dict)
-    assert str(inner["\u00e9"].place) == "f:3:1"
+    assert str(inner["\u00e9"].location) == "f:3:1"

@@ -38,7 +38,7 @@ RUNS = [
     (["-ms", "8223"], ServerOptions(monitor=MonitorConfig(tls_port=8223))),
     (
         ["--user", "a", "--pass", "b"],
-        ServerOptions(security=SecurityConfig(users=(UserConfig("a", "b"),)), lone_user=True),
+        ServerOptions(security=SecurityConfig(users=(UserConfig("a", "b"),)), single_user=True),
     ),
     (["--auth=t"], ServerOptions(security=SecurityConfig(token="t"))),
     (["-VV"], ServerOptions(trace=True, trace_system=True)),

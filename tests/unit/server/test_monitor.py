@@ -93,7 +93,7 @@ def exchange(data: bytes, *, stays: bool = False) -> bytes:
     """Return what a monitor answers to ``data`` before it closes; ``stays`` where more might come."""
 
     async def main() -> bytes:
-        server = await asyncio.start_server(partial(monitor_http.converse, monitor()[0].answer), "127.0.0.1", 0)
+        server = await asyncio.start_server(partial(monitor_http.serve_connection, monitor()[0].answer), "127.0.0.1", 0)
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
         writer.write(data)
         if not stays:
@@ -167,5 +167,5 @@ def test_no_request_breaks_it(data: bytes) -> None:
 
 def test_a_client_that_asks_nothing_has_to_leave(monkeypatch: pytest.MonkeyPatch) -> None:
     """A connection on which no request comes in time is closed."""
-    monkeypatch.setattr(monitor_http, "PATIENCE_SECONDS", 0.0)
+    monkeypatch.setattr(monitor_http, "TIMEOUT_SECONDS", 0.0)
     assert exchange(b"", stays=True) == b""

@@ -13,9 +13,9 @@ import pytest
 
 from refjs.cluster import frames
 from refjs.cluster import node as cluster
-from refjs.cluster.frames import Operation, RouteParser, Told
+from refjs.cluster.frames import MessageBatch, Operation, RouteParser
 from refjs.cluster.hello import Hello
-from refjs.cluster.messages import InterestBeacon, InterestRequest
+from refjs.cluster.messages import InterestHeartbeat, InterestRequest
 from refjs.cluster.options import ClusterOptions
 from refjs.engine.options import BrokerOptions
 from refjs.server.event_loop import EventLoop
@@ -89,23 +89,23 @@ def _come(routes: Routes, guest: Hello, *, gone: bool = False) -> Wire:
     route.theirs = guest
     if gone:
         route.connection_lost(None)
-    routes.judge(route)
+    routes.check_peer(route)
     return wire
 
 
 async def _meet(log: Log, *guests: Hello, gone: bool = False) -> tuple[list[str], list[bytes]]:
     """Let servers come, one after the other; return who is linked then, and what each heard."""
     async with _open(log, CONFIG) as routes:
-        told = [_come(routes, guest, gone=gone).written for guest in guests]
-        return [guest.server_id for guest in guests if routes.linked(guest.server_id)], told
+        reported = [_come(routes, guest, gone=gone).written for guest in guests]
+        return [guest.server_id for guest in guests if routes.linked(guest.server_id)], reported
 
 
 def test_a_connection_that_broke_before_it_was_judged_is_no_route(tmp_path: Path) -> None:
     """Who is gone before the verdict is never taken for reachable, since nobody would take it back."""
     log = Log(str(tmp_path / "log"))
-    linked, (told,) = asyncio.run(_meet(log, Hello("IDB", "b", "C")))
+    linked, (reported,) = asyncio.run(_meet(log, Hello("IDB", "b", "C")))
     assert linked == ["IDB"]
-    assert b"+OK\r\n" in told
+    assert b"+OK\r\n" in reported
     assert asyncio.run(_meet(log, Hello("IDB", "b", "C"), gone=True))[0] == []
     log.close()
 
@@ -114,13 +114,13 @@ def test_a_second_server_of_one_name_is_told_who_has_it(tmp_path: Path) -> None:
     """Both servers are named, and what to do; the log has it once, however often it comes; one that is back is none."""
     log = Log(str(tmp_path / "log"))
     first, second, back = (Hello(f"ID{number}", "b", "C", route=f"h:{number % 2}") for number in range(3))
-    linked, told = asyncio.run(_meet(log, first, second, second, back))
+    linked, reported = asyncio.run(_meet(log, first, second, second, back))
     log.close()
 
     sentence = 'Remote server has a duplicate name: "b" is at h:0 and at h:1; give one of them another server_name'
     assert linked == [first.server_id]
-    assert [sentence.encode() in heard for heard in told] == [False, True, True, False]
-    assert b"Duplicate Route" in told[-1]
+    assert [sentence.encode() in heard for heard in reported] == [False, True, True, False]
+    assert b"Duplicate Route" in reported[-1]
     errors = [line for line in (tmp_path / "log").read_text().splitlines() if "[ERR]" in line]
     assert len(errors) == 1
     assert errors[0].endswith(f"10.0.0.2:7000 - rid:2 - {sentence}")
@@ -133,8 +133,8 @@ def test_another_password_holds_for_who_is_connected(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with _open(log, CONFIG) as routes:
             wires = [
-                _come(routes, Hello(f"ID{name}", name, "C", user="u", password=name, route=f"h:{place}"))
-                for place, name in enumerate("bc", 1)
+                _come(routes, Hello(f"ID{name}", name, "C", user="u", password=name, route=f"h:{position}"))
+                for position, name in enumerate("bc", 1)
             ]
             routes.reload(replace(CONFIG, name="D", user="u", password="c"), ("h:4",), ())
             assert [b"Authorization Violation" in wire.written for wire in wires] == [True, False]
@@ -149,8 +149,8 @@ def test_another_password_holds_for_who_is_connected(tmp_path: Path) -> None:
 
 def _asked(wire: Wire) -> int:
     """Return how often a server was asked for its interest, as one is that was heard to have another."""
-    told = [message for each in _heard(wire) if isinstance(each, Told) for message in each.messages]
-    return sum(isinstance(message, InterestRequest) for message in told)
+    reported = [message for each in _heard(wire) if isinstance(each, MessageBatch) for message in each.messages]
+    return sum(isinstance(message, InterestRequest) for message in reported)
 
 
 def _heard(wire: Wire) -> list[Operation]:
@@ -162,7 +162,7 @@ def test_a_guest_is_heard_once_it_is_let_in(tmp_path: Path) -> None:
     """What a server says while its password is checked reaches no other part of this one, and changes nothing."""
     before = Hello("IDB", "b", "C", user="u", password="secret")
     after = replace(before, connect_urls=("h:1",))
-    said = frames.news(after) + frames.frame(InterestBeacon(ServerId("b"), 1, 1))
+    said = frames.hello_update(after) + frames.frame(InterestHeartbeat(ServerId("b"), 1, 1))
     password = bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()
 
     async def scenario() -> None:

@@ -99,7 +99,7 @@ SAID = [
     ("logtime: off, logtime_utc: on", ServerOptions(log_time=False, log_time_utc=True)),
     ("pidfile: p, ports_file_dir: d", ServerOptions(pid_file="p", ports_file_dir="d")),
     ("client_advertise: a:1", ServerOptions(client_advertise="a:1")),
-    ("authorization { user: a, pass: b }", ServerOptions(security=AUTHORIZED, lone_user=True)),
+    ("authorization { user: a, pass: b }", ServerOptions(security=AUTHORIZED, single_user=True)),
     ("authorization { users: [{username: a, password: b}] }", ServerOptions(security=AUTHORIZED)),
     (
         "authorization { token: t, timeout: 0.5 }",
@@ -269,10 +269,10 @@ def test_what_refjs_does_not_serve(tmp_path: Path, text: str, name: str) -> None
     options = read_config(str(path))
     check(options)
     assert [each.name for each in options.not_served] == [name]
-    assert options.not_served[0].place.startswith(f"{path}:1:")
+    assert options.not_served[0].location.startswith(f"{path}:1:")
     assert isinstance(parse(["-c", str(path)]), Run)
     assert parse(["--strict", "-c", str(path)]) == Refuse(
-        f"nats-server: {options.not_served[0].place}: {name} is not supported by refjs"
+        f"nats-server: {options.not_served[0].location}: {name} is not supported by refjs"
     )
 
 
@@ -385,8 +385,8 @@ def test_no_file_crashes(fields: dict[str, str]) -> None:
         path.write_text("".join(f"{key}: {value}\n" for key, value in fields.items()))
         try:
             check(read_config(os.fspath(path)))
-        except ConfigError as complaint:
-            reason = str(complaint)
+        except ConfigError as error_text:
+            reason = str(error_text)
         else:
             reason = "none"
     assert reason

@@ -10,7 +10,7 @@ import pytest
 
 from refjs.server.options import Limits, ServerOptions, WebSocketConfig
 from refjs.types.units import MILLISECOND, SECOND
-from tests.support.serving import HOST, PATIENCE_SECONDS, Serving, wait_for_log
+from tests.support.serving import HOST, TIMEOUT_SECONDS, Serving, wait_for_log
 from tests.support.websocket_bytes import BINARY, frame, request
 
 MEGABYTE = 1 << 20
@@ -24,7 +24,7 @@ def reader(serving: Serving) -> socket.socket:
     """Return a subscriber to everything with as small a buffer as there is, which reads nothing yet."""
     connection = socket.socket()
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SMALL_BUFFER)
-    connection.settimeout(PATIENCE_SECONDS)
+    connection.settimeout(TIMEOUT_SECONDS)
     connection.connect((HOST, serving.port))
     connection.sendall(HELLO + b"SUB big 1\r\nPING\r\n")
     until(connection, b"PONG\r\n")
@@ -57,7 +57,7 @@ def reasons(serving: Serving) -> list[str]:
 
 
 def await_end(serving: Serving, reason: str) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while reason not in reasons(serving):
         assert time.monotonic() < deadline, serving.log
         time.sleep(0.002)

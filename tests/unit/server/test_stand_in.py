@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.server.commands.stand_in import is_stand_in
+from refjs.server.commands.stand_in import is_drop_in
 from refjs.testing.peer import find_nats_server
 
 ROOT = Path(__file__).parents[3]
@@ -77,4 +77,4 @@ def test_refjs_is_not_its_own_judge(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
     found = find_nats_server()
-    assert found is None or not is_stand_in(found)
+    assert found is None or not is_drop_in(found)

@@ -60,11 +60,11 @@ def test_less_of_a_message(tmp_path: Path) -> None:
     """Of a message at most so many bytes are shown, or its headers alone, and nothing where it has none."""
     hello = b"NATS/1.0\r\nA: b\r\nC:d\r\n\r\nhello\r\n"
     said = b'CONNECT {"headers":true}\r\nPUB a 11\r\nhello world\r\nHPUB a 23 28\r\n' + hello
-    told = b"HMSG a 1 23 28\r\n" + hello + b"MSG a 1 2\r\nhi\r\n"
-    lines = traced(tmp_path, incoming=said, outgoing=told, shown_max=5)
+    reported = b"HMSG a 1 23 28\r\n" + hello + b"MSG a 1 2\r\nhi\r\n"
+    lines = traced(tmp_path, incoming=said, outgoing=reported, shown_max=5)
     payloads = [line.partition("PAYLOAD: ")[2] for line in lines if "PAYLOAD" in line]
     assert payloads == ['["hello..."]', '["NATS/..."]', '["NATS/..."]', '["hi"]']
     (tmp_path / "log").unlink()
-    lines = traced(tmp_path, incoming=said, outgoing=told, headers_only=True)
+    lines = traced(tmp_path, incoming=said, outgoing=reported, headers_only=True)
     payloads = [line.partition("PAYLOAD: ")[2] for line in lines if "PAYLOAD" in line]
     assert payloads == ['["NATS/1.0\\r\\nA: b\\r\\nC:d"]'] * 2

@@ -19,7 +19,7 @@ from refjs.types.units import MILLISECOND
 from tests.support.certificates import Authority
 from tests.support.serving import HOST, Serving, wait_for_log
 
-PATIENCE_SECONDS = 30.0
+TIMEOUT_SECONDS = 30.0
 HELLO = b'CONNECT {"verbose":false}\r\n'
 PLAIN = WebSocketConfig(host=HOST, port=-1)
 
@@ -35,7 +35,7 @@ def url(serving: Serving) -> str:
 
 
 def open_at(serving: Serving, **options: Any) -> AbstractContextManager[ClientConnection]:  # noqa: ANN401
-    opened: AbstractContextManager[ClientConnection] = connect(url(serving), open_timeout=PATIENCE_SECONDS, **options)
+    opened: AbstractContextManager[ClientConnection] = connect(url(serving), open_timeout=TIMEOUT_SECONDS, **options)
     return opened
 
 
@@ -43,7 +43,7 @@ def heard(connection: ClientConnection, end: bytes) -> bytes:
     """Return what is said up to ``end``, over however many messages."""
     data = b""
     while not data.endswith(end):
-        more = connection.recv(PATIENCE_SECONDS)
+        more = connection.recv(TIMEOUT_SECONDS)
         assert isinstance(more, bytes)
         data += more
     return data
@@ -81,7 +81,7 @@ def test_messages_go_through(loop: str, *, compression: bool) -> None:
         message = b"PUB a %d\r\n%b\r\nPING\r\n" % (len(body), body)
         connection.send(message[start : start + 100_000] for start in range(0, len(message), 100_000))
         assert heard(connection, b"PONG\r\n") == b"MSG a 1 %d\r\n%b\r\nPONG\r\n" % (len(body), body)
-        assert connection.ping().wait(PATIENCE_SECONDS)
+        assert connection.ping().wait(TIMEOUT_SECONDS)
         assert f"Listening for websocket clients on {url(serving)}" in serving.log
         assert "[WRN] Websocket not configured with TLS. DO NOT USE IN PRODUCTION!" in serving.log
         wait_for_log(serving, " - wid:1 - Client connection created")
@@ -99,7 +99,7 @@ def test_farewell() -> None:
             last = stack.enter_context(open_at(serving))
             info(last)
         with pytest.raises(ConnectionClosedOK):
-            last.recv(PATIENCE_SECONDS)
+            last.recv(TIMEOUT_SECONDS)
         assert (last.close_code, last.close_reason) == (1001, "Server Shutdown")
 
 
@@ -111,12 +111,12 @@ def test_why_the_server_closes() -> None:
         with open_at(serving) as other:
             heard(other, b"-ERR 'maximum connections exceeded'\r\n")
             with pytest.raises(ConnectionClosedError):
-                other.recv(PATIENCE_SECONDS)
+                other.recv(TIMEOUT_SECONDS)
             assert (other.close_code, other.close_reason) == (1008, "Maximum Connections Exceeded")
         connection.send(HELLO + b"PUB a 11\r\n")
         heard(connection, b"-ERR 'Maximum Payload Violation'\r\n")
         with pytest.raises(ConnectionClosedError):
-            connection.recv(PATIENCE_SECONDS)
+            connection.recv(TIMEOUT_SECONDS)
         assert (connection.close_code, connection.close_reason) == (1009, "Maximum Message Payload Exceeded")
 
 
@@ -194,7 +194,7 @@ def test_pings_of_its_own() -> None:
         assert heard(connection, b"\r\n") == b"PING\r\n"
         assert heard(connection, b"\r\n") == b"-ERR 'Stale Connection'\r\n"
         with pytest.raises(ConnectionClosedOK):
-            connection.recv(PATIENCE_SECONDS)
+            connection.recv(TIMEOUT_SECONDS)
         assert (connection.close_code, connection.close_reason) == (1001, "Stale Connection")
         other.sendall(HELLO + b"PING\r\n")
         said = b""
@@ -245,5 +245,5 @@ def test_a_compressed_message_is_no_larger_than_a_payload() -> None:
         info(connection)
         connection.send(b"PING\r\n" * 17)
         with pytest.raises(ConnectionClosedError):
-            connection.recv(PATIENCE_SECONDS)
+            connection.recv(TIMEOUT_SECONDS)
         assert (connection.close_code, connection.close_reason) == (1009, "maximum payload exceeded")

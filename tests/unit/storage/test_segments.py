@@ -35,8 +35,8 @@ def three_files() -> tuple[MemoryDisk, int]:
 def reopened(disk: MemoryDisk) -> tuple[Segments, Opened, dict[int, bytes]]:
     segments = Segments(disk, "s")
     found = segments.open()
-    for index, entry, place in found.entries:
-        assert segments.read(place) == (index, entry)
+    for index, entry, position in found.entries:
+        assert segments.read(position) == (index, entry)
     assert not found.is_new
     return segments, found, {index: entry for index, entry, _ in found.entries}
 
@@ -52,7 +52,7 @@ def goes_on(disk: MemoryDisk, segments: Segments, last: int) -> None:
     segments.append(last + 2, b"newer")
     segments.flush()
     _, found, entries = reopened(disk)
-    assert (found.preface, found.first_index, entries, found.holes) == (b"later", last + 2, {last + 2: b"newer"}, [])
+    assert (found.checkpoint, found.first_index, entries, found.holes) == (b"later", last + 2, {last + 2: b"newer"}, [])
 
 
 def test_a_newest_file_that_was_cut_anywhere_costs_what_was_cut() -> None:
@@ -65,12 +65,12 @@ def test_a_newest_file_that_was_cut_anywhere_costs_what_was_cut() -> None:
         segments, found, entries = reopened(disk)
         assert found.holes == []
         if size < begin:
-            assert (found.preface, found.first_index, entries) == (b"after 3", 4, between(4, 5))
+            assert (found.checkpoint, found.first_index, entries) == (b"after 3", 4, between(4, 5))
             assert (found.torn_bytes, found.unwritten, segments.number) == (size, ["s/00000003.seg"], 2)
             assert disk.list("s/") == ["s/00000001.seg", "s/00000002.seg"]
         else:
             last = 5 + len(entries)
-            assert (found.preface, found.first_index, entries) == (b"after 5", 6, between(6, last))
+            assert (found.checkpoint, found.first_index, entries) == (b"after 5", 6, between(6, last))
             assert (found.unwritten, segments.number) == ([], 3)
             assert len(disk.read("s/00000003.seg")) == segments.size == size - found.torn_bytes
         goes_on(disk, segments, segments.next_index - 1)
@@ -85,7 +85,7 @@ def test_a_newest_file_whose_beginning_is_damaged_costs_nothing() -> None:
         damaged[at] ^= 1
         disk.replace("s/00000003.seg", bytes(damaged))
         segments, found, entries = reopened(disk)
-        assert (found.preface, found.first_index, entries) == (b"after 3", 4, between(4, 7))
+        assert (found.checkpoint, found.first_index, entries) == (b"after 3", 4, between(4, 7))
         (hole,) = [hole for hole in found.holes if hole.at == 0]
         assert (hole.file, hole.first, hole.last) == ("s/00000003.seg", 2, 1)
         assert isinstance(hole, Hole)
@@ -102,10 +102,10 @@ def test_behind_a_damaged_header_numbers_in_the_preface_are_no_records() -> None
     segments.roll(b"")
     segments.append(1, b"one")
     segments.roll((2).to_bytes(8, "little") * 9)
-    places = [segments.append(index, b"more") & 0xFFFF for index in (2, 3, 4)]
+    positions = [segments.append(index, b"more") & 0xFFFF for index in (2, 3, 4)]
     segments.flush()
     data = bytearray(disk.read("s/00000002.seg"))
-    for at, left in ((0, [1, 2, 3, 4]), (places[0] + 21, [1, 3, 4])):
+    for at, left in ((0, [1, 2, 3, 4]), (positions[0] + 21, [1, 3, 4])):
         data[at] ^= 1
         disk.replace("s/00000002.seg", bytes(data))
         assert [*reopened(disk)[2]] == left
@@ -117,9 +117,9 @@ def test_a_log_goes_on_from_a_state_that_is_kept_elsewhere() -> None:
     segments, pieces = Segments(disk, "s"), dict[int, bytes]()
     for data in (b"one", b"two", b"three"):
         segments.roll(b"")
-        place = segments.put(data)
-        segments.usage.claim(place, len(data))
-        pieces[place] = data
+        position = segments.put(data)
+        segments.usage.claim(position, len(data))
+        pieces[position] = data
     segments.roll(b"")
     known = Writer()
     segments.usage.write(known)
@@ -131,7 +131,9 @@ def test_a_log_goes_on_from_a_state_that_is_kept_elsewhere() -> None:
     for _ in range(2):  # the second time what was begun by the first is unknown
         segments.put(b"gathered, and given up")
         segments.resume(Reader(known.done()))
-        assert {place: segments.read(place) for place in pieces} == {place: (0, data) for place, data in pieces.items()}
+        assert {position: segments.read(position) for position in pieces} == {
+            position: (0, data) for position, data in pieces.items()
+        }
         assert disk.list("s/") == [segments.name(number) for number in (1, 2, 3, segments.number)]
         new = segments.put(b"new")
         assert new > max(unknown)
@@ -149,11 +151,11 @@ def test_what_is_erased_is_read_no_more() -> None:
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.roll(b"")
-    places = segments.put_all([b"one", b"secret", b"three"])
+    positions = segments.put_all([b"one", b"secret", b"three"])
     segments.roll(b"")
-    assert [segments.read(place)[1] for place in places] == [b"one", b"secret", b"three"]
-    segments.erase(places[1])
-    assert [segments.read(place)[1] for place in places] == [b"one", bytes(6), b"three"]
+    assert [segments.read(position)[1] for position in positions] == [b"one", b"secret", b"three"]
+    segments.erase(positions[1])
+    assert [segments.read(position)[1] for position in positions] == [b"one", bytes(6), b"three"]
     assert b"secret" not in disk.read("s/00000001.seg")
 
 
@@ -173,18 +175,18 @@ def test_who_reads_on_asks_the_disk_now_and_then() -> None:
     """Several readers, each in a file of its own, get most of what they want from what was read before."""
     disk = CountingDisk()
     segments = Segments(disk, "s")
-    places: list[list[int]] = []
+    positions: list[list[int]] = []
     for _ in range(4):
         segments.roll(b"")
-        places.append(segments.put_all([b"%d" % number * 25 for number in range(1000)]))
+        positions.append(segments.put_all([b"%d" % number * 25 for number in range(1000)]))
     segments.roll(b"")
     size = segments.size + sum(len(disk.read(segments.name(number))) for number in range(1, 5))
-    for number, row in enumerate(zip(*places, strict=True)):
-        for place in row:
-            assert segments.read(place) == (0, b"%d" % number * 25)
+    for number, row in enumerate(zip(*positions, strict=True)):
+        for position in row:
+            assert segments.read(position) == (0, b"%d" % number * 25)
     assert disk.reads <= size // (16 << 10)
     disk.reads = 0
-    assert segments.read(places[2][999]) == (0, b"999" * 25)
+    assert segments.read(positions[2][999]) == (0, b"999" * 25)
     assert disk.reads == 0
 
 
@@ -197,18 +199,18 @@ def test_a_file_is_no_better_than_the_end_of_the_one_before_it() -> None:
         disk.truncate("s/00000002.seg", size - cut)
         _, found, entries = reopened(disk)
         if cut:
-            assert (found.preface, [*entries]) == (b"after 3", [4, 6, 7])
+            assert (found.checkpoint, [*entries]) == (b"after 3", [4, 6, 7])
         else:
-            assert (found.preface, [*entries], found.holes) == (b"after 5", [6, 7], [])
+            assert (found.checkpoint, [*entries], found.holes) == (b"after 5", [6, 7], [])
     disk = whole.fork()
     disk.truncate("s/00000002.seg", size - 1)
     disk.truncate("s/00000003.seg", begin)  # nothing was written to it yet
     _, found, entries = reopened(disk)
-    assert (found.preface, [*entries], found.holes) == (b"after 3", [4], [])
+    assert (found.checkpoint, [*entries], found.holes) == (b"after 3", [4], [])
     for left in (1, HEADER):  # then the state of the second file is gone, too
         disk = whole.fork()
         disk.truncate("s/00000002.seg", left)
-        assert reopened(disk)[1].preface == b""
+        assert reopened(disk)[1].checkpoint == b""
 
 
 @pytest.mark.parametrize("is_written", [False, True])
@@ -217,13 +219,13 @@ def test_nothing_is_read_from_the_middle_of_a_record(*, is_written: bool) -> Non
     segments = Segments(MemoryDisk(), "s")
     segments.open()
     segments.roll(b"")
-    places = segments.put_all([b"one", b"other"])
+    positions = segments.put_all([b"one", b"other"])
     if is_written:
         segments.flush()
-    assert [segments.read(place) for place in places] == [(0, b"one"), (0, b"other")]
-    for place in (places[0] + 1, places[1] + 1):
+    assert [segments.read(position) for position in positions] == [(0, b"one"), (0, b"other")]
+    for position in (positions[0] + 1, positions[1] + 1):
         with pytest.raises(LostBodyError):
-            segments.read(place)
+            segments.read(position)
 
 
 def test_a_file_under_the_name_of_another_brings_nothing_twice() -> None:
@@ -231,7 +233,7 @@ def test_a_file_under_the_name_of_another_brings_nothing_twice() -> None:
     disk, _ = three_files()
     disk.replace("s/00000003.seg", disk.read("s/00000002.seg"))
     _, found, entries = reopened(disk)
-    assert (found.preface, entries, len(found.entries)) == (b"after 3", between(4, 5), 2)
+    assert (found.checkpoint, entries, len(found.entries)) == (b"after 3", between(4, 5), 2)
     assert {hole.file for hole in found.holes} == {"s/00000003.seg"}
     assert found.holes[0].reason == "it is no segment of this log"
 
@@ -245,7 +247,7 @@ def test_a_file_that_the_disk_lost_as_a_whole_costs_what_was_in_it(*, is_there: 
     else:
         disk.remove("s/00000002.seg")
     _, found, entries = reopened(disk)
-    assert (found.preface, [*entries], found.holes) == (b"after 5", [6, 7], [])
+    assert (found.checkpoint, [*entries], found.holes) == (b"after 5", [6, 7], [])
 
 
 def test_files_of_which_nothing_is_in_use_go_with_the_next_start() -> None:
@@ -255,10 +257,10 @@ def test_files_of_which_nothing_is_in_use_go_with_the_next_start() -> None:
     kept = 0
     for number in range(1, 8):
         segments.roll(b"")
-        place = segments.put(b"%d" % number)
+        position = segments.put(b"%d" % number)
         if number == 2:
-            kept = place
-            segments.usage.claim(place, 1)
+            kept = position
+            segments.usage.claim(position, 1)
     segments.flush()
     assert len(disk.list("s/")) == 7
     again = Segments(disk, "s")
@@ -285,10 +287,10 @@ def test_a_log_begins_with_its_first_header(left: int) -> None:
 
 def test_a_segment_of_which_more_is_released_than_was_in_use_is_kept() -> None:
     """Only a damaged index brings that about; the counts can still be written, and nothing there is deleted."""
-    usage, place = SegmentUsage(), 1 << SEGMENT_SHIFT
-    usage.claim(place, 10)
+    usage, position = SegmentUsage(), 1 << SEGMENT_SHIFT
+    usage.claim(position, 10)
     usage.close(1, 100)
-    usage.release(place, 11)
+    usage.release(position, 11)
     usage.close(2, 100)
     usage.close(3, 100)
 

@@ -53,10 +53,10 @@ def test_a_marker_is_not_older_than_the_message_before_it() -> None:
     for subject, wait in ((b"s.first", 10), (b"s.second", 1_190), (b"s.third", 0)):  # expiry rests after the first
         client.send(wire.pub(subject, b""))
         server.advance(wait * MILLISECOND)
-    behind = VirtualServer(now=began + 1_050 * MILLISECOND, disk=disk)
-    behind.advance(MILLISECOND)
+    after = VirtualServer(now=began + 1_050 * MILLISECOND, disk=disk)
+    after.advance(MILLISECOND)
 
-    third, marker = (ask(connect(behind), "STREAM.MSG.GET.S", {"seq": seq})["message"] for seq in (4, 5))
+    third, marker = (ask(connect(after), "STREAM.MSG.GET.S", {"seq": seq})["message"] for seq in (4, 5))
     assert isinstance(third, dict)
     assert isinstance(marker, dict)
     assert (third["subject"], marker["subject"]) == ("s.third", "s.second")

@@ -51,21 +51,23 @@ def test_an_id_has_a_window_of_its_own_behind_a_younger_one() -> None:
 @pytest.mark.parametrize("is_written", [False, True])
 def test_times_that_fell_pass_like_all_others(*, is_written: bool) -> None:
     """Each ID is known exactly as long as its own window lasts, in whatever order a backup's times stood."""
-    stamps = {b"a": 100, b"b": 50, b"c": 70, b"d": 70, b"e": 120, b"f": 1}
+    timestamps = {b"a": 100, b"b": 50, b"c": 70, b"d": 70, b"e": 120, b"f": 1}
     window = DuplicateWindow(60)
-    for seq, (msg_id, stamp) in enumerate(stamps.items(), 1):
-        window.remember(msg_id, seq, stamp)
+    for seq, (msg_id, timestamp) in enumerate(timestamps.items(), 1):
+        window.remember(msg_id, seq, timestamp)
         if is_written:
             window.forget(0)  # which is too early for any
             again = DuplicateWindow.read(Reader(written(window)))
-            assert {each: again.find(each, 121) for each in stamps} == {each: window.find(each, 121) for each in stamps}
+            assert {each: again.find(each, 121) for each in timestamps} == {
+                each: window.find(each, 121) for each in timestamps
+            }
     window.remember(b"f", 7, 121)  # stored again, once its first window had passed
-    stamps[b"f"] = 121
+    timestamps[b"f"] = 121
     for now in range(121, 182):
         window.forget(now)
         window.check_invariants()
-        known = {msg_id for msg_id, stamp in stamps.items() if now - stamp < 60}
-        assert {msg_id for msg_id in stamps if window.find(msg_id, now)} == known == set(window.ages)
+        known = {msg_id for msg_id, timestamp in timestamps.items() if now - timestamp < 60}
+        assert {msg_id for msg_id in timestamps if window.find(msg_id, now)} == known == set(window.ages)
         again = DuplicateWindow.read(Reader(written(window)))
         assert (written(again), again.ages) == (written(window), window.ages)
 
@@ -74,8 +76,8 @@ def test_times_that_fell_pass_like_all_others(*, is_written: bool) -> None:
 def test_a_longer_window_brings_nothing_back_from_behind_a_younger_id() -> None:
     """What is forgotten stays so when the window grows, also where a younger ID of a backup stands before it."""
     window = DuplicateWindow(10)
-    for seq, (msg_id, stamp) in enumerate({b"young": 100, b"old": 50, b"at the edge": 91}.items(), 1):
-        window.remember(msg_id, seq, stamp)
+    for seq, (msg_id, timestamp) in enumerate({b"young": 100, b"old": 50, b"at the edge": 91}.items(), 1):
+        window.remember(msg_id, seq, timestamp)
     window.forget(101)
     window.window = 1000
     assert [window.find(msg_id, 101) for msg_id in (b"young", b"old", b"at the edge")] == [1, 0, 0]

@@ -27,7 +27,7 @@ def test_a_segment_is_emptied_in_parts() -> None:
         store.append(b"a", 0, b"x", ts=number)
         if number % ROWS:
             store.remove(store.must_get(number))
-        if store.is_crowded:
+        if store.must_spill:
             paging.make_room(store)
     paging.spill_to_disk(store)
     left = [message.seq for message in store.messages()]

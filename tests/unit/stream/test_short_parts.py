@@ -137,7 +137,7 @@ def test_a_turn_that_stores_little_moves_little() -> None:
         for _ in range(entries):
             _commit(log, Publish(b"s", 0, b"", MILLISECOND))
         log.flush()
-        moved.append(sum(each.place >> SEGMENT_SHIFT > 1 for each in store.messages() if each.seq <= _MANY))
+        moved.append(sum(each.location >> SEGMENT_SHIFT > 1 for each in store.messages() if each.seq <= _MANY))
 
     assert 0 < moved[1] <= 48
     assert 100 < moved[2] - moved[1] <= 150

@@ -258,11 +258,11 @@ def test_every_entry_moves_time_on_and_none_back(entry: StreamEntry) -> None:
     stream = stream_of(StreamConfig(max_age=60 * SECOND))
     publish(stream, b"a")
     stream.apply(entry)
-    assert stream.stamp == LATER
-    entry.stamp = T0 + SECOND
+    assert stream.timestamp == LATER
+    entry.timestamp = T0 + SECOND
     stream.apply(entry)
-    assert stream.stamp == LATER
-    assert fork(stream).stamp == LATER
+    assert stream.timestamp == LATER
+    assert fork(stream).timestamp == LATER
 
 
 @pytest.mark.req("STR-TTL-005", "STR-LIM-010")

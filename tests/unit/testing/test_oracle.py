@@ -54,10 +54,10 @@ def test_the_transcript_on_the_page_is_what_comes() -> None:
 
 def test_the_page_has_every_question() -> None:
     """The table lists each op with its members."""
-    told = dict(re.findall(r"^\| `(\w+)` \| (.*?) \|", PAGE, re.MULTILINE))
+    reported = dict(re.findall(r"^\| `(\w+)` \| (.*?) \|", PAGE, re.MULTILINE))
     words = {"bytes": _SENT, "headers": ("headers", "header_block")}
     for op, members in OPS.items():
-        found = re.findall(r"\w+", told[op])
+        found = re.findall(r"\w+", reported[op])
         assert {name for word in found for name in words.get(word, (word,))} == set(members), op
     assert set(_SENT) < set(_MESSAGE)
 

@@ -73,7 +73,7 @@ def _after_ack(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 1, text)
 
 
-def _behind_floor(trace: TraceBuilder, text: str) -> None:
+def _beyond_floor(trace: TraceBuilder, text: str) -> None:
     trace.ack(_OWNER, 0)
     trace.ack(_OWNER, 1)
     trace.ack(_OWNER, 0, text)
@@ -117,7 +117,7 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder, str], None]]] = {
     "twice": _twice,
     "backwards": _backwards,
     "after-ack": _after_ack,
-    "behind-floor": _behind_floor,
+    "behind-floor": _beyond_floor,
     "deleted": _deleted,
     "purged": _purged,
     "redelivered": _redelivered,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, info, ms, pairs, publish, pull, told
+from refjs.conform.families.consumers.requests import FAR, create_consumer, info, ms, name_part, pairs, publish, pull
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -133,15 +133,15 @@ def cases() -> Iterator[Case]:
     for field, (rules, values, pushes) in FIELDS.items():
         for value in values:
             for kind, base in _bases(field, pushes=pushes):
-                name = f"consumers/config/{told({field: value})}/{kind}"
+                name = f"consumers/config/{name_part({field: value})}/{kind}"
                 yield _created(name, {**base, field: value}, rules)
                 yield _updated(name, base, {field: value}, rules)
-            yield _refused_or_not(f"consumers/config/{told({field: value})}", {field: value}, rules)
+            yield _refused_or_not(f"consumers/config/{name_part({field: value})}", {field: value}, rules)
     for first, second in pairs(OPTIONS):
         config = {**first, **second}
         if config.keys() >= _STARTS_LATE:
             continue
-        name = f"consumers/options/{told(first)}/{told(second)}"
+        name = f"consumers/options/{name_part(first)}/{name_part(second)}"
         yield _together(name, config, " and ".join(config))
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull, told
+from refjs.conform.families.consumers.requests import create_consumer, delete, info, name_part, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = ({}, {"filter_subject": "%.b"}, {"filter_subjects": ["%.b", "%.c"]})
@@ -45,7 +45,7 @@ def _deleted(former: Object, filters: Object, seq: int, taken: tuple[int, bool],
     publish(trace, "b")
     pull(trace, 9, no_wait=True)
     info(trace)
-    wants = told(filters) or "unfiltered"
+    wants = name_part(filters) or "unfiltered"
     if filters == former:
         kind, title = wants, "A consumer counts a deleted message no more, if it wanted it, and goes on."
     else:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, delete, info, pull, told
+from refjs.conform.families.consumers.requests import create_consumer, delete, info, name_part, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _SUBJECTS: Final = ("%.x.a", "%.y.a", "%.x.b", "%.y", "%.x.a", "%.x.b.c", "%.y.a")
@@ -72,6 +72,6 @@ def cases() -> Iterator[Case]:
                 pull(trace, 2)
                 pull(trace, 9)
                 info(trace)
-                name = f"consumers/depths/{removal}/{told(policy) or 'all'}/{told(filters)}"
+                name = f"consumers/depths/{removal}/{name_part(policy) or 'all'}/{name_part(filters)}"
                 title = "A consumer finds and counts what it wants in each file of a stream."
                 yield trace.case(name, title, "CON-POS-009", "CON-CFG-011", "CON-DLV-003")

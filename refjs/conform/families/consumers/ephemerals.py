@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, publish, told
+from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, name_part, publish
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _ORDERED: Final[Object] = {
@@ -79,7 +79,7 @@ def _ordered(start: Object, *, pushes: bool) -> Case:
     trace.ask(f"CONSUMER.DELETE.%S.{name}")
     again: Object = {"deliver_policy": "by_start_sequence", "opt_start_seq": 4}
     trace.ask("CONSUMER.CREATE.%S", {"stream_name": "%S", "config": {**_ORDERED, **push, **again}})
-    kind = f"{'push' if pushes else 'pull'}/{told(start) or 'all'}"
+    kind = f"{'push' if pushes else 'pull'}/{name_part(start) or 'all'}"
     title = "An ordered consumer numbers its messages from 1 on without a gap."
     return trace.case(f"consumers/ordered/{kind}", title, "CON-ORD-001", "CON-API-011")
 
@@ -91,7 +91,7 @@ def _created(subject: str, named: Object) -> Case:
     trace.ask(subject, {"stream_name": "%S", "config": {"ack_policy": "explicit", "inactive_threshold": FAR, **named}})
     trace.ask("CONSUMER.INFO.%S.C")
     trace.ask("CONSUMER.INFO.%S.D")
-    name = f"consumers/names/{subject.removeprefix('CONSUMER.')}/{told(named) or 'unnamed'}"
+    name = f"consumers/names/{subject.removeprefix('CONSUMER.')}/{name_part(named) or 'unnamed'}"
     return trace.case(name, "The subject and the configuration name the same consumer.", "CON-API-005", "CON-API-006")
 
 

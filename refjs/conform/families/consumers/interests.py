@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, delete, info, ms, publish, pull, told
+from refjs.conform.families.consumers.requests import create_consumer, delete, info, ms, name_part, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _C: Final = "%S.C"
@@ -131,7 +131,7 @@ def cases() -> Iterator[Case]:
     """Yield what consumers do to a stream of each retention; of two the first one takes two messages, the other all."""
     for number, acked in enumerate(product(range(3), repeat=3)):
         yield _one_of_three_goes(acked, ("memory", "file")[number % 2])
-    yield _one_goes_behind_a_gap()
+    yield _one_deleted_after_a_gap()
     yield from map(_given_up_under_all, range(3))
     for retention, settings in (("interest", _INTERESTS), ("workqueue", _QUEUES)):
         for first, second in settings:
@@ -141,12 +141,12 @@ def cases() -> Iterator[Case]:
                         trace = TraceBuilder()
                         trace.create(retention=retention, storage=storage)
                         rule = _play(trace, act, first, second)
-                        kind = f"{retention}/{scene}/{told(first) or 'all'}/{told(second) or 'all'}/{storage}"
+                        kind = f"{retention}/{scene}/{name_part(first) or 'all'}/{name_part(second) or 'all'}/{storage}"
                         title = f"What consumers of {retention} retention still need stays: {scene.replace('-', ' ')}."
                         yield trace.case(f"consumers/retention/{kind}", title, rule, _KEEPS[retention], "CON-POS-011")
 
 
-def _one_goes_behind_a_gap() -> Case:
+def _one_deleted_after_a_gap() -> Case:
     trace = TraceBuilder()
     trace.create(retention="interest")
     create_consumer(trace)

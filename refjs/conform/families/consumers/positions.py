@@ -13,9 +13,9 @@ from refjs.conform.families.consumers.requests import (
     create_consumer,
     delete,
     info,
+    name_part,
     publish,
     pull,
-    told,
 )
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -94,11 +94,11 @@ _RULES: Final = {
 def cases() -> Iterator[Case]:
     """Yield each deliver policy on each stream with each filter, in memory and on disk by turns."""
     for number, (filling, (config, fill)) in enumerate(_FILLINGS.items()):
-        for place, policy in enumerate(_POLICIES):
+        for position, policy in enumerate(_POLICIES):
             for index, filters in enumerate(_FILTERS):
                 if not _is_wrong(filling, policy, filters):
                     trace = TraceBuilder()
-                    storage = "file" if (number + place + index) % 2 else "memory"
+                    storage = "file" if (number + position + index) % 2 else "memory"
                     trace.create(storage=storage, **config)
                     fill(trace)
                     yield _read(trace, filling, policy, filters)
@@ -125,7 +125,7 @@ def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
         trace.ack("%S.C", nth)
     info(trace)
     return trace.case(
-        f"consumers/positions/held-back/{told(policy)}/{most}/{'push' if pushed else 'pull'}",
+        f"consumers/positions/held-back/{name_part(policy)}/{most}/{'push' if pushed else 'pull'}",
         f"A consumer with deliver policy {policy['deliver_policy']} has no more than {most} messages unanswered.",
         "CON-DLV-007",
         _RULES[str(policy["deliver_policy"])],
@@ -142,7 +142,7 @@ def _read(trace: TraceBuilder, filling: str, policy: Object, filters: Object) ->
     trace.look()
     kind = str(policy["deliver_policy"])
     return trace.case(
-        f"consumers/positions/{filling}/{told(policy)}/{told(filters) or 'unfiltered'}",
+        f"consumers/positions/{filling}/{name_part(policy)}/{name_part(filters) or 'unfiltered'}",
         f"A consumer with deliver policy {kind} begins at the right message and counts those that are left.",
         _RULES[kind],
         "CON-POS-009",

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import permutations, product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish, pull, told
+from refjs.conform.families.consumers.requests import FAR, create_consumer, info, name_part, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _GROUP: Final[Object] = {"group": "g"}
@@ -30,7 +30,7 @@ def cases() -> Iterator[Case]:
     for first, second in product(_CONDITIONS, repeat=2):
         yield _overflow(first, second)
     for condition, kind in product(_CONDITIONS, _KINDS):
-        yield _overflow_alone(condition, kind)
+        yield _overflow_only(condition, kind)
         yield _overflow_again(condition, kind)
     for order in sorted({*permutations((0, 1, 2)), (1, 1, 0), (9, 0, 9), (5, 5, 5)}):
         for batch in (1, 2):
@@ -64,11 +64,11 @@ def _overflow(first: Object, second: Object) -> Case:
     trace.ack("%S.C", 0)
     publish(trace, "a")
     info(trace)
-    name = f"consumers/priorities/overflow/{told(first) or 'any'}/{told(second) or 'any'}"
+    name = f"consumers/priorities/overflow/{name_part(first) or 'any'}/{name_part(second) or 'any'}"
     return trace.case(name, "A client is served once as much is pending as it says.", "CON-PRI-002", "CON-PRI-008")
 
 
-def _overflow_alone(condition: Object, kind: Object) -> Case:
+def _overflow_only(condition: Object, kind: Object) -> Case:
     trace = _begin("overflow", "aa")
     pull(trace, 1, **_GROUP)
     pull(trace, 2, **_GROUP, **condition, **kind)
@@ -76,7 +76,7 @@ def _overflow_alone(condition: Object, kind: Object) -> Case:
     publish(trace, "a")
     trace.ack("%S.C", 0, "-NAK")
     info(trace)
-    name = f"consumers/priorities/overflow/{told(condition) or 'any'}/after-one/{told(kind) or 'waits'}"
+    name = f"consumers/priorities/overflow/{name_part(condition) or 'any'}/after-one/{name_part(kind) or 'waits'}"
     return trace.case(name, "A client is served while as much is pending as it says.", "CON-PRI-002", "CON-PUL-007")
 
 
@@ -90,7 +90,7 @@ def _overflow_again(condition: Object, kind: Object) -> Case:
     trace.ack("%S.C", 1, "-NAK")
     publish(trace, "a")
     info(trace)
-    name = f"consumers/priorities/overflow/{told(condition) or 'any'}/again/{told(kind) or 'waits'}"
+    name = f"consumers/priorities/overflow/{name_part(condition) or 'any'}/again/{name_part(kind) or 'waits'}"
     return trace.case(name, "What is due again counts as pending where a client asks for it.", "CON-PRI-002")
 
 
@@ -116,7 +116,7 @@ def _pinned(kind: Object, ids: tuple[str, str]) -> Case:
     trace.ask("CONSUMER.UNPIN.%S.C", {"group": "g"})
     publish(trace, "a")
     info(trace)
-    name = f"consumers/priorities/pinned/{told(kind) or 'waits'}/{ids[0] or 'none'}-{ids[1] or 'none'}"
+    name = f"consumers/priorities/pinned/{name_part(kind) or 'waits'}/{ids[0] or 'none'}-{ids[1] or 'none'}"
     return trace.case(name, "One client is pinned, and served alone.", "CON-PRI-003", "CON-PRI-004")
 
 
@@ -127,7 +127,7 @@ def _grouped(policy: str, request: Object) -> Case:
     trace.ask("CONSUMER.MSG.NEXT.%S.C", text="1")
     trace.ask("CONSUMER.UNPIN.%S.C", request)
     info(trace)
-    name = f"consumers/priorities/groups/{policy}/{told(request) or 'unnamed'}"
+    name = f"consumers/priorities/groups/{policy}/{name_part(request) or 'unnamed'}"
     return trace.case(name, "A request names one of the consumer's groups.", "CON-PRI-001", "CON-PRI-005")
 
 

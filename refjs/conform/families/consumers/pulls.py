@@ -8,7 +8,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, pairs, publish, pull, told
+from refjs.conform.families.consumers.requests import (
+    FAR,
+    create_consumer,
+    delete,
+    info,
+    name_part,
+    pairs,
+    publish,
+    pull,
+)
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -71,7 +80,7 @@ def cases() -> Iterator[Case]:
         for filled in (True, False):
             yield _asked(fields, filled=filled)
     for first, second in pairs(FIELDS):
-        yield _asked({**first, **second}, filled=len(told(first)) % 2 == 0)
+        yield _asked({**first, **second}, filled=len(name_part(first)) % 2 == 0)
     for limit in _LIMITS:
         for fields in FIELDS:
             yield _limited(limit, fields)
@@ -112,7 +121,7 @@ def _asked(fields: Object, *, filled: bool) -> Case:
     publish(trace, "ab")
     _pull(trace, {"no_wait": True, "batch": 5})
     info(trace)
-    name = f"consumers/pulls/{told(fields)}/{'filled' if filled else 'empty'}"
+    name = f"consumers/pulls/{name_part(fields)}/{'filled' if filled else 'empty'}"
     return trace.case(name, f"A pull request with {' and '.join(fields)} gets what it asks for.", *_rules(fields))
 
 
@@ -125,7 +134,7 @@ def _limited(limit: Object, fields: Object) -> Case:
     info(trace)
     publish(trace, "a")
     info(trace)
-    name = f"consumers/pulls/limit/{told(limit)}/{told(fields)}"
+    name = f"consumers/pulls/limit/{name_part(limit)}/{name_part(fields)}"
     title = f"A consumer with {next(iter(limit))} answers a request with {' and '.join(fields)}."
     return trace.case(name, title, "CON-CFG-019", *_rules(fields))
 
@@ -170,7 +179,7 @@ def _waited(name: str, wait: Callable[[TraceBuilder], tuple[str, ...]], filters:
     rules = wait(trace)
     if name != "stream-deleted":
         info(trace)
-    kind = told(filters) or "unfiltered"
+    kind = name_part(filters) or "unfiltered"
     return trace.case(f"consumers/waiting/{name}/{kind}", f"Requests wait: {name.replace('-', ' ')}.", *rules)
 
 
@@ -201,7 +210,7 @@ def _beyond_max_waiting(trace: TraceBuilder) -> tuple[str, ...]:
     return ("CON-PUL-011", "CON-PUL-018")
 
 
-def _no_wait_behind_others(trace: TraceBuilder) -> tuple[str, ...]:
+def _no_wait_after_others(trace: TraceBuilder) -> tuple[str, ...]:
     pull(trace, 2)
     pull(trace, 1, no_wait=True)
     publish(trace, "a")
@@ -299,7 +308,7 @@ _WAITING: Final[Mapping[str, Callable[[TraceBuilder], tuple[str, ...]]]] = {
     "served-in-turn": _served_in_turn,
     "larger-first": _larger_first,
     "beyond-max-waiting": _beyond_max_waiting,
-    "no-wait-behind-others": _no_wait_behind_others,
+    "no-wait-behind-others": _no_wait_after_others,
     "consumer-deleted": _consumer_deleted,
     "stream-deleted": _stream_deleted,
     "stream-purged": _stream_purged,

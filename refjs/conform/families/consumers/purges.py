@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, info, publish, pull, told
+from refjs.conform.families.consumers.requests import create_consumer, info, name_part, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = ({}, {"filter_subject": "%.b"}, {"filter_subjects": ["%.b", "%.c"]})
@@ -50,7 +50,9 @@ def cases() -> Iterator[Case]:
         publish(trace, "b")
         pull(trace, 9)
         info(trace)
-        kind = f"{told(purge) or 'all'}/{told(filters) or 'unfiltered'}/taken={taken}{',acked' if acked else ''}"
+        kind = (
+            f"{name_part(purge) or 'all'}/{name_part(filters) or 'unfiltered'}/taken={taken}{',acked' if acked else ''}"
+        )
         title = "After a purge a consumer counts what is left, and goes on behind what is gone."
         yield trace.case(f"consumers/purges/{kind}", title, _rule(purge), "CON-POS-009", "CON-POS-011")
 

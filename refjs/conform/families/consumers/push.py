@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, publish, pull, told
+from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, name_part, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _INBOX: Final = "%d.C"
@@ -145,7 +145,7 @@ def cases() -> Iterator[Case]:
                 info(trace)
                 title = f"A push consumer delivers as it should: {scene.replace('-', ' ')}."
                 yield trace.case(
-                    f"consumers/push/{scene}/{told(options) or 'plain'}", title, rule, "CON-PSH-001", "CON-POS-010"
+                    f"consumers/push/{scene}/{name_part(options) or 'plain'}", title, rule, "CON-PSH-001", "CON-POS-010"
                 )
 
 

@@ -54,10 +54,10 @@ def info(trace: TraceBuilder, *names: str) -> None:
 def pairs(values: Iterable[Object]) -> Iterable[tuple[Object, Object]]:
     """Yield each pair of objects that have different members."""
     known = list(values)
-    for place, first in enumerate(known):
-        yield from ((first, second) for second in known[place + 1 :] if not first.keys() & second.keys())
+    for index, first in enumerate(known):
+        yield from ((first, second) for second in known[index + 1 :] if not first.keys() & second.keys())
 
 
-def told(members: Mapping[str, Json]) -> str:
+def name_part(members: Mapping[str, Json]) -> str:
     """Return ``members`` as part of a name."""
     return ",".join(f"{key}={label(value)}" for key, value in members.items())

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import create_consumer, delete, info, publish, pull, told
+from refjs.conform.families.consumers.requests import create_consumer, delete, info, name_part, publish, pull
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -38,7 +38,7 @@ def cases() -> Iterator[Case]:
     for start in _STARTS:
         for target in _TARGETS:
             yield _reset(start, target)
-    yield _reset_behind_what_was_given_up()
+    yield _reset_after_max_deliver()
     for first in _TIMES:
         for created in (None, _NEVER, "{@0}", _LATER):
             yield _paused(created, first)
@@ -62,8 +62,8 @@ def _reset(start: Object, target: Json) -> Case:
     pull(trace, 2)
     trace.ack("%S.C", -1)
     info(trace)
-    where = told({"to": target})
-    name = f"consumers/resets/{told(start) or 'all'}/{where}"
+    where = name_part({"to": target})
+    name = f"consumers/resets/{name_part(start) or 'all'}/{where}"
     return trace.case(name, "A consumer that is reset begins again where it is told to.", "CON-RST-001", "CON-RST-002")
 
 
@@ -81,7 +81,7 @@ def _paused(created: str | None, until: Json) -> Case:
     create_consumer(trace, {"description": "d", "pause_until": _LATER})
     trace.ask("CONSUMER.PAUSE.%S.C", {"pause_until": "{@0}"})
     info(trace)
-    name = f"consumers/pauses/{told({'created': created})}/{told({'paused': until})}"
+    name = f"consumers/pauses/{name_part({'created': created})}/{name_part({'paused': until})}"
     return trace.case(
         name, "A consumer delivers nothing while it is paused.", "CON-PAU-001", "CON-PAU-002", "CON-CFG-027"
     )
@@ -100,7 +100,7 @@ def _listed(page: Json) -> Case:
     trace.ask("CONSUMER.DELETE.%S.a")
     trace.ask("CONSUMER.NAMES.%S", page)
     trace.ask("CONSUMER.NAMES.%T", page)
-    name = f"consumers/lists/{told({'asked': page})}"
+    name = f"consumers/lists/{name_part({'asked': page})}"
     return trace.case(name, "Lists are sorted, and begin where they are asked to.", "CON-API-014", "CON-API-015")
 
 
@@ -117,11 +117,11 @@ def _copied(kind: str, start: Object) -> Case:
     pull(trace, 3)
     trace.ack("%S.C", 0)
     info(trace)
-    name = f"consumers/copies/{kind}/{told(start) or 'all'}"
+    name = f"consumers/copies/{kind}/{name_part(start) or 'all'}"
     return trace.case(name, f"A consumer reads a stream with {kind}.", "CON-POS-001", "CON-POS-009", "STR-MIR-001")
 
 
-def _reset_behind_what_was_given_up() -> Case:
+def _reset_after_max_deliver() -> Case:
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abab")

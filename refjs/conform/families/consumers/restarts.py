@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, publish, pull, told
+from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, name_part, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _OWNER: Final = "%S.C"
@@ -107,7 +107,7 @@ def _restarted(retention: str, history: str, config: Object, *, kill: bool) -> C
     info(trace)
     trace.look()
     how = "killed" if kill else "stopped"
-    name = f"consumers/restarts/{how}/{retention}/{history}/{told(config) or 'plain'}"
+    name = f"consumers/restarts/{how}/{retention}/{history}/{name_part(config) or 'plain'}"
     title = f"A consumer goes on where it was when the server was {how}: {history.replace('-', ' ')}."
     return trace.case(name, title, "CON-POS-012", "CON-POS-013")
 

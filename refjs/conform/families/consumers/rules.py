@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, publish, pull, told
+from refjs.conform.families.consumers.requests import FAR, create_consumer, name_part, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = (
@@ -74,7 +74,7 @@ def _side_by_side(first: Object, second: Object) -> Case:
     trace.ask("CONSUMER.DELETE.%S.C")
     create_consumer(trace, second, "D")
     trace.ask("CONSUMER.NAMES.%S")
-    name = f"consumers/rules/workqueue/{told(first) or 'all'}/{told(second) or 'all'}"
+    name = f"consumers/rules/workqueue/{name_part(first) or 'all'}/{name_part(second) or 'all'}"
     return trace.case(name, "No two consumers of a work queue want the same message.", "STR-RET-002", "CON-CFG-035")
 
 
@@ -87,7 +87,7 @@ def _queued(retention: str, config: Object) -> Case:
     create_consumer(trace, {})
     create_consumer(trace, config)
     trace.look()
-    name = f"consumers/rules/{retention}/{told(config)}"
+    name = f"consumers/rules/{retention}/{name_part(config)}"
     return trace.case(name, f"A stream with {retention} retention takes this consumer or refuses it.", "STR-RET-002")
 
 
@@ -102,7 +102,7 @@ def _limited(limits: Object, asked: Object) -> Case:
     trace.update(consumer_limits={"max_ack_pending": 5})
     trace.update()
     trace.look()
-    name = f"consumers/rules/limits/{told(limits)}/{told(asked) or 'plain'}"
+    name = f"consumers/rules/limits/{name_part(limits)}/{name_part(asked) or 'plain'}"
     return trace.case(
         name, "A consumer keeps to the limits of its stream.", "CON-CFG-016", "CON-CFG-022", "STR-CFG-028"
     )

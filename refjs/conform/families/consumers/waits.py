@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, ms, publish, pull, told
+from refjs.conform.families.consumers.requests import FAR, create_consumer, delete, info, ms, name_part, publish, pull
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _OWNER: Final = "%S.C"
@@ -94,7 +94,7 @@ def _answered_when_due(name: str, nth: int) -> Case:
 
 def _redelivered(name: str, act: Callable[[TraceBuilder], None], config: Object, way: str) -> Case:
     """Play on each retention by turns: what comes again, or was given up, is still there."""
-    retention = _RETENTIONS[len(told(config) + way + name) % len(_RETENTIONS)]
+    retention = _RETENTIONS[len(name_part(config) + way + name) % len(_RETENTIONS)]
     trace = TraceBuilder()
     trace.create(retention=retention)
     trace.listen()
@@ -113,7 +113,7 @@ def _redelivered(name: str, act: Callable[[TraceBuilder], None], config: Object,
     trace.ack(_OWNER, 0)
     info(trace)
     trace.look()
-    name = f"consumers/waits/redelivery/{name}/{told(config)}/{way}"
+    name = f"consumers/waits/redelivery/{name}/{name_part(config)}/{way}"
     title = f"A message that is not acknowledged comes again, as often as it may: {way.replace('-', ' ')}."
     return trace.case(name, title, "CON-ACK-010", "CON-ACK-011", "CON-ACK-012", "CON-POS-010")
 

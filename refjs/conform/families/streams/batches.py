@@ -29,7 +29,7 @@ _CONFIGS: Final[Mapping[str, Object]] = {
     "small": {"max_msg_size": 3},
     "interest": {"retention": "interest"},
 }
-_BRIMS: Final[Mapping[str, Object]] = {
+_FULL_LIMITS: Final[Mapping[str, Object]] = {
     "messages": {"max_msgs": 4},
     "subject": {"max_msgs": 9, "max_msgs_per_subject": 3, "discard_new_per_subject": True},
 }
@@ -60,9 +60,9 @@ def cases() -> Iterator[Case]:
                 yield _atomic("1!", config, storage)
                 yield _fast("1.0 2.1 3.2", "fail", 10, config, storage)
                 yield _fast("1.0 2.1 3.2", "ok", 1, config, storage)
-    for config, size in product(_BRIMS, (2, 3, 4)):
+    for config, size in product(_FULL_LIMITS, (2, 3, 4)):
         if (config, size) != ("subject", 4):  # nats-server stores a part of that batch (STR-BAT-017)
-            yield _to_the_brim(config, size)
+            yield _to_the_limit(config, size)
     yield from starmap(_refused, product(_REFUSALS, ("atomic", "fail", "ok")))
     yield _two_at_a_time()
     yield _disabled()
@@ -115,9 +115,9 @@ def _fast(steps: str, gaps: str, flow: int, config: str, storage: str) -> Case:
     return trace.case(f"publish/batches/fast/{steps}/{gaps}/{flow}/{config}/{storage}", title, *rules)
 
 
-def _to_the_brim(config: str, size: int) -> Case:
+def _to_the_limit(config: str, size: int) -> Case:
     trace = TraceBuilder()
-    trace.create(allow_direct=True, allow_atomic=True, discard="new", **_BRIMS[config])
+    trace.create(allow_direct=True, allow_atomic=True, discard="new", **_FULL_LIMITS[config])
     trace.publish("%.a", "old")
     for sequence in range(1, size + 1):
         publish_atomic(trace, "b", f"{sequence}!" if sequence == size else str(sequence))

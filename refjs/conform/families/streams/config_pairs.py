@@ -45,7 +45,7 @@ OPTIONS: Final[Sequence[tuple[str, Json]]] = (
     ("mirror", {"name": "%O"}),
 )
 _COPYING: Final = ("sources", "mirror")
-_FORGETFUL: Final = ({"retention": "interest"}, {"duplicate_window": 7200 * SECOND})
+_LOSES_MESSAGE_IDS: Final = ({"retention": "interest"}, {"duplicate_window": 7200 * SECOND})
 """nats-server then forgets the IDs of messages that no consumer wanted (docs/divergences.md)."""
 
 
@@ -60,7 +60,7 @@ def cases() -> Iterator[Case]:
         yield _created({"storage": storage, first: one, second: other}, name, rules)
         if first in _COPYING or second in _COPYING:
             continue
-        if ({first: one}, {second: other}) != _FORGETFUL:
+        if ({first: one}, {second: other}) != _LOSES_MESSAGE_IDS:
             yield _updated({"storage": storage, first: one}, {second: other}, f"{name}/update", rules)
         yield _updated({"storage": storage, second: other}, {first: one}, f"{name}/backwards", rules)
 

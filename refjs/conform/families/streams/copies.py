@@ -64,8 +64,8 @@ ACTIONS: Final[Mapping[str, Action]] = {
 def cases() -> Iterator[Case]:
     """Yield copies of each form, of each shape of origin, with each limit, and after each action."""
     for number, (kind, form) in enumerate(product(_KINDS, FORMS)):
-        for place, shape in enumerate(("full", "gapped", "starting-at-10")):
-            yield _copy(kind, form, shape, STORAGES[(number + place) % 2])
+        for index, shape in enumerate(("full", "gapped", "starting-at-10")):
+            yield _copy(kind, form, shape, STORAGES[(number + index) % 2])
     for kind, shape, storage in product(_KINDS, _SHAPES, STORAGES):
         if shape not in {"full", "gapped", "starting-at-10"}:
             yield _copy(kind, "plain", shape, storage)

@@ -56,8 +56,8 @@ def cases() -> Iterator[Case]:
 def _count(increments: Sequence[str], storage: str) -> Case:
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_counter=True, max_msgs_per_subject=2)
-    for place, increment in enumerate(increments):
-        trace.publish("%.a", headers={"Nats-Incr": increment, "Nats-Msg-Id": str(place)})
+    for index, increment in enumerate(increments):
+        trace.publish("%.a", headers={"Nats-Incr": increment, "Nats-Msg-Id": str(index)})
     trace.publish("%.a", headers={"Nats-Incr": "1", "Nats-Msg-Id": "0"})
     trace.publish("%.a", "text", headers={"Nats-Incr": "1"})
     trace.publish("%.a", "text")

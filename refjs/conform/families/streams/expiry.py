@@ -65,8 +65,8 @@ def cases() -> Iterator[Case]:
     for window in (3600 * SECOND, 100 * MILLISECOND):
         yield _window_changed({"duplicate_window": window})
     yield from map(_window_grows_too_late, STORAGES)
-    for ttl, place, storage in product(("1h", "never", "1s"), range(3), STORAGES):
-        yield _ttl_beside_age(ttl, place, storage)
+    for ttl, location, storage in product(("1h", "never", "1s"), range(3), STORAGES):
+        yield _ttl_beside_age(ttl, location, storage)
     yield _marked_by_age()
 
 
@@ -138,16 +138,16 @@ def _with_ttl(ttl: str, storage: str, config: Object) -> Case:
     return trace.case(f"expiry/ttl/{ttl}/{label(config)}/{storage}", title, *rules, "STR-TTL-001")
 
 
-def _ttl_beside_age(ttl: str, place: int, storage: str) -> Case:
+def _ttl_beside_age(ttl: str, location: int, storage: str) -> Case:
     """Return the case of one message with a TTL among others, where the TTL is over long before or behind the age."""
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_ttl=True, max_age=3600 * SECOND if ttl == "1s" else _AGE)
     for number, subject in enumerate(("%.a", "%.b", "%.a")):
-        trace.publish(subject, "x", headers={"Nats-TTL": ttl} if number == place else None)
+        trace.publish(subject, "x", headers={"Nats-TTL": ttl} if number == location else None)
     trace.wait(_TTL_OVER)
     trace.look()
     title = f"One message of a stream with max_age has the TTL {ttl}, {storage}."
-    return trace.case(f"expiry/ttl-and-age/{ttl}/{place}/{storage}", title, "STR-LIM-010", "STR-TTL-004")
+    return trace.case(f"expiry/ttl-and-age/{ttl}/{location}/{storage}", title, "STR-LIM-010", "STR-TTL-004")
 
 
 def _marked_by_age() -> Case:

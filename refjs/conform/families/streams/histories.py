@@ -50,7 +50,7 @@ CHANGES: Final[Mapping[str, Change]] = {
 def cases() -> Iterator[Case]:
     """Yield histories, on either storage, in which every three changes follow each other somewhere."""
     names = list(CHANGES)
-    order = [names[place] for place in every_row(len(names), _ORDER)]
+    order = [names[location] for location in every_row(len(names), _ORDER)]
     order += order[:_STEPS]
     for start in range(0, len(order) - _STEPS, _STEPS - _ORDER + 1):
         for storage in STORAGES:
@@ -66,7 +66,7 @@ def every_row(symbols: int, length: int) -> Iterator[int]:
         word[-1] += 1
         if length % len(word) == 0:
             yield from word
-        word = [word[place % len(word)] for place in range(length)]
+        word = [word[index % len(word)] for index in range(length)]
         while word and word[-1] == symbols - 1:
             word.pop()
 
@@ -77,9 +77,9 @@ def _history(names: list[str], storage: str) -> Case:
     trace.create(**config)
     for subject in ("%.a", "%.b", "%.a", "%.b"):
         trace.publish(subject, "x")
-    for place, name in enumerate(names, 1):
+    for index, name in enumerate(names, 1):
         CHANGES[name](trace)
-        if place == _ORDER:
+        if index == _ORDER:
             trace.look()
     trace.look()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})

@@ -82,8 +82,8 @@ def cases() -> Iterator[Case]:
             for stream in STREAMS:
                 if stream in {"plain", "allowing"} or value in header.values[:2]:
                     yield _alone(name, value, stream, header.rules)
-            for place in (1, 2):
-                yield _in_atomic_batch(name, value, place, header.rules)
+            for location in (1, 2):
+                yield _in_atomic_batch(name, value, location, header.rules)
             if name != _LAST_ID:
                 yield _in_fast_batch(name, value, header.rules)
     for subject in ("%.*", "%.>", "%.x.*"):
@@ -149,19 +149,19 @@ def _in_pair(first: str, second: str) -> Case:
     return trace.case(f"publish/pairs/{first}+{second}", title, "STR-PUB-007", one.rules[0], other.rules[0])
 
 
-def _in_atomic_batch(name: str, value: str, place: int, rules: tuple[str, ...]) -> Case:
+def _in_atomic_batch(name: str, value: str, location: int, rules: tuple[str, ...]) -> Case:
     trace = TraceBuilder()
     store_some(trace, _BATCHING)
     for sequence in (1, 2, 3):
         headers = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(sequence)}
-        if sequence == place:
+        if sequence == location:
             headers[name] = value
         if sequence == 3:  # noqa: PLR2004 - the last one
             headers["Nats-Batch-Commit"] = "1"
         trace.publish("%.b" if sequence == 3 else "%.a", f"b{sequence}", headers=headers)  # noqa: PLR2004
     _check(trace)
-    path = f"publish/atomic/{name}={label(value)}/{place}"
-    title = f"Message {place} of an atomic batch has the header {name}: {value!r}."
+    path = f"publish/atomic/{name}={label(value)}/{location}"
+    title = f"Message {location} of an atomic batch has the header {name}: {value!r}."
     return trace.case(path, title, "STR-BAT-015", *rules, "STR-BAT-006")
 
 

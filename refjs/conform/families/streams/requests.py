@@ -200,8 +200,8 @@ def cases() -> Iterator[Case]:
             for seq in _DELETED:
                 yield _delete(shape, storage, seq)
     for number, body in enumerate(PURGES):
-        for place, shape in enumerate(SHAPES):
-            yield _purge(shape, STORAGES[(number + place) % 2], body)
+        for index, shape in enumerate(SHAPES):
+            yield _purge(shape, STORAGES[(number + index) % 2], body)
 
 
 def _expect(shape: str, storage: str, header: str) -> Case:

@@ -88,8 +88,8 @@ CONSUMERS: Final = {"one": (), "filtered": ("%.a",), "two": ("%.a", "%.b"), "non
 def cases() -> Iterator[Case]:
     """Yield each way of leaving under each policy, with several sets of consumers."""
     for number, (name, leaving) in enumerate(LEAVING.items()):
-        for place, (retention, consumers) in enumerate(product(_RETENTIONS, CONSUMERS)):
-            yield _leave(name, leaving, retention, consumers, STORAGES[(number + place) % 2])
+        for index, (retention, consumers) in enumerate(product(_RETENTIONS, CONSUMERS)):
+            yield _leave(name, leaving, retention, consumers, STORAGES[(number + index) % 2])
     for retention, storage in product(_RETENTIONS, STORAGES):
         yield _acked_by_both(retention, storage)
         yield _late_consumer(retention, storage)

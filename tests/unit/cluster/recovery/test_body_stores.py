@@ -204,11 +204,11 @@ def test_an_erased_message_is_on_no_disk(seq: int) -> None:
     assert client.api("STREAM.MSG.DELETE.S", {"seq": seq, "no_erase": True})["success"]
     assert keepers() == net.names
     other = seq - 1
-    doomed = body(other)
+    to_remove = body(other)
     assert client.api("STREAM.MSG.DELETE.S", {"seq": other})["success"]
-    assert not any(doomed in net.disks[leader].read(name) for name in net.disks[leader].list(""))
+    assert not any(to_remove in net.disks[leader].read(name) for name in net.disks[leader].list(""))
     net.run(2 * SECOND)
-    assert not any(doomed in disk.read(name) for disk in net.disks.values() for name in disk.list(""))
+    assert not any(to_remove in disk.read(name) for disk in net.disks.values() for name in disk.list(""))
     for name in net.names:
         net.restart(name)
     net.elect(STREAM)
@@ -226,14 +226,14 @@ def as_before(net: ClusterNet, server: str) -> None:
     state = group.raft.state
     data, applied = host.replica.snapshot(), state.applied
     snapshot = Snapshot(applied, state.memory_log.term_at(applied), state.members.at(applied), data)
-    behind = state.memory_log.slice(applied + 1, state.memory_log.last_index)
+    after = state.memory_log.slice(applied + 1, state.memory_log.last_index)
     net.kill(server)
     for name in disk.list(f"{group.name}/"):
         if "/shelf/" in name or "/past/" in name:
             disk.remove(name)
     former = DiskStore(disk, group.name)
     former.recover()
-    former.save_snapshot(snapshot, behind)
+    former.save_snapshot(snapshot, after)
 
 
 @pytest.mark.req("CLU-REC-001", "STR-SEQ-004")

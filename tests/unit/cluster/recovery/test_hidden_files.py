@@ -74,8 +74,8 @@ def test_others_heal_what_a_disk_cannot_read(file: str) -> None:
     net.run(20 * SECOND)
     assert client.store("s", b"more")["seq"] == 31
     net.run(2 * SECOND)
-    told = [line.text for who, line in net.lines if who == victim and line.level is Level.ERROR]
-    assert len(told) == (file in {"log", "shelf/"}), told
+    reported = [line.text for who, line in net.lines if who == victim and line.level is Level.ERROR]
+    assert len(reported) == (file in {"log", "shelf/"}), reported
     assert len(net.digests("S")) == 3
     assert len(set(net.digests("S"))) == 1
     assert all(group.health is ReplicaHealth.WHOLE for group in net.groups(STREAM).values())
@@ -95,11 +95,11 @@ def test_an_only_copy_that_may_not_be_read_is_offline() -> None:
 def test_a_stream_that_one_may_not_read_can_be_deleted(replicas: int, *, leads: bool) -> None:
     """Its files stay where they cannot be removed, and a stream of the same name begins anew, whoever leads."""
     net, client, hidden = filled(replicas)
-    heir = hidden if leads else next(name for name in net.names if name != hidden)
-    if net.leader() != heir:
-        net.groups(META)[net.leader()].raft.transfer(ServerId(heir), net.now)
+    successor = hidden if leads else next(name for name in net.names if name != hidden)
+    if net.leader() != successor:
+        net.groups(META)[net.leader()].raft.transfer(ServerId(successor), net.now)
         net.run(2 * SECOND)
-    assert net.leader() == heir
+    assert net.leader() == successor
     assert client.api("STREAM.DELETE.S")["success"]
     assert client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": replicas})["did_create"]
     assert client.store("s", b"new")["seq"] == 1

@@ -101,8 +101,8 @@ def test_the_operator_reads_of_a_lost_quorum_once() -> None:
     assert [(name, line.text) for name, line in net.lines if "stream leader" in line.text] == [leads]
     left = net.strand(STREAM, with_leader=True)
     net.run(60 * SECOND)
-    told = [(name, line.level, line.text) for name, line in net.lines if "quorum" in line.text.lower()]
-    assert told == [(left, Level.WARN, "JetStream cluster stream '$G > S' has NO quorum, stalled")]
+    reported = [(name, line.level, line.text) for name, line in net.lines if "quorum" in line.text.lower()]
+    assert reported == [(left, Level.WARN, "JetStream cluster stream '$G > S' has NO quorum, stalled")]
 
 
 @pytest.mark.req("CLU-REC-002", "CLU-RD-003", "CLU-REC-004")

@@ -49,9 +49,14 @@ def test_one_server_of_three_goes_on_alone() -> None:
 
     admin.sub("$JS.EVENT.ADVISORY.SERVER.META_RESCUE")
     assert quorum_override(admin, {"quorum_needed": 1}) == "2 -> 1"
-    (told,) = [json.loads(payload) for payload in admin.take()]
-    assert told["type"] == "io.nats.jetstream.advisory.v1.meta_rescue"
-    assert (told["server"], told["server_id"], told["prev_quorum"], told["new_quorum"]) == ("n1", "n1", 2, 1)
+    (reported,) = [json.loads(payload) for payload in admin.take()]
+    assert reported["type"] == "io.nats.jetstream.advisory.v1.meta_rescue"
+    assert (reported["server"], reported["server_id"], reported["prev_quorum"], reported["new_quorum"]) == (
+        "n1",
+        "n1",
+        2,
+        1,
+    )
     net.run(5 * SECOND)
     assert net.leader(META) == "n1"
     for gone in ("n2", "n3"):

@@ -338,7 +338,7 @@ def test_a_new_stream_outlives_damage_beside_a_server_that_has_stored_nothing_of
 def test_a_log_that_was_emptied_is_damage() -> None:
     """A server that finds its log empty says what is missing, starts, and is healed; nothing speaks of keys.
 
-    Found by ``silent_damage`` with seed 9, where a log became a snapshot every 30 entries.
+    Found by ``silent_corruption`` with seed 9, where a log became a snapshot every 30 entries.
     """
     net = cluster()
     fill(net, 8)
@@ -418,9 +418,9 @@ def test_streams_that_only_another_kind_of_server_serves_are_told_of() -> None:
     net.disks[member] = disk
     net.start(member)
     net.run(SECOND)
-    told = [line.text for name, line in net.lines if name == member and "not served" in line.text]
-    assert told == ["JetStream streams that were kept here without a cluster are not served in one"]
+    reported = [line.text for name, line in net.lines if name == member and "not served" in line.text]
+    assert reported == ["JetStream streams that were kept here without a cluster are not served in one"]
     alone = VirtualServer(disk=before)
     alone.connect()
-    told = [line.text for line in alone.log if "not served" in line.text]
-    assert told == ["JetStream streams that were kept here as a member of a cluster are not served without it"]
+    reported = [line.text for line in alone.log if "not served" in line.text]
+    assert reported == ["JetStream streams that were kept here as a member of a cluster are not served without it"]

@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 
 from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
-from refjs.cluster.events import ClusterFounded
+from refjs.cluster.events import ClusterBootstrapped
 from refjs.cluster.logs import META
 from refjs.cluster.node import Node
 from refjs.cluster.options import ClusterOptions
@@ -97,7 +97,7 @@ def test_two_clusters_do_not_become_one() -> None:
     net.cut = {("n1", "n2"), ("n2", "n1")}
     net.run(10 * SECOND)
     for name in net.names:
-        net.step(name, ClusterFounded((ServerId(name),)))
+        net.step(name, ClusterBootstrapped((ServerId(name),)))
     net.run(10 * SECOND)
     for name in net.names:
         net.connect(name, "a").api(f"STREAM.CREATE.of-{name}", {"name": f"of-{name}", "subjects": [name]})

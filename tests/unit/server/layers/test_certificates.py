@@ -85,8 +85,8 @@ def test_subjects(
     assert names.subject == shown
     for user in users:
         assert any(same_name(user, form) for form in names.subject_forms), user
-    for stranger in ("CN=jo", "CN=joe,C=FR", "joe", "", "CN=joe,,C=DE", "=joe"):
-        assert not any(same_name(stranger, form) for form in names.subject_forms), stranger
+    for unknown in ("CN=jo", "CN=joe,C=FR", "joe", "", "CN=joe,,C=DE", "=joe"):
+        assert not any(same_name(unknown, form) for form in names.subject_forms), unknown
 
 
 def test_a_client_gets_a_certificate_that_it_knows(authority: Authority) -> None:

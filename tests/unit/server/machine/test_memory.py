@@ -16,19 +16,19 @@ class Loop:
 
     def __init__(self) -> None:
         self.now = 0.0
-        self.alarms: list[tuple[float, Callable[[], None]]] = []
+        self.timers: list[tuple[float, Callable[[], None]]] = []
 
     def time(self) -> float:
         return self.now
 
     def call_later(self, delay: float, call: Callable[[], None]) -> None:
-        self.alarms.append((self.now + delay, call))
+        self.timers.append((self.now + delay, call))
 
     def turn(self, until: float) -> None:
         """Let time pass, and ring what is due."""
-        while self.alarms and min(self.alarms)[0] <= until:
-            due = min(self.alarms)
-            self.alarms.remove(due)
+        while self.timers and min(self.timers)[0] <= until:
+            due = min(self.timers)
+            self.timers.remove(due)
             self.now = due[0]
             due[1]()
         self.now = until
@@ -80,7 +80,7 @@ def test_nobody_leaves_nothing_is_done() -> None:
     scene = Scene()
     scene.loop.turn(100)
     assert scene.tidied == []
-    assert scene.loop.alarms == []
+    assert scene.loop.timers == []
 
 
 def test_little_time_is_spent_and_ever_less_where_it_is_in_vain() -> None:
@@ -89,8 +89,8 @@ def test_little_time_is_spent_and_ever_less_where_it_is_in_vain() -> None:
     scene.takes = 0.01
     for scene.freed in (100, 0, 0, 0, 100, 100):
         scene.leave(scene.loop.now)
-        while scene.loop.alarms:
-            scene.loop.turn(min(scene.loop.alarms)[0])
+        while scene.loop.timers:
+            scene.loop.turn(min(scene.loop.timers)[0])
     pauses = [round(late - early, 1) for early, late in pairwise(scene.tidied)]
     assert pauses == [1.0, 2.0, 4.0, 8.0, 1.0]
 

@@ -24,11 +24,11 @@ def test_what_went_wrong_is_told_in_the_event_loop(tmp_path: Path, monkeypatch: 
             raise DiskError("broken")
 
     async def scenario() -> list[str]:
-        syncs, told = SyncThread(), asyncio.Queue[str]()
+        syncs, reported = SyncThread(), asyncio.Queue[str]()
         for _ in range(2):
             disk.append("log", b"x")
-            syncs.finish(disk.begin_sync(), lambda error: told.put_nowait(str(error)))
-        heard = [await told.get(), await told.get()]
+            syncs.finish(disk.begin_sync(), lambda error: reported.put_nowait(str(error)))
+        heard = [await reported.get(), await reported.get()]
         syncs.close()
         return heard
 
