@@ -17,7 +17,7 @@ from pathlib import Path
 from random import Random
 from typing import Final, final
 
-from benchmarks.vandals import HELLO, Address, run_bad_clients
+from benchmarks.bad_clients import HELLO, Address, run_bad_clients
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
 CONFIG: Final = 'websocket {\n listen: "127.0.0.1:-1"\n no_tls: true\n}\n'

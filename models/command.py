@@ -20,11 +20,11 @@ from multiprocessing import active_children, get_context
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
-from refjs.models.every_scope import LARGE_SCOPES, MUTANTS, PROPERTIES, SCOPES, EveryScope, explored, title
+from refjs.models.all_scopes import LARGE_SCOPES, MUTANTS, PROPERTIES, SCOPES, EveryScope, explored, title
 from refjs.models.explorer import Exploration, Progress, Violation, explore
-from refjs.models.kept_levels import SavedLevels
 from refjs.models.raft_scopes import plan_of
 from refjs.models.raft_small import RaftModel, Scope
+from refjs.models.saved_levels import SavedLevels
 from refjs.models.specification import spin_report
 
 SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (it has no public name)

@@ -28,7 +28,7 @@ MOVED: Final = {
     "sim.checkers.search": NewHome("sim.checkers.linearization"),
     "sim.disk": NewHome("sim.world.disk"),
     "sim.failover": NewHome("sim.analysis.failover", "sim.analysis"),
-    "sim.fates": NewHome("sim.analysis.fates", "sim.analysis"),
+    "sim.fates": NewHome("sim.analysis.outcomes", "sim.analysis"),
     "sim.figures": NewHome("sim.pictures.figures", "sim.pictures"),
     "sim.findings": NewHome("sim.scenarios.findings", "sim.gallery"),
     "sim.gallery_page": NewHome("sim.commands.gallery_page"),

@@ -44,7 +44,7 @@ COMMANDS: Final = {
         unix_only=True,
     ),
     "install-nats-server": Command(
-        "refjs.server.commands.stand_in",
+        "refjs.server.commands.drop_in",
         "server",
         "install refjs as the program nats-server",
         "install-nats-server ~/.local/bin",

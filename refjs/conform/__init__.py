@@ -2,15 +2,15 @@
 
 A *vector* is a script in plain JSON that names the rules which it checks: ``vector`` reads one, ``corpus`` chooses
 among those that come with refjs, ``interpreter`` plays it over a ``link``, ``matching`` holds answers against patterns,
-``run`` plays many, and ``report`` writes the verdicts; ``judge`` does all that for a program.  ``inprocess`` is the
-link to refjs itself, in virtual time.  ``catalogue`` reads the rules of ``docs/spec``.  Random traces have a package of
-their own: ``traces``.
+``run`` plays many, and ``report`` writes the verdicts; ``check_server`` does all that for a program.  ``inprocess`` is
+the link to refjs itself, in virtual time.  ``catalogue`` reads the rules of ``docs/spec``.  Random traces have a
+package of their own: ``traces``.
 """
 
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from refjs.conform.judge import run_vectors
+    from refjs.conform.check_server import run_vectors
     from refjs.conform.link import TargetError
     from refjs.conform.owned.server import OwnedServer
     from refjs.conform.run import Outcome, Report, Verdict
@@ -22,7 +22,7 @@ else:
         __name__,
         "conform",
         {
-            "refjs.conform.judge": ("run_vectors",),
+            "refjs.conform.check_server": ("run_vectors",),
             "refjs.conform.link": ("TargetError",),
             "refjs.conform.owned.server": ("OwnedServer",),
             "refjs.conform.run": ("Outcome", "Report", "Verdict"),

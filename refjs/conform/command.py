@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeAlias
 from rich.console import Console
 
 from refjs.conform import corpus, report
+from refjs.conform.check_server import IN_PROCESS, check_server, link_factory
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
-from refjs.conform.judge import IN_PROCESS, check_server, link_factory
 from refjs.conform.limits import MAX_JOBS, whole_number
 from refjs.conform.link import TargetError
-from refjs.conform.owned.bench import ServerPool
+from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.redaction import Secrets, public_target, public_url, public_words
 from refjs.conform.releases import named
 from refjs.conform.report import counted

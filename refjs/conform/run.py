@@ -11,14 +11,14 @@ from functools import partial
 from itertools import chain
 from typing import Final, TypeAlias, final
 
+from refjs.conform.concurrency import side_by_side
 from refjs.conform.corpus import Entry, Profile, profile_of, reason_to_skip
 from refjs.conform.interpreter import Failure, VectorRun
 from refjs.conform.link import Link, TargetError
+from refjs.conform.liveness import Liveness, is_unmet
 from refjs.conform.matching import PatternError, Scope
-from refjs.conform.owned.bench import ServerPool
-from refjs.conform.presence import Liveness, is_unmet
-from refjs.conform.side_by_side import side_by_side
-from refjs.conform.silences import TimeoutTracker, without
+from refjs.conform.owned.server_pool import ServerPool
+from refjs.conform.timeouts import TimeoutTracker, without
 from refjs.conform.vector import Need, Open, Vector, VectorError
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import Nanos

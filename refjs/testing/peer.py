@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final, Self, final
 
 import refjs
-from refjs.server.commands.stand_in import is_drop_in
+from refjs.server.commands.drop_in import is_drop_in
 from refjs.testing.durations import Duration, nanoseconds
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, TypeAlias
 
+from sim.checkers.api_responses import answered_as_written, answered_once
+from sim.checkers.client_guarantees import ack_wait_respected, configs_converge, delivered_in_time
 from sim.checkers.consumer_acks import at_least_once, double_acks_final, floors_monotone
 from sim.checkers.consumer_limits import bounds_kept, silent_while_paused
 from sim.checkers.consumer_state import deliveries_accounted_for
-from sim.checkers.conversations import answered_as_written, answered_once
 from sim.checkers.delivery_order import counted_exactly, exact_order, in_stream_order, start_as_asked
 from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.leadership import answered_after_heal, elections_end, leader_in_time, one_leader_a_term
@@ -36,11 +37,10 @@ from sim.checkers.raft_logs import (
     stored_by_majority,
     votes_once,
 )
+from sim.checkers.reported_counts import consumer_counts_true, stream_counts_true, times_rise
 from sim.checkers.retention import interest_keeps, no_ghosts, queue_keeps
 from sim.checkers.stale_reads import reads_recent
 from sim.checkers.stream_limits import counts_add_up, limits_hold, removals_persist, space_given_back
-from sim.checkers.told_counts import consumer_counts_true, stream_counts_true, times_rise
-from sim.checkers.told_terms import ack_wait_respected, configs_converge, delivered_in_time
 from sim.checkers.verdict import CheckResult, Verdict
 from sim.histories.history import History
 

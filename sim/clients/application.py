@@ -12,7 +12,7 @@ from refjs.wire.client import MsgReceived
 from sim.clients.session import Dialer, Session
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked, Reanswered
-from sim.world.agenda import Scheduler
+from sim.world.scheduler import Scheduler
 
 API_TIMEOUT_NS: Final[Nanos] = 5 * SECOND
 RETRY_NS: Final[Nanos] = 250 * MILLISECOND

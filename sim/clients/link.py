@@ -9,8 +9,8 @@ from refjs.conform.link import Arrival, Link
 from refjs.conform.vector import Operation, Start, Stop
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.clients.application import Application
-from sim.clients.asking import RunOverError
-from sim.world.agenda import Line
+from sim.clients.requester import RunOverError
+from sim.world.scheduler import Line
 
 _DOWN_NS: Final[Nanos] = 200 * MILLISECOND
 """How long no server is there where a conversation restarts it."""

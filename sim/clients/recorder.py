@@ -20,7 +20,7 @@ from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
 from sim.clients.real_time import Address, Live
 from sim.clients.session import Answer, no_responders
-from sim.clients.workforce import Workload
+from sim.clients.workload import Workload
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Mark, Observed, Placed, Quieted
 from sim.plans.actions import STREAM, AddStream, clients_of, usual

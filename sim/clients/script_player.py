@@ -24,8 +24,8 @@ from refjs.conform.traces.trace import Restart, Trace, has_restarts
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
 from sim.clients.application import Application
-from sim.clients.asking import RunOverError
 from sim.clients.link import SimulatedLink
+from sim.clients.requester import RunOverError
 from sim.clients.scripts import (
     Script,
     configured,

@@ -23,7 +23,7 @@ from refjs.wire.client import (
     PongReceived,
 )
 from sim.histories.records import CONNECTION_BROKE
-from sim.world.agenda import Line, Scheduler
+from sim.world.scheduler import Line, Scheduler
 
 CONNECT_TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 RECONNECT_NS: Final[Nanos] = 250 * MILLISECOND

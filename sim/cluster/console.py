@@ -16,7 +16,7 @@ from sim.faults.targets import Reply
 from sim.histories.records import Outcome
 from sim.histories.response import read_response
 from sim.plans.actions import ADMINISTRATOR
-from sim.world.agenda import Line
+from sim.world.scheduler import Line
 
 _TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 _LOGIN: Final = f',"user":"{OPERATOR.name}","pass":"{OPERATOR.password}"'.encode()

@@ -12,9 +12,9 @@ from refjs.types.units import SECOND, ConnId
 from refjs.wire.parser import Parser
 from sim.clients.application import Application
 from sim.clients.session import Caller
-from sim.clients.workforce import Workload
+from sim.clients.workload import Workload
+from sim.cluster import final_state
 from sim.faults.targets import Host
-from sim.histories import survey
 from sim.histories.history import History
 from sim.histories.records import Copies, Mark
 from sim.plans.actions import Action
@@ -214,5 +214,5 @@ class Served(ABC):
 
     def _count(self) -> None:
         """Record what every living server counts, again and again."""
-        survey.count(self.history, self._living())
+        final_state.count(self.history, self._living())
         self._world.after(_COUNT_EVERY_NS, self._count)

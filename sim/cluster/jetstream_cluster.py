@@ -52,24 +52,24 @@ from refjs.replica.replica import Replica
 from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
+from sim.checkers.online.leaks import check_leaks
+from sim.checkers.online.replica_audit import Auditor, Store
+from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
 from sim.cluster.console import Console
 from sim.cluster.deployment import Port, Served
 from sim.cluster.faulty_logs import prepare
 from sim.cluster.faulty_replicas import forget_deliveries, known_streams, take_late
-from sim.cluster.gathering import gathered
 from sim.cluster.profiles import PROFILES, SAFE, KnownBug, Profile
-from sim.cluster.witness import RaftObserver, Seen
+from sim.cluster.raft_observer import RaftObserver, Seen
+from sim.cluster.read_batching import gathered
 from sim.faults.targets import Reply
-from sim.histories import survey
-from sim.histories.audit import Auditor, Store
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked
-from sim.histories.stock import check_leaks
 from sim.plans.actions import Action
+from sim.world.capture import Capture
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
-from sim.world.footage import Capture
 from sim.world.message_size import weight
 from sim.world.message_text import of_peer
 from sim.world.network import MILLION, Deliver, Link, Network, Pipe
@@ -569,7 +569,7 @@ class JetStreamCluster(Served):
     def observe(self) -> None:
         """Record what every living server holds and knows at the end."""
         self._note_copies()
-        survey.observe(self.history, self._living(), self._applied)
+        final_state.observe(self.history, self._living(), self._applied)
         for machine in self._machines.values():
             machine.audit()
         self.auditor.confirm()

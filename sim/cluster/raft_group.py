@@ -19,11 +19,11 @@ from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
+from sim.checkers.online.replica_audit import disk_of
 from sim.cluster.faulty_logs import prepare
 from sim.cluster.faulty_replicas import BuggyReplica
 from sim.cluster.profiles import PROFILES, SAFE, Profile
-from sim.cluster.witness import RaftObserver, Seen
-from sim.histories.audit import disk_of
+from sim.cluster.raft_observer import RaftObserver, Seen
 from sim.histories.history import History
 from sim.histories.records import Mark, Observed, Outcome, Unequal
 from sim.plans.actions import Action, Ids, Publish

@@ -20,7 +20,7 @@ from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos, ServerId
-from sim.cluster.witness import RaftObserver, Seen
+from sim.cluster.raft_observer import RaftObserver, Seen
 from sim.histories.history import History
 from sim.histories.records import Mark
 from sim.plans.actions import Action, Step

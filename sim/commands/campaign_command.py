@@ -17,12 +17,12 @@ from rich.text import Text
 
 from refjs.terminal import Progress, make_console, printable
 from refjs.types.units import SECOND
+from sim.campaigns.results import Results, Row
+from sim.campaigns.runner import campaign
 from sim.checkers.verdict import SEVERITY, Exit, Kind, seconds
 from sim.commands.verdict_table import COLORS
-from sim.scenarios.campaign import campaign
-from sim.scenarios.own import file_of
+from sim.scenarios.custom import file_of
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.results import Results, Row
 from sim.wording import counted
 from sim.world.releases import Release
 

@@ -22,7 +22,7 @@ from sim.commands.verdict_table import COLORS
 from sim.exploration.corpus import Corpus
 from sim.exploration.search import Execution, explore, plans, runnable
 from sim.plans.seed_corpus import read_seed_corpus
-from sim.scenarios.shrink import size
+from sim.shrinking import size
 from sim.wording import counted
 
 _MINUTE: Final = 60

@@ -26,12 +26,12 @@ from sim.histories.history import History, load
 from sim.histories.records import Record
 from sim.pictures import story
 from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, load_plan, plan_of
-from sim.scenarios.judgement import check_run
-from sim.scenarios.own import file_of
+from sim.scenarios.custom import file_of
 from sim.scenarios.registry import SCENARIOS, scenario_named
+from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import Run, generate_plan, promised, run, with_profile
-from sim.scenarios.shrink import Progress as Shrunk
-from sim.scenarios.shrink import shrink, size
+from sim.shrinking import Progress as Shrunk
+from sim.shrinking import shrink, size
 from sim.wording import counted
 
 DIFFERENT: Final = 1

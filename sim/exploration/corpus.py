@@ -15,7 +15,7 @@ import msgspec
 from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
 from sim.plans.plan import Plan
-from sim.scenarios.drawn_fields import one
+from sim.scenarios.field_generator import one
 
 FILE: Final = "plans.jsonl"
 _CANDIDATES: Final = 4

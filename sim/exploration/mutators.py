@@ -12,8 +12,9 @@ from refjs.types.rng import Rng
 from sim.faults import Fault
 from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Delete, Play
 from sim.plans.plan import BadPlanError, Plan, check
-from sim.scenarios.anything import with_scripts
-from sim.scenarios.drawing import (
+from sim.scenarios.field_generator import CannotGenerateError, any_size, one, regenerated
+from sim.scenarios.fuzz import with_scripts
+from sim.scenarios.plan_generator import (
     BEGIN_MS,
     SNAPSHOTS,
     consumer_config,
@@ -25,7 +26,6 @@ from sim.scenarios.drawing import (
     with_ambush,
     with_fault,
 )
-from sim.scenarios.drawn_fields import CannotGenerateError, any_size, one, regenerated
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import generate_plan
 from sim.world.setup import Setup

@@ -28,7 +28,7 @@ from sim.mutants.patch import Mutant, TimeLimitError, applied, time_limit
 from sim.mutants.runner import TIMEOUT, Result, Target, append_results, main, read_results
 from sim.plans.plan import Plan, in_words
 from sim.plans.seed_corpus import read_seed_corpus
-from sim.scenarios.shrink import NothingToShrinkError
+from sim.shrinking import NothingToShrinkError
 
 _RUN_SECONDS_MAX: Final = 60.0
 

@@ -18,17 +18,17 @@ from msgspec.structs import replace
 
 from refjs.core_build import COMPILED
 from refjs.types.rng import Rng
+from sim.campaigns.runner import begin_process, interrupts_held, interrupts_ignored
 from sim.checkers.verdict import Kind
+from sim.conformance_pass import the_round
 from sim.exploration.corpus import Corpus
 from sim.exploration.features import Features
 from sim.exploration.mutators import ANYTHING, SHARES, fresh, mutated
 from sim.plans.plan import Plan, RecordedResult
-from sim.rounds import the_round
-from sim.scenarios.campaign import begin_process, interrupts_held, interrupts_ignored
-from sim.scenarios.drawn_fields import one
+from sim.scenarios.field_generator import one
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, collect_garbage, complete, run
-from sim.scenarios.shrink import shrink
+from sim.shrinking import shrink
 
 SHRINK_SECONDS: Final = 60.0
 """The CPU time for shrinking one plan."""
@@ -95,7 +95,8 @@ def runnable() -> list[str]:
 def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], seeds: Sequence[Plan], *, is_new: bool) -> Iterator[Plan]:
     """Yield plans to run, indefinitely.
 
-    A new exploration starts with the seed corpus, then alternates generated plans with those of ``sim.rounds``.
+    A new exploration starts with the seed corpus, then alternates generated plans with those of
+    ``sim.conformance_pass``.
     """
     known = [plan for plan in seeds if plan.scenario in scenarios]
     yield from known if is_new else ()

@@ -22,6 +22,7 @@ from refjs.conform.traces.run import try_here
 from refjs.conform.traces.trace import Trace
 from refjs.types.rng import Rng
 from sim.clients.scripts import all_recorded
+from sim.conformance_pass import conversations
 from sim.exploration.corpus import Entry
 from sim.exploration.mutators import fresh
 from sim.exploration.search import Execution, play
@@ -29,8 +30,7 @@ from sim.mutants.coverage import core_modules, simulated_mutants
 from sim.mutants.patch import Mutant
 from sim.mutants.probes import Probes
 from sim.plans.plan import Plan
-from sim.rounds import conversations
-from sim.scenarios.anything import with_scripts
+from sim.scenarios.fuzz import with_scripts
 
 CANDIDATES: Final = 6
 """The number of runs saved for each site, from which ``minimize`` chooses."""

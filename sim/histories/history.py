@@ -31,8 +31,8 @@ from sim.histories.records import (
     Record,
     Requested,
 )
-from sim.world.agenda import Scheduler
-from sim.world.footage import Capture
+from sim.world.capture import Capture
+from sim.world.scheduler import Scheduler
 
 R = TypeVar("R", bound=Record)
 

@@ -29,7 +29,7 @@ from sim.mutants.triggers import TRIGGERS
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, run
-from sim.scenarios.shrink import AT_ONCE, Failure, shrink, size
+from sim.shrinking import AT_ONCE, Failure, shrink, size
 
 _RESULTS: Final = Path("build/sensitivity.jsonl")
 _PAGE: Final = Path("docs/sensitivity.md")

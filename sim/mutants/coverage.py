@@ -22,6 +22,7 @@ import msgspec
 from refjs.terminal import Progress
 from refjs.types.rng import Rng
 from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.conformance_pass import the_round
 from sim.mutants.campaign import raft_rules
 from sim.mutants.operators import mutants_of
 from sim.mutants.patch import Mutant, TimeLimitError, applied, path_of, time_limit
@@ -29,7 +30,6 @@ from sim.mutants.probes import Probes
 from sim.mutants.runner import TIMEOUT, Result, Target, append_results, read_results
 from sim.plans.plan import Plan
 from sim.plans.seed_corpus import read_seed_corpus
-from sim.rounds import the_round
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Scenario, collect_garbage, generate_plan, run
 
@@ -40,7 +40,7 @@ _NOT_SIMULATED: Final = frozenset({"cluster.founding", "cluster.frames", "cluste
 SEED_CORPUS: Final = "tour"
 """The value of ``--scenario`` that selects the plans of the seed corpus."""
 ALL_SCRIPTS: Final = "round"
-"""The value of ``--scenario`` that selects the plans of ``sim.rounds``."""
+"""The value of ``--scenario`` that selects the plans of ``sim.conformance_pass``."""
 SCENARIOS: Final = (
     SEED_CORPUS,
     ALL_SCRIPTS,

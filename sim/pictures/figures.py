@@ -14,11 +14,11 @@ from matplotlib.figure import Figure
 
 from refjs.terminal import printable
 from refjs.types.units import SECOND
-from sim.analysis.disturbances import fault_intervals, stretches
+from sim.analysis.fault_intervals import fault_intervals, stretches
 from sim.analysis.lanes import groups
 from sim.checkers.evidence import Evidence, collect
 from sim.histories.history import History
-from sim.world.footage import LogPosition
+from sim.world.capture import LogPosition
 
 LegendLocation: TypeAlias = Literal["best", "upper left", "upper right", "lower left", "lower right"]
 

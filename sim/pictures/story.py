@@ -13,9 +13,9 @@ from itertools import pairwise
 from typing import Final, final
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos
-from sim.analysis.disturbances import FaultInterval, fault_intervals, stretches
-from sim.analysis.fates import PublishOutcome, is_content_known, publish_outcomes
+from sim.analysis.fault_intervals import FaultInterval, fault_intervals, stretches
 from sim.analysis.lanes import Role, Span, groups, lanes
+from sim.analysis.outcomes import PublishOutcome, is_content_known, publish_outcomes
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.scope import summary
 from sim.checkers.verdict import CheckResult, Kind

@@ -17,9 +17,9 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, NullFormatter
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos
-from sim.analysis.disturbances import fault_intervals, stretches
-from sim.analysis.fates import PublishOutcome, publish_outcomes
+from sim.analysis.fault_intervals import fault_intervals, stretches
 from sim.analysis.lanes import Lane, Role, Span, groups, lanes
+from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import Evidence, Publish, collect
 from sim.checkers.scope import summary
 from sim.checkers.verdict import CheckResult

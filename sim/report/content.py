@@ -11,16 +11,16 @@ from typing import Final, TypeAlias, final
 import msgspec
 
 from refjs.types.units import SECOND, Nanos
-from sim.analysis.disturbances import fault_intervals
-from sim.analysis.fates import PublishOutcome, publish_outcomes
+from sim.analysis.fault_intervals import fault_intervals
 from sim.analysis.lanes import groups, lanes
+from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.scope import summary, why_not
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import Began
 from sim.wording import counted, listed
-from sim.world.footage import Capture
+from sim.world.capture import Capture
 from sim.world.world import NEVER
 
 Row: TypeAlias = tuple[int, ...]

@@ -16,7 +16,7 @@ from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.faults import LEADER, BadWeather, Fault, Kill, Partition, PowerFailure, Upgrade
 from sim.plans.actions import STREAM, AddStream, usual
 from sim.plans.plan import Plan
-from sim.scenarios import everything
+from sim.scenarios import chaos_plan
 from sim.scenarios.scenario import Scenario
 from sim.world.disk import Fate
 from sim.world.releases import Release
@@ -111,7 +111,7 @@ def power_failure() -> Scenario:
 def chaos() -> Scenario:
     """Return the scenario of all kinds of trouble at once."""
     question = "Every kind of fault that the promise covers overlaps with others: does everything promised come true?"
-    return Scenario("chaos", question, JetStreamCluster, everything.chaos)
+    return Scenario("chaos", question, JetStreamCluster, chaos_plan.chaos)
 
 
 def chaos_of_five() -> Scenario:

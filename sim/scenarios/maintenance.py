@@ -42,7 +42,7 @@ from sim.plans.actions import (
     Work,
 )
 from sim.plans.plan import Plan
-from sim.scenarios.drawn_fields import Scope, any_size, generate_instance, one, shuffled
+from sim.scenarios.field_generator import Scope, any_size, generate_instance, one, shuffled
 from sim.scenarios.scenario import Scenario
 from sim.scenarios.survivable_faults import survivable
 from sim.world.setup import Setup, server_name

@@ -11,7 +11,7 @@ from typing import Final
 from refjs.types.rng import Rng
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.lone_server import StandaloneServer
+from sim.cluster.standalone_server import StandaloneServer
 from sim.faults import LEADER, Fault, PowerFailure
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Publish, Pull
 from sim.plans.plan import Plan

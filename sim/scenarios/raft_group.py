@@ -40,9 +40,9 @@ from sim.faults import (
 from sim.histories.history import History
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
-from sim.scenarios.drawing import is_covered, with_ambush, with_loose_contact
-from sim.scenarios.drawn_fields import Scope, any_size, generate_instance, once_more, one, soon_after
-from sim.scenarios.everything import chaos
+from sim.scenarios.chaos_plan import chaos
+from sim.scenarios.field_generator import Scope, any_size, generate_instance, once_more, one, soon_after
+from sim.scenarios.plan_generator import is_covered, with_ambush, with_loose_contact
 from sim.scenarios.scenario import Scenario
 from sim.world.network import Network
 from sim.world.setup import Setup

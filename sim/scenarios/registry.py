@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Final
 
 from sim.bad_input import BadInputError
-from sim.scenarios.anything import concurrent_admin, conformance_traces, conformance_vectors, corruption, fuzz, small
 from sim.scenarios.cluster import (
     chaos,
     chaos_of_five,
@@ -18,10 +17,11 @@ from sim.scenarios.cluster import (
     rolling_restart,
     upgrade,
 )
-from sim.scenarios.daily_work import mixed_workload
+from sim.scenarios.concurrent_writes import concurrent_writes
+from sim.scenarios.custom import file_of, load_scenario
 from sim.scenarios.findings import FINDINGS
+from sim.scenarios.fuzz import concurrent_admin, conformance_traces, conformance_vectors, corruption, fuzz, small
 from sim.scenarios.gallery import scenario_of
-from sim.scenarios.keeping import retention
 from sim.scenarios.machines import (
     admin_operations,
     clock_skew,
@@ -32,11 +32,11 @@ from sim.scenarios.machines import (
     silent_corruption,
 )
 from sim.scenarios.maintenance import maintenance, replacement
-from sim.scenarios.own import file_of, load_scenario
+from sim.scenarios.mixed_workload import mixed_workload
 from sim.scenarios.power_cuts import power_cuts, standalone
 from sim.scenarios.raft_group import raft_fuzz, raft_group, raft_steps
+from sim.scenarios.retention import retention
 from sim.scenarios.scenario import Scenario
-from sim.scenarios.writing import concurrent_writes
 
 _ALL: Final = (
     leader_crash(),

@@ -24,8 +24,8 @@ from sim.histories.records import Began, Ended, Failed
 from sim.plans.actions import ADMINISTRATOR, Action, clients_of, usual
 from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check
-from sim.scenarios.judgement import CustomChecker, check_run
-from sim.world.footage import Capture
+from sim.scenarios.run_checks import CustomChecker, check_run
+from sim.world.capture import Capture
 from sim.world.network import Network
 from sim.world.releases import Release
 from sim.world.setup import Setup

@@ -20,8 +20,8 @@ from typing import Final, TypeAlias, assert_never, final
 from refjs.storage.disk import DiskError
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos
+from sim.world.batched_rng import BatchedRng
 from sim.world.cues import Cue
-from sim.world.dice import BatchedRng
 from sim.world.world import World
 
 

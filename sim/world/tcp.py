@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Protocol, final
 
-from sim.world.footage import Capture
+from sim.world.capture import Capture
 from sim.world.message_text import of_client
 from sim.world.network import Deliver, Network
 

@@ -16,7 +16,7 @@ from math import log
 from typing import TYPE_CHECKING, Final, TypeAlias, assert_never, final
 
 from refjs.types.units import MILLISECOND, Nanos
-from sim.world.dice import BatchedRng
+from sim.world.batched_rng import BatchedRng
 
 if TYPE_CHECKING:
     import networkx as nx  # which takes as long to load as all the rest of the simulator: only a run does

@@ -11,8 +11,8 @@ from typing import Final
 import pytest
 
 from refjs.conform import vector
+from refjs.conform.check_server import link_factory
 from refjs.conform.corpus import Entry
-from refjs.conform.judge import link_factory
 from refjs.conform.reports import generated
 from refjs.conform.reports.as_vector import NoVectorError, as_vector
 from refjs.conform.run import run

@@ -24,7 +24,7 @@ from refjs.conform import OwnedServer, TargetError, VectorError, run_vectors
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.matching import assign
-from refjs.conform.owned.bench import ServerPool
+from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.redaction import Secrets, public_command
 
 SECRET: Final = "hunter2"

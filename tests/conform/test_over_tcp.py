@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from refjs.conform import corpus
-from refjs.conform.judge import link_factory, run_vectors
+from refjs.conform.check_server import link_factory, run_vectors
 from refjs.conform.releases import defects_of
 from refjs.conform.run import run
 from refjs.testing.peer import RealServer, RefjsServer

@@ -13,11 +13,11 @@ from typing import Final
 
 import pytest
 
-from refjs.conform.judge import run_vectors
+from refjs.conform.check_server import run_vectors
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned import server as owned
-from refjs.conform.owned.bench import ServerGroup
+from refjs.conform.owned.server_pool import ServerGroup
 from refjs.conform.run import Verdict
 from tests.conform.helpers import complaints
 

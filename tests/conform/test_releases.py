@@ -9,8 +9,8 @@ import pytest
 
 from refjs.cli.main import main
 from refjs.conform import corpus
+from refjs.conform.check_server import run_vectors
 from refjs.conform.command import MET, NOT_MET, WRONG_USAGE
-from refjs.conform.judge import run_vectors
 from refjs.conform.releases import RECORD, defects_of, known, meant_by, named
 from refjs.conform.run import Verdict
 from refjs.types.profile import DEFAULT, RELEASES

@@ -29,7 +29,7 @@ from refjs.conform.reports.as_wire import wire_of
 from refjs.conform.reports.attribution import rules_for
 from refjs.conform.reports.baseline import with_current_ids
 from refjs.conform.reports.output import add_report_flags, print_deviation, write_reports
-from refjs.conform.reports.sentence import identity, sentence
+from refjs.conform.reports.summary import identity, sentence
 from tests.conform import evening_server
 from tests.support.stream_scenario import Scenario
 

@@ -20,12 +20,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from refjs.conform.check_server import IN_PROCESS, run_vectors
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.scripts import Need, at_random, generated, need_of
-from refjs.conform.judge import IN_PROCESS, run_vectors
 from refjs.conform.matching import Json
-from refjs.conform.reports.sentence import sentence
+from refjs.conform.reports.summary import sentence
 from refjs.conform.run import Verdict
 from refjs.conform.traces.compare import ANY_TIME, compare
 from refjs.conform.traces.normalize import said

@@ -9,8 +9,8 @@ import pytest
 
 from refjs.models import command, membership_small
 from refjs.models.__main__ import main
+from refjs.models.all_scopes import LARGE_SCOPES, MUTANTS, SCOPES, EveryScope, title
 from refjs.models.command import explore_scope
-from refjs.models.every_scope import LARGE_SCOPES, MUTANTS, SCOPES, EveryScope, title
 
 FIRST = {type(scope): (scope, property_id) for scope, property_id in reversed(MUTANTS)}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from refjs.models.every_scope import PROPERTIES
+from refjs.models.all_scopes import PROPERTIES
 
 ROOT = Path(__file__).parents[2]
 

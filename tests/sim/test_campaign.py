@@ -18,10 +18,10 @@ import pytest
 
 from refjs.cli.main import main
 from sim.analysis.waits import waits
+from sim.campaigns.results import BadResultsError, Results, Row, code_digest
+from sim.campaigns.runner import NoClusterError, campaign, play
 from sim.checkers.verdict import Kind
 from sim.histories.records import Ended, Mark, Marked
-from sim.scenarios.campaign import NoClusterError, campaign, play
-from sim.scenarios.results import BadResultsError, Results, Row, code_digest
 from sim.wording import counted
 from sim.world.releases import Release
 from tests.sim.histories import acked, history, led, unknown
@@ -246,7 +246,7 @@ def test_parquet_that_cannot_be_written_is_refused_before_the_first_run(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without the packages for Parquet a campaign says so at once, and does not run what it could not keep."""
-    monkeypatch.delitem(sys.modules, "sim.scenarios.parquet", raising=False)
+    monkeypatch.delitem(sys.modules, "sim.campaigns.parquet", raising=False)
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     assert main(["sim", "campaign", "raft_group", "--seeds", "1", "--out", str(tmp_path / "runs.parquet")]) == 2
     said = capsys.readouterr()
@@ -316,7 +316,7 @@ def test_a_cluster_that_goes_away_gets_one_sentence() -> None:
 def test_a_run_that_ends_its_worker_gets_one_sentence() -> None:
     """Where memory is short a run may end each worker that plays it; that is told, and no traceback shown."""
     distributed = pytest.importorskip("distributed")
-    from sim.scenarios.dask_cluster import on_cluster  # noqa: PLC0415 - which needs the package
+    from sim.campaigns.dask_cluster import on_cluster  # noqa: PLC0415 - which needs the package
 
     once = pytest.importorskip("dask").config.set({"distributed.scheduler.allowed-failures": 0})
     cluster = distributed.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None)

@@ -11,8 +11,9 @@ import pytest
 from refjs.cli.main import main
 from refjs.types.rng import Rng
 from sim.checkers.verdict import Kind
-from sim.clients.examiner import held_here
 from sim.clients.scripts import all_recorded
+from sim.clients.vector_client import held_here
+from sim.conformance_pass import the_round
 from sim.exploration.corpus import BadCorpusError, Corpus, Entry
 from sim.exploration.mutators import ANYTHING, SHARES, changed
 from sim.exploration.search import plans, play, runnable
@@ -22,8 +23,7 @@ from sim.histories.records import VectorPlayed
 from sim.plans.actions import AddStream, Backup, Burst, Delete, Play, Serving
 from sim.plans.plan import Plan, check, parse_plan
 from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
-from sim.rounds import the_round
-from sim.scenarios.drawing import generate, is_covered
+from sim.scenarios.plan_generator import generate, is_covered
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
 from sim.world.setup import Setup

@@ -22,10 +22,10 @@ from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed, Quieted
 from sim.plans.actions import AddConsumer, AddStream, Publish, Pull
 from sim.plans.plan import BadPlanError, Plan, load_plan
-from sim.scenarios.judgement import FOLLOWS, STANDS
 from sim.scenarios.raft_group import raft_group
+from sim.scenarios.run_checks import FOLLOWS, STANDS
 from sim.scenarios.scenario import Run, run
-from sim.scenarios.shrink import Failure, NothingToShrinkError, shrink, size
+from sim.shrinking import Failure, NothingToShrinkError, shrink, size
 from sim.world.setup import Setup
 from tests.sim.histories import acked, history, holds
 

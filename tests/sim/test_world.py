@@ -16,8 +16,8 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.commands.plan_commands import read
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Began, Mark, Outcome
+from sim.world.batched_rng import BatchedRng
 from sim.world.clock import Clock
-from sim.world.dice import BatchedRng
 from sim.world.disk import DiskBehaviour, Fate, SimDisk
 from sim.world.network import Network, between, both_ways, full_mesh
 from sim.world.server import Machine, ProcessState, Server

@@ -6,12 +6,12 @@ import secrets
 from collections.abc import Sequence
 from typing import Final, final
 
+from refjs.conform.check_server import check_server, link_factory
 from refjs.conform.corpus import Entry
 from refjs.conform.interpreter import Failure
-from refjs.conform.judge import check_server, link_factory
 from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.owned import OwnedServer
-from refjs.conform.owned.bench import ServerPool
+from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.run import NO_TIME, Outcome, Report, Verdict, run
 from refjs.conform.vector import Need
 

@@ -9,7 +9,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.matching import Json
 from refjs.conform.reports import rules
 from refjs.conform.reports.scripts import Scripts
-from refjs.conform.reports.sentence import identity, sentence
+from refjs.conform.reports.summary import identity, sentence
 from refjs.conform.traces import trace
 
 

@@ -12,7 +12,7 @@ from refjs.conform import json_file
 from refjs.conform.deviation import Deviation
 from refjs.conform.json_file import JsonFileError
 from refjs.conform.reports.from_verdicts import deviations_of
-from refjs.conform.reports.sentence import identity, sentence
+from refjs.conform.reports.summary import identity, sentence
 from refjs.conform.run import Report, Verdict
 from refjs.conform.traces.builder import Case
 

@@ -24,8 +24,8 @@ from refjs.conform.reports.as_json import deviation_json
 from refjs.conform.reports.contrast import ENDINGS
 from refjs.conform.reports.page import as_page
 from refjs.conform.reports.scripts import scripts_of
-from refjs.conform.reports.sentence import identity, plain, sentence, title_of
-from refjs.conform.reports.urgency import by_urgency
+from refjs.conform.reports.severity import by_urgency
+from refjs.conform.reports.summary import identity, plain, sentence, title_of
 from refjs.conform.run import Report, Verdict
 from refjs.terminal import Progress, printable
 

@@ -13,7 +13,7 @@ from refjs.conform.matching import Json
 from refjs.conform.report import areas_of, counted
 from refjs.conform.reports import rules
 from refjs.conform.reports.scripts import Scripts
-from refjs.conform.reports.sentence import identity, plain, sentence, title_of
+from refjs.conform.reports.summary import identity, plain, sentence, title_of
 from refjs.conform.run import Report, Verdict
 
 _STYLE: Final = (Path(__file__).parent / "page.css").read_text(encoding="utf-8")

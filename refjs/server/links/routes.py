@@ -14,8 +14,8 @@ from typing import Final, NamedTuple, Protocol, final
 
 from refjs.broker.clients.static_users import is_hashed
 from refjs.cluster import frames
+from refjs.cluster.bootstrap import Bootstrap
 from refjs.cluster.events import ClusterBootstrapped, NodeEffect, PeerFound, PeerLost, PeersReceived
-from refjs.cluster.founding import Bootstrap
 from refjs.cluster.hello import Hello, named_alike, why_not
 from refjs.cluster.messages import PeerMessage
 from refjs.engine.cluster_state import RouteView

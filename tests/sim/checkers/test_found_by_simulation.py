@@ -12,7 +12,7 @@ from refjs.raft.state import Role
 from refjs.types.units import SECOND, ServerId
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
-from sim.cluster.witness import RaftObserver, Seen
+from sim.cluster.raft_observer import RaftObserver, Seen
 from sim.commands.plan_commands import follow
 from sim.faults import (
     Bridge,
@@ -48,8 +48,8 @@ from sim.plans.actions import (
     appending,
 )
 from sim.plans.plan import Plan, load_plan
-from sim.scenarios.judgement import check_run
 from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.run_checks import check_run
 from sim.scenarios.scenario import run
 from sim.world.setup import Setup
 from sim.world.world import World

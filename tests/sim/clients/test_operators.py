@@ -33,7 +33,7 @@ from sim.pictures.story import narrate
 from sim.plans.actions import Action, AddConsumer, AddStream, Publish, Pull, Purge, RemovePeer, Update
 from sim.plans.plan import BadPlanError, Plan
 from sim.report.content import content
-from sim.scenarios.drawing import BEGIN_MS, generate
+from sim.scenarios.plan_generator import BEGIN_MS, generate
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Run, run
 from sim.scenarios.survivable_faults import survivable

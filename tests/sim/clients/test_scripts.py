@@ -14,7 +14,7 @@ from sim.mutants.patch import Mutant, applied
 from sim.plans.actions import Ending, Play
 from sim.plans.plan import BadPlanError
 from sim.scenarios.scenario import Run
-from sim.scenarios.shrink import shrink
+from sim.shrinking import shrink
 from sim.world.setup import Setup
 
 ACKS = "consumers/acks/middle/ack/workqueue/explicit"

@@ -7,7 +7,7 @@ from sim.clients.application import Application
 from sim.clients.session import Answer, Caller
 from sim.histories.history import History
 from sim.histories.records import Mark, Reanswered
-from sim.world.agenda import Line
+from sim.world.scheduler import Line
 from sim.world.world import World
 
 

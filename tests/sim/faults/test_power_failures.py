@@ -14,11 +14,11 @@ from refjs.engine.options import BrokerOptions
 from refjs.raft.config import RaftRules
 from refjs.testing.virtual import VirtualServer
 from refjs.types.rng import Rng
+from sim.campaigns.runner import campaign
 from sim.checkers.verdict import Kind
 from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.lone_server import StandaloneServer
+from sim.cluster.standalone_server import StandaloneServer
 from sim.histories.records import Completed, Delivered, FloorSeen, Mark, Marked, Outcome
-from sim.scenarios.campaign import campaign
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import Deploy, run
 from sim.world.disk import Fate, SimDisk

@@ -13,7 +13,7 @@ from sim.plans.actions import Ids, Publish
 from sim.plans.plan import Plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import run
-from sim.scenarios.shrink import size
+from sim.shrinking import size
 
 BY_NAME = {mutant.name: mutant for mutant in load()}
 SAMPLE = {

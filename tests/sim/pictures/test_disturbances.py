@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from sim.analysis.disturbances import fault_intervals, stretches
-from sim.analysis.fates import PublishOutcome, publish_outcomes
+from sim.analysis.fault_intervals import fault_intervals, stretches
+from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import collect
 from sim.histories.records import Action, Ended, Listed, Mark, Marked, Outcome, Requested, StreamTerms
 from tests.sim.histories import acked, history, holds, unknown

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 import pytest
 
-from sim.analysis.fates import PublishOutcome
+from sim.analysis.outcomes import PublishOutcome
 from sim.checkers.catalogue import check_history
 from sim.checkers.verdict import CheckResult, Kind
 from sim.faults import BadWeather, Kill

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.types.rng import Rng
-from sim.world.dice import BatchedRng
+from sim.world.batched_rng import BatchedRng
 
 _MANY = 2_100
 """More than two rolls."""

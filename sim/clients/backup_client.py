@@ -13,7 +13,7 @@ from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
 from refjs.wire.client import MsgReceived
 from sim.clients.application import Application
-from sim.clients.asking import Object, Requester, RunOverError, UnexpectedResponseError, error_code, read
+from sim.clients.requester import Object, Requester, RunOverError, UnexpectedResponseError, error_code, read
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Backup
 from sim.world.s2_blocks import compressed

@@ -11,7 +11,7 @@ from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS
 from sim.clients.session import Answer, NoAnswer, Session, no_responders
 from sim.histories.response import read_response
-from sim.world.agenda import Scheduler
+from sim.world.scheduler import Scheduler
 
 T = TypeVar("T")
 Object: TypeAlias = dict[str, object]

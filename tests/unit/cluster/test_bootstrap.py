@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from refjs.cluster.founding import Bootstrap
+from refjs.cluster.bootstrap import Bootstrap
 from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, why_not
 
 

@@ -1,6 +1,6 @@
 """Dice: the same numbers as an ``Rng`` draws, rolled many at a time, for callers that need some for every message.
 
-Few bounds are asked for, again and again, and each is applied to a whole roll (``rolling``), too.
+Few bounds are asked for, again and again, and each is applied to a whole roll (``splitmix``), too.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, final
 from refjs.types.rng import Rng
 
 if TYPE_CHECKING:
-    from sim.world.rolling import Numbers
+    from sim.world.splitmix import Numbers
 
 
 @final
@@ -43,7 +43,7 @@ class BatchedRng:
 
     def _roll(self) -> None:
         """Make the next numbers ready, as ``Rng.next64`` does one by one."""
-        from sim.world.rolling import ROLLED, roll  # noqa: PLC0415 - see there
+        from sim.world.splitmix import ROLLED, roll  # noqa: PLC0415 - see there
 
         self._mixed, self._state = roll(self._state)
         self._at, self._bound, self._end = 0, 0, ROLLED
@@ -53,7 +53,7 @@ class BatchedRng:
         """Have the numbers of this roll below another bound."""
         known = self._known.get(bound)
         if known is None:
-            from sim.world.rolling import below  # noqa: PLC0415 - see there
+            from sim.world.splitmix import below  # noqa: PLC0415 - see there
 
             assert self._mixed is not None, "a roll comes first"
             known = self._known[bound] = below(self._mixed, bound)

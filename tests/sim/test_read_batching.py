@@ -10,7 +10,7 @@ from refjs.engine.events import ConnectionClosed, DiskSynced, Received
 from refjs.types.units import ConnId, ServerId
 from refjs.wire.operations import Operation
 from refjs.wire.parser import Parser
-from sim.cluster.gathering import gathered
+from sim.cluster.read_batching import gathered
 
 ONE, OTHER = ConnId(1), ConnId(2)
 PEER = ServerId("n2")

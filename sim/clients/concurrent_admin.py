@@ -17,10 +17,10 @@ from refjs.types.rng import Rng
 from refjs.types.time_text import format_time
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire.client import MsgReceived
-from sim.clients.aftermath import ADVISORIES, StreamProbe
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
-from sim.clients.asking import Object, Requester, RunOverError, UnexpectedResponseError
+from sim.clients.requester import Object, Requester, RunOverError, UnexpectedResponseError
 from sim.clients.session import Answer, Session
+from sim.clients.stream_probe import ADVISORIES, StreamProbe
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Meddle
 from sim.world.world import EPOCH_NS

@@ -34,7 +34,7 @@ from sim.faults import (
     Swizzle,
 )
 from sim.plans.plan import Plan
-from sim.scenarios.drawn_fields import shuffled
+from sim.scenarios.field_generator import shuffled
 from sim.world.disk import Fate
 
 _FIRST_MS: Final = 12_000

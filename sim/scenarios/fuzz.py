@@ -12,10 +12,10 @@ from refjs.cluster.recovery.single_replica_recovery import TIMEOUT
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
 from sim.checkers.catalogue import PROPERTY_IDS
-from sim.clients.meddler import TAGS, TIMEOUT_NS
+from sim.clients.concurrent_admin import TAGS, TIMEOUT_NS
 from sim.cluster.jetstream_cluster import JetStreamCluster
-from sim.cluster.lone_server import StandaloneServer
 from sim.cluster.small_sizes import small_sizes
+from sim.cluster.standalone_server import StandaloneServer
 from sim.faults import (
     BitFlips,
     Fault,
@@ -31,7 +31,8 @@ from sim.faults import (
 from sim.histories.history import History
 from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, Ending, Meddle, Play, Publish, Pull
 from sim.plans.plan import Plan
-from sim.scenarios.drawing import (
+from sim.scenarios.field_generator import any_size, generate_instance, one, some, vectors
+from sim.scenarios.plan_generator import (
     BEGIN_MS,
     FAULT_FREE_MS,
     SNAPSHOTS,
@@ -44,9 +45,8 @@ from sim.scenarios.drawing import (
     with_ambush,
     with_fault,
 )
-from sim.scenarios.drawn_fields import any_size, generate_instance, one, some, vectors
-from sim.scenarios.judgement import STANDS
 from sim.scenarios.power_cuts import FORGOTTEN
+from sim.scenarios.run_checks import STANDS
 from sim.scenarios.scenario import Scenario
 from sim.world.network import Network
 from sim.world.setup import Setup, Weather, server_name

@@ -17,11 +17,11 @@ from refjs.types.units import MILLISECOND
 from sim.clients.administrator import Administrator
 from sim.clients.application import Application
 from sim.clients.applications import Publisher, Worker
-from sim.clients.archivist import BackupClient
-from sim.clients.follower import OrderedConsumer
+from sim.clients.backup_client import BackupClient
+from sim.clients.concurrent_admin import ConcurrentAdmin
 from sim.clients.handler import Handler, Pushed
 from sim.clients.inspector import Inspector
-from sim.clients.meddler import ConcurrentAdmin
+from sim.clients.ordered_consumer import OrderedConsumer
 from sim.clients.puller import Turn
 from sim.clients.sender import Sender
 from sim.clients.writers import Burster, KeyWriter
@@ -64,8 +64,8 @@ from sim.plans.plan import BadPlanError
 from sim.world.world import EPOCH_NS
 
 if TYPE_CHECKING:
-    from sim.clients.examiner import VectorClient
     from sim.clients.script_player import ScriptPlayer
+    from sim.clients.vector_client import VectorClient
 
 Client: TypeAlias = Publisher | KeyWriter | Burster | Sender | Worker | Handler | OrderedConsumer | Inspector
 
@@ -163,7 +163,7 @@ class Workload:
 
             self._vector_clients.append(ScriptPlayer(self._app, action, number))
         else:
-            from sim.clients.examiner import VectorClient  # noqa: PLC0415 - few runs need the corpus
+            from sim.clients.vector_client import VectorClient  # noqa: PLC0415 - few runs need the corpus
 
             self._vector_clients.append(VectorClient(self._app, action, number))
         if len(self._vector_clients) == 1:

@@ -12,9 +12,9 @@ from typing import Final
 from refjs.types.rng import Rng
 from sim.plans.actions import Play
 from sim.plans.plan import Plan
-from sim.scenarios.anything import single_vector
-from sim.scenarios.drawing import FAULT_FREE_MS
-from sim.scenarios.drawn_fields import one
+from sim.scenarios.field_generator import one
+from sim.scenarios.fuzz import single_vector
+from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.world.setup import Setup, Weather
 
 _TALKING: Final = "conversations"
@@ -35,7 +35,7 @@ def the_round(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> lis
 
 def conversations() -> list[Plan]:
     """Return a plan for each conversation."""
-    from sim.clients.examiner import held_here  # noqa: PLC0415 - it takes a second to read the corpus
+    from sim.clients.vector_client import held_here  # noqa: PLC0415 - it takes a second to read the corpus
 
     return [single_vector(entry.vector.id, len(entry.vector.servers) or 1) for entry in held_here()]
 

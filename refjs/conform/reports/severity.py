@@ -7,7 +7,7 @@ from typing import Final
 
 from refjs.conform.deviation import Deviation
 from refjs.conform.reports.contrast import Kind, contrast_of
-from refjs.conform.reports.sentence import identity
+from refjs.conform.reports.summary import identity
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(Kind)}
 _SEVERE: Final = _RANKS[Kind.MISSING]

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from refjs.models.explorer import Exploration, explore
-from refjs.models.kept_levels import SavedLevels
 from refjs.models.raft_small import RaftModel, Scope
+from refjs.models.saved_levels import SavedLevels
 
 SCOPE = Scope("small", terms_max=1, log_max=1, crash=False)
 

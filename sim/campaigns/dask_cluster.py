@@ -1,4 +1,4 @@
-"""A campaign on a Dask cluster (needs the ``campaign`` extra, here and on the workers)."""
+"""A campaign on a Dask cluster (needs the ``runner`` extra, here and on the workers)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Final
 from distributed import Client, Future, KilledWorker
 from distributed.comm.registry import backends
 
-from sim.scenarios.results import Row
+from sim.campaigns.results import Row
 
 CONNECT_SECONDS: Final = 10
 _BATCH: Final = 50_000

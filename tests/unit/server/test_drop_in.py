@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from refjs.server.commands.stand_in import is_drop_in
+from refjs.server.commands.drop_in import is_drop_in
 from refjs.testing.peer import find_nats_server
 
 ROOT = Path(__file__).parents[3]

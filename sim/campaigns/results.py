@@ -23,7 +23,7 @@ from refjs.types.units import Nanos
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.limits import INT64_MAX
-from sim.scenarios.own import file_of
+from sim.scenarios.custom import file_of
 from sim.world.releases import Release
 
 PARQUET: Final = ".parquet"
@@ -175,7 +175,7 @@ def _read_parquet(path: Path) -> list[Row]:
 def _parquet() -> ModuleType:
     """Return the module that reads and writes Parquet, which an extra brings."""
     try:
-        module = import_module("sim.scenarios.parquet")
+        module = import_module("sim.campaigns.parquet")
     except ModuleNotFoundError as error:
         raise BadResultsError(missing_extra("Parquet", "campaign")) from error
     return module

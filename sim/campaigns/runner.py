@@ -21,8 +21,8 @@ from typing import Final
 from refjs.lazy_names import missing_extra
 from sim.analysis.waits import waits
 from sim.bad_input import BadInputError
+from sim.campaigns.results import Row, code_of
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.results import Row, code_of
 from sim.scenarios.scenario import COLLECTIONS, collect_garbage, generate_plan, infrequent_gc, run
 from sim.world.releases import Release
 
@@ -74,7 +74,7 @@ def campaign(
     """
     if scheduler:
         try:
-            cluster = import_module("sim.scenarios.dask_cluster")
+            cluster = import_module("sim.campaigns.dask_cluster")
         except ModuleNotFoundError as error:
             raise NoClusterError(missing_extra("a Dask cluster", "campaign")) from error
         try:

@@ -12,7 +12,7 @@ from refjs.conform import corpus
 from refjs.conform.inprocess import in_process
 from refjs.conform.limits import MAX_JOBS
 from refjs.conform.link import Link, SocketLink, TargetError, parse_url
-from refjs.conform.owned.bench import ServerPool
+from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.redaction import public_target, public_url
 from refjs.conform.releases import named
 from refjs.conform.run import LinkFactory, Report, run

@@ -30,8 +30,8 @@ from refjs.stream.origins import source_key
 from refjs.stream.stream import Stream
 from refjs.types.records import SequenceInfo
 from refjs.types.units import Nanos, Seq
+from sim.checkers.online.consumer_ledger import Ledger
 from sim.histories.history import History
-from sim.histories.ledger import Ledger
 from sim.histories.records import AckConfirmed, Promised, Unequal, Unlogged
 from sim.world.disk import SimDisk
 

@@ -57,7 +57,7 @@ from sim.plans.actions import (
     clients_of,
 )
 from sim.plans.plan import Plan
-from sim.scenarios.drawn_fields import (
+from sim.scenarios.field_generator import (
     ELECTION_MS,
     CannotGenerateError,
     Scope,

@@ -1,4 +1,4 @@
-"""Rows of a campaign as a Parquet file, for whatever reads tables (needs the ``campaign`` extra)."""
+"""Rows of a campaign as a Parquet file, for whatever reads tables (needs the ``runner`` extra)."""
 
 from __future__ import annotations
 

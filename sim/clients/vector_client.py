@@ -17,8 +17,8 @@ from refjs.conform.matching import PatternError
 from refjs.conform.run import token_of
 from refjs.conform.vector import Need, Repeat, Request, Step, Vector
 from sim.clients.application import Application
-from sim.clients.asking import RunOverError
 from sim.clients.link import SimulatedLink
+from sim.clients.requester import RunOverError
 from sim.clients.scripts import CONFIGURING
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Converse

@@ -29,13 +29,13 @@ from refjs.types.config import StorageKind
 from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos
+from sim.checkers.online.leaks import check_leaks
+from sim.checkers.online.replica_audit import Auditor, Promises, Store, promises_of
+from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
 from sim.cluster.deployment import Port, Served
 from sim.cluster.profiles import PROFILES
-from sim.histories import survey
-from sim.histories.audit import Auditor, Promises, Store, promises_of
 from sim.histories.history import History
-from sim.histories.stock import check_leaks
 from sim.plans.actions import Action
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
@@ -235,7 +235,7 @@ class StandaloneServer(Served):
     def observe(self) -> None:
         """Record what the server holds and knows at the end, and hold it to its own invariants."""
         self._note_copies()
-        survey.observe(self.history, self._living(), lambda _server, _group: 0)
+        final_state.observe(self.history, self._living(), lambda _server, _group: 0)
         for broker in self._living().values():
             broker.check_invariants()
         self._machine.read_disk()

@@ -14,7 +14,7 @@ from refjs.types.config import AckPolicy, ConsumerConfig, StreamConfig
 from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
-from sim.histories.audit import Auditor
+from sim.checkers.online.replica_audit import Auditor
 from sim.histories.history import History
 from sim.histories.records import AckConfirmed, Unequal, Unlogged
 from sim.mutants.operators import mutants_of

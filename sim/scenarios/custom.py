@@ -1,6 +1,7 @@
 """Scenarios from a user's own file, named ``FILE.py:NAME``: a ``Scenario`` there, with properties of its own.
 
-The name is kept in plans and rows, so that ``replay``, ``shrink`` and the processes of a campaign find the file again.
+The name is kept in plans and rows, so that ``replay``, ``shrinking`` and the processes of a campaign find the file
+again.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from sim.bad_input import BadInputError
 from sim.checkers.evidence import Evidence
 from sim.checkers.verdict import Verdict
 from sim.plans.plan import Plan
-from sim.scenarios.judgement import CustomChecker
+from sim.scenarios.run_checks import CustomChecker
 from sim.scenarios.scenario import Scenario
 from sim.wording import listed
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from refjs.types.units import SECOND
-from sim.histories import survey
+from sim.cluster import final_state
 from sim.histories.history import History
 from sim.histories.records import Observed
 from sim.world.world import World
@@ -25,7 +25,7 @@ def test_who_has_lost_a_message_lags() -> None:
             disk.overwrite(name, at, b"?")
     history = History(World(0))
 
-    survey.observe(history, {name: node.broker for name, node in net.nodes.items()}, lambda _server, _group: 1)
+    final_state.observe(history, {name: node.broker for name, node in net.nodes.items()}, lambda _server, _group: 1)
 
     observed = {each.server: each for each in history.records if isinstance(each, Observed)}
     assert {server: each.last_seq for server, each in observed.items()} == {"n1": 40, "n2": 6, "n3": 40}

@@ -13,8 +13,8 @@ import msgspec
 from refjs.errors import table
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire.client import MsgReceived
-from sim.clients.asking import Object, Requester, UnexpectedResponseError, read
-from sim.world.agenda import Scheduler
+from sim.clients.requester import Object, Requester, UnexpectedResponseError, read
+from sim.world.scheduler import Scheduler
 
 ADVISORIES: Final = "$JS.EVENT.ADVISORY."
 _LOOK_NS: Final[Nanos] = 100 * MILLISECOND
