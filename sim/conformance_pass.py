@@ -17,8 +17,8 @@ from sim.scenarios.fuzz import single_vector
 from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.world.setup import Setup, Weather
 
-_TALKING: Final = "conversations"
-_PLAYING: Final = ("scripts", "scripts_small")
+_TALKING: Final = "vectors"
+_PLAYING: Final = ("traces", "traces_small")
 _TOGETHER: Final = 40
 """So many scripts one server plays: more would be long to make small, fewer cost as much to start as to play."""
 _BETWEEN_MS: Final = 500

@@ -1,7 +1,7 @@
-"""Modules of ``sim`` under the names that programs of version 0.1.0 import.
+"""The former names of modules and scenarios, which programs and stored files of earlier versions still use.
 
-``import sim.plan`` gives the module that is ``sim.plans.plan`` now, the very same object, and warns.  A module for each
-old name would stand among those that a reader looks for.
+``import sim.plan`` warns and returns the module object of ``sim.plans.plan``.  An import hook does this, so that the
+package needs no stub module for each former name.
 """
 
 from __future__ import annotations
@@ -46,6 +46,35 @@ MOVED: Final = {
     "sim.topology": NewHome("sim.world.topology", "sim"),
 }
 """The name that a module had, and its place today."""
+
+RENAMED_SCENARIOS: Final = {
+    "anything": "fuzz",
+    "anything_small": "fuzz_small",
+    "conversations": "vectors",
+    "copies": "mirrors",
+    "daily_work": "mixed_workload",
+    "damage": "corruption",
+    "damage_small": "corruption_small",
+    "far_apart": "multi_region",
+    "held_up": "delayed_messages",
+    "keeping": "retention",
+    "lone_server": "standalone",
+    "meddling": "concurrent_admin",
+    "operators": "admin_operations",
+    "poor_disks": "degraded_disks",
+    "raft_anything": "raft_fuzz",
+    "scripts": "traces",
+    "scripts_small": "traces_small",
+    "silent_damage": "silent_corruption",
+    "writing": "concurrent_writes",
+    "wrong_clocks": "clock_skew",
+}
+"""The name of a scenario up to version 0.2.0, and its current name."""
+
+
+def current_name(scenario: str) -> str:
+    """Return the current name of a scenario, given its current or its former name."""
+    return RENAMED_SCENARIOS.get(scenario, scenario)
 
 
 class _Loader(InspectLoader):

@@ -29,6 +29,7 @@ from rich.table import Table
 from refjs.terminal import make_console, printable
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Exit
+from sim.former_names import current_name
 from sim.limits import INT64_MAX
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.registry import SCENARIOS
@@ -154,7 +155,7 @@ def _add_exploration(commands: SubParsers) -> None:
     new.add_argument("--out", type=Path, default=Path("exploration"), metavar="FOLDER", help=where)
     new.add_argument("--jobs", type=_up_to(JOBS_MAX), metavar="N", help=_JOBS)
     which = "explore only this scenario; can be repeated (default: all fully randomised scenarios)"
-    new.add_argument("--scenario", action="append", metavar="NAME", help=which)
+    new.add_argument("--scenario", action="append", type=current_name, metavar="NAME", help=which)
     new.add_argument("--seed", type=int, help="seed for generating plans (default: the current time)")
     new.add_argument("--json", action="store_true", help="print one line of JSON per violation")
     new.set_defaults(sim_run=_later("explore_command", "run_exploration"))

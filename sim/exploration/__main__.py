@@ -17,6 +17,7 @@ from sim.exploration.corpus import Corpus
 from sim.exploration.mutators import SHARES
 from sim.exploration.search import explore, plans
 from sim.exploration.sites import CANDIDATES, every_script, minimize, play_instrumented, sites
+from sim.former_names import current_name
 from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
 
 
@@ -24,7 +25,9 @@ def main() -> int:
     """Explore, then write the minimized corpus.  Return 1 if a checker reported a violation."""
     parser = ArgumentParser(prog="python -m sim.exploration", description="Regenerate the simulator's seed corpus.")
     parser.add_argument("--minutes", type=float, default=20, metavar="N", help="how long to explore (default 20)")
-    parser.add_argument("--scenario", action="append", choices=SHARES, help="generate plans of these scenarios only")
+    parser.add_argument(
+        "--scenario", action="append", type=current_name, choices=SHARES, help="generate plans of these scenarios only"
+    )
     out = "save runs there and resume from them; delete it after the core changes (default %(default)s)"
     parser.add_argument("--out", type=Path, default="build/tour", metavar="FOLDER", help=out)
     parser.add_argument("--scripts", action="store_true", help="first run every conversation and recorded script")

@@ -14,6 +14,7 @@ import msgspec
 
 from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
+from sim.former_names import current_name
 from sim.plans.plan import Plan
 from sim.scenarios.field_generator import one
 
@@ -66,7 +67,9 @@ class Corpus:
         whole = data[: data.rfind(b"\n") + 1]
         try:
             for line in whole.splitlines():
-                self._take(msgspec.json.decode(line, type=Entry))
+                entry = msgspec.json.decode(line, type=Entry)
+                plan = msgspec.structs.replace(entry.plan, scenario=current_name(entry.plan.scenario))
+                self._take(msgspec.structs.replace(entry, plan=plan))
                 self.hits.update(self.entries[-1].new)
         except msgspec.MsgspecError as error:
             self.close()

@@ -32,17 +32,17 @@ from sim.world.setup import Setup
 
 Mutator: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
 """Derives a new plan from a plan and a second one for crossover."""
-ANYTHING: Final = "anything"
+FUZZ: Final = "fuzz"
 SHARES: Final = {
-    ANYTHING: 8,
-    "anything_small": 3,
-    "raft_anything": 8,
-    "scripts": 40,
-    "scripts_small": 25,
-    "conversations": 1,
-    "meddling": 4,
-    "damage": 2,
-    "damage_small": 2,
+    FUZZ: 8,
+    "fuzz_small": 3,
+    "raft_fuzz": 8,
+    "traces": 40,
+    "traces_small": 25,
+    "vectors": 1,
+    "concurrent_admin": 4,
+    "corruption": 2,
+    "corruption_small": 2,
     "replacement": 1,
 }
 """The explored scenarios and their weights.  Scripts weigh more because they run twenty times as fast."""
@@ -66,8 +66,8 @@ def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
 
         name = one(rng, playing.scripts)
         return with_scripts(fresh(rng, [plan.scenario]), (name if rng.below(2) else one(rng, similar_cases(name)),))
-    if plan.scenario.startswith(ANYTHING):
-        return changed(rng, plan, other if other.scenario.startswith(ANYTHING) else plan)
+    if plan.scenario.startswith(FUZZ):
+        return changed(rng, plan, other if other.scenario.startswith(FUZZ) else plan)
     plan = replace(plan, seed=rng.below(1 << 32), came_to=None)
     return replace(plan, faults=tuple(_shifted(rng, fault, plan.heal_ms) for fault in plan.faults))
 

@@ -23,7 +23,7 @@ from sim.checkers.verdict import Kind
 from sim.conformance_pass import the_round
 from sim.exploration.corpus import Corpus
 from sim.exploration.features import Features
-from sim.exploration.mutators import ANYTHING, SHARES, fresh, mutated
+from sim.exploration.mutators import FUZZ, SHARES, fresh, mutated
 from sim.plans.plan import Plan, RecordedResult
 from sim.scenarios.field_generator import one
 from sim.scenarios.registry import scenario_named
@@ -75,7 +75,7 @@ def play(plan: Plan) -> Execution:
     """Run a plan and collect its features."""
     collect_garbage()
     features = Features()
-    scenario = scenario_named(plan.scenario or ANYTHING)
+    scenario = scenario_named(plan.scenario or FUZZ)
     outcome = run(replace_record(scenario, deploy=features.watching(scenario.deploy)), plan.seed or 0, plan)
     return _execution(outcome, features.covered(outcome.history))
 

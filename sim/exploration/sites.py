@@ -37,7 +37,7 @@ CANDIDATES: Final = 6
 REDUNDANCY: Final = 2
 """The number of plans in the seed corpus for each site.  One plan could cover a site without any visible effect."""
 _FIRST_RENEWAL: Final = 32
-_PLAYING: Final = ("scripts", "scripts_small")
+_PLAYING: Final = ("traces", "traces_small")
 _LEAST_SECONDS: Final = 0.05
 
 

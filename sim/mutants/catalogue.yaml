@@ -359,7 +359,7 @@
   function: Stream.check_sequences
   insert: return None
   killed_by: [P7]
-  scenario: writing
+  scenario: concurrent_writes
 
 - name: a batch lacks its second message
   story: An atomic batch is stored only in part.
@@ -367,7 +367,7 @@
   function: Replica._publish_batch
   insert: entry = PublishBatch([entry.messages[0], *entry.messages[2:]])
   killed_by: [P2, P3, P7, P10]
-  scenario: writing
+  scenario: concurrent_writes
 
 - name: a message overtakes another
   story: Every twentieth message is held until the next one is proposed.
@@ -383,7 +383,7 @@
             self._acks.expect(index, publishers)
         entry, publishers = held
   killed_by: [P5]
-  scenario: writing
+  scenario: concurrent_writes
 
 - name: a message is stored again
   story: 'Every twentieth message is applied twice (based on nats-server #8370).'
@@ -406,7 +406,7 @@
   sound: max(self.last_seq, next_seq - 1)
   faulty: '0'
   killed_by: [P1, P2, P3, P9, C3, C4, C8, C13, R12]
-  scenario: keeping
+  scenario: retention
 
 - name: a mirror resumes one message too late
   alias: a copy asks one message too late
@@ -416,7 +416,7 @@
   sound: return request
   insert: request.start_seq += request.start_seq > 0
   killed_by: [P12]
-  scenario: copies
+  scenario: mirrors
 
 - name: an ordered consumer resumes one message too late
   alias: a view goes on one message too late
@@ -429,7 +429,7 @@
         if start.num_pending:
             return Start(start.seq + 1, start.num_pending - 1, start.first)
   killed_by: [C7]
-  scenario: writing
+  scenario: concurrent_writes
 
 - name: a purge moves consumers too far
   story: Consumers end up beyond the stream's last sequence.
@@ -615,7 +615,7 @@
         for delivery in applied.deliveries:
             self.stream.remove(delivery.seq)
   killed_by: [R10]
-  scenario: keeping
+  scenario: retention
 
 - name: one ack is enough for all
   story: Interest retention ignores the other consumers.
@@ -623,7 +623,7 @@
   function: remove_acked
   insert: 'interested = lambda subject: []'
   killed_by: [C4, W2]
-  scenario: keeping
+  scenario: retention
 
 - name: acknowledged messages are never removed
   alias: nothing is let go
@@ -632,7 +632,7 @@
   function: remove_acked
   insert: return
   killed_by: [W3]
-  scenario: keeping
+  scenario: retention
 
 - name: a pause is ignored
   story: A paused consumer continues to deliver.
@@ -640,7 +640,7 @@
   function: Consumer.is_paused
   insert: return False
   killed_by: [C9]
-  scenario: keeping
+  scenario: retention
 
 - name: limits are not enforced
   story: A stream grows beyond `max_msgs`.
@@ -648,7 +648,7 @@
   function: Stream._enforce_stream_limits
   insert: return
   killed_by: [core]
-  scenario: keeping
+  scenario: retention
 
 - name: a message is given up too early
   story: Redelivery stops one attempt before `max_deliver`.
@@ -657,7 +657,7 @@
   sound: self.deliveries.get(seq, 1)
   faulty: self.deliveries.get(seq, 1) + 1
   killed_by: [C3, C4, C12]
-  scenario: keeping
+  scenario: retention
   clients:
   - {do: add_stream, at_ms: 0}
   - {do: add_consumer, at_ms: 0, config: {ack_wait: 2000000000, max_deliver: 2}}
@@ -672,7 +672,7 @@
   sound: interested(message.subject)
   faulty: interested(message.subject)[:1]
   killed_by: [C4, W2]
-  scenario: keeping
+  scenario: retention
 
 - name: a purge keeps one message less
   story: '`keep` is one too low.'
@@ -680,7 +680,7 @@
   function: Stream._purge
   insert: entry = Purge(entry.subject, entry.seq, max(0, entry.keep - 1), entry.timestamp)
   killed_by: [P3]
-  scenario: keeping
+  scenario: retention
   clients:
   - {do: add_stream, at_ms: 0}
   - {do: publish, at_ms: 0, client: p1, count: 50, every_ms: 100, subject: orders.a}
@@ -695,7 +695,7 @@
   function: Stream._enforce_subject_limits
   insert: return
   killed_by: [core]
-  scenario: keeping
+  scenario: retention
   clients:
   - {do: add_stream, at_ms: 0}
   - {do: publish, at_ms: 0, client: p1, count: 50, every_ms: 100, subject: orders.a}
@@ -709,7 +709,7 @@
   function: Stream._purge
   insert: entry = Purge(entry.subject, entry.seq, max(1, entry.keep), entry.timestamp)
   killed_by: [P11]
-  scenario: keeping
+  scenario: retention
 
 - name: the deliver policy is ignored
   alias: a new consumer begins at the beginning
@@ -718,7 +718,7 @@
   function: find_start
   insert: config = ConsumerConfig()
   killed_by: [C8]
-  scenario: keeping
+  scenario: retention
 
 - name: max_ack_pending is ignored
   alias: max_ack_pending is not looked at
@@ -727,7 +727,7 @@
   function: DeliveryOrder._has_room
   insert: return True
   killed_by: [C5]
-  scenario: keeping
+  scenario: retention
 
 - name: a pull gets one message too many
   story: A pull request for ten messages receives eleven.
@@ -737,7 +737,7 @@
     if request.batch == 1 and request.delivered == 9:
         request.batch += 1
   killed_by: [C5]
-  scenario: keeping
+  scenario: retention
 
 - name: two replicas on one server
   story: Placement chooses the same server twice.
@@ -746,7 +746,7 @@
   sound: return [str(each.server) for each in chosen]
   insert: chosen[-1] = chosen[0]
   killed_by: [core]
-  scenario: keeping
+  scenario: retention
 
 - name: timestamps follow the leader's clock
   alias: a message has the time of its leader's clock
@@ -755,7 +755,7 @@
   function: StreamHost.timestamp
   insert: return self.engine.now
   killed_by: [P13]
-  scenario: daily_work
+  scenario: mixed_workload
   trigger: clocks_ahead
 
 - name: a stream counts its gaps
@@ -765,7 +765,7 @@
   sound: messages=len(store)
   faulty: messages=len(store) + store.num_deleted
   killed_by: [P14]
-  scenario: daily_work
+  scenario: mixed_workload
 
 - name: num_pending counts removed messages
   alias: what was deleted is still to come
@@ -775,7 +775,7 @@
   sound: 'if seq in self.first:'
   insert: self.num_pending += seq in self.first or (seq >= self.next_seq and self.wants(message.subject))
   killed_by: [core]
-  scenario: daily_work
+  scenario: mixed_workload
 
 - name: a nak's delay is ignored
   alias: a nak's delay is not waited for
@@ -785,7 +785,7 @@
   sound: entry.delay > 0
   faulty: 'False'
   killed_by: [C11, R10]
-  scenario: daily_work
+  scenario: mixed_workload
 
 - name: in-progress acks are ignored
   alias: a sign of work is not heard
@@ -794,7 +794,7 @@
   function: Consumer._extend
   insert: return
   killed_by: [C11, R10]
-  scenario: daily_work
+  scenario: mixed_workload
 
 - name: a read misses an existing key
   alias: a reader is told that there is nothing
@@ -805,7 +805,7 @@
     if last_of and store.last_seq % 20 == 0:
         return None
   killed_by: [P15]
-  scenario: writing
+  scenario: concurrent_writes
 
 - name: a purged key keeps its history
   alias: a key is purged, and its history stays
@@ -824,7 +824,7 @@
   sound: decode_stream_config(entry.config)
   faulty: self.config
   killed_by: [M4]
-  scenario: daily_work
+  scenario: mixed_workload
 
 - name: a purge keeps one too many
   story: '`keep` is one too high.'
@@ -832,7 +832,7 @@
   function: Stream._purge
   insert: entry = Purge(entry.subject, entry.seq, entry.keep + (entry.keep > 0), entry.timestamp)
   killed_by: [M5]
-  scenario: scripts
+  scenario: traces
 
 - name: a deleted consumer keeps running
   alias: a consumer is deleted in words only
@@ -903,7 +903,7 @@
   function: StreamBodies.erase
   insert: return
   killed_by: [P16]
-  scenario: anything_small
+  scenario: fuzz_small
   trigger: no_faults
   clients:
   - {do: send, at_ms: 0, client: o1, count: 60, every_ms: 10, text: own, erase_one_in: 5}

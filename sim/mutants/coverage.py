@@ -44,11 +44,11 @@ ALL_SCRIPTS: Final = "round"
 SCENARIOS: Final = (
     SEED_CORPUS,
     ALL_SCRIPTS,
-    "anything",
-    "anything_small",
-    "raft_anything",
-    "meddling",
-    "damage_small",
+    "fuzz",
+    "fuzz_small",
+    "raft_fuzz",
+    "concurrent_admin",
+    "corruption_small",
 )
 _MODEL_ONLY: Final = frozenset({"fork", "fingerprint"})
 _SOLO_RUNS: Final = 1

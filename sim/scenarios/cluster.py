@@ -128,7 +128,7 @@ def mirrors() -> Scenario:
         return (Kill(at, lasting, server),) if rng.below(2) else (Partition(at, lasting, (server,)),)
 
     question = "A stream is copied while any server is killed or cut off: does each copy end as what it copies?"
-    scenario = with_recurring_faults("copies", question, generate_faults)
+    scenario = with_recurring_faults("mirrors", question, generate_faults)
     copying = AddStream(0, "TWIN", mirror=STREAM), AddStream(0, "COPY", sources=(STREAM,))
     return replace(scenario, clients=(*usual(), *copying), properties=tuple(PROPERTY_IDS))
 

@@ -28,7 +28,7 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 def concurrent_writes() -> Scenario:
     """Return the scenario."""
     question = "Does one of several writers win each key, and is a batch stored whole, while leaders come and go?"
-    return Scenario("writing", question, JetStreamCluster, _plan, _CLIENTS)
+    return Scenario("concurrent_writes", question, JetStreamCluster, _plan, _CLIENTS)
 
 
 def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:

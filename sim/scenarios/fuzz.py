@@ -81,7 +81,7 @@ _DAMAGES: Final[tuple[type[Fault], ...]] = (BitFlips, BitFlips, Truncation, Stal
 def fuzz() -> Scenario:
     """Return the scenario in which the size of the cluster, configurations, clients and faults are all drawn."""
     return Scenario(
-        "anything",
+        "fuzz",
         "Limits, windows and waits are drawn, too, and so small that they matter: does everything promised come true?",
         partial(_deploy_cluster_or_standalone, as_served=True),
         generate,
@@ -94,7 +94,7 @@ def fuzz() -> Scenario:
 def conformance_vectors() -> Scenario:
     """Return the scenario in which clients ask, without any fault, for every feature that the catalogue has."""
     return Scenario(
-        "conversations",
+        "vectors",
         "Do servers, alone and in clusters, answer as the catalogue of rules says, whatever they are asked for?",
         _deploy_cluster_or_standalone,
         _talking,
@@ -106,7 +106,7 @@ def conformance_vectors() -> Scenario:
 def conformance_traces() -> Scenario:
     """Return the scenario in which neither replicas nor restarts may change what the oracle's scripts are answered."""
     return Scenario(
-        "scripts",
+        "traces",
         "Does a cluster, or a server that is killed between two requests, answer like one server left in peace?",
         partial(_deploy_cluster_or_standalone, as_served=True),
         _playing,
@@ -118,7 +118,7 @@ def conformance_traces() -> Scenario:
 def corruption() -> Scenario:
     """Return the scenario in which files are damaged beyond what the promise covers: much may be lost."""
     return Scenario(
-        "damage",
+        "corruption",
         "Files of any servers are damaged, also the only ones: do they go on, and is nothing made up?",
         partial(_deploy_cluster_or_standalone, as_served=True),
         _damaging,
@@ -130,7 +130,7 @@ def corruption() -> Scenario:
 def concurrent_admin() -> Scenario:
     """Return the scenario in which administrators get in each other's way, amid faults."""
     return Scenario(
-        "meddling",
+        "concurrent_admin",
         "Streams are created, scaled, moved and deleted by several at once: do those that are left work?",
         partial(_deploy_cluster_or_standalone, as_served=True),
         _concurrent_admin,
@@ -158,7 +158,7 @@ def with_scripts(plan: Plan, names: tuple[str, ...]) -> Plan:
 def single_vector(vector: str, servers: int) -> Plan:
     """Return a plan of ``conformance_vectors`` in which nothing else goes on."""
     setup = Setup(servers=servers, quicker=8, snapshot_entries=10)
-    return Plan(1, _LAST_MS, (), (Converse(FAULT_FREE_MS, "x1", (vector,)),), setup, "conversations", 0)
+    return Plan(1, _LAST_MS, (), (Converse(FAULT_FREE_MS, "x1", (vector,)),), setup, "vectors", 0)
 
 
 def _concurrent_admin(rng: Rng, servers: tuple[str, ...]) -> Plan:

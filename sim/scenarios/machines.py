@@ -57,9 +57,9 @@ def silent_corruption() -> Scenario:
         cut = Truncation(at + 3_000, 500, victim, FileClass.LOGS, 1 + rng.below(2_000))
         return (Partition(at, 3_500, (lagging,)), cut, Kill(at + 3_500, 11_000, other))
 
-    generated = with_recurring_faults("silent_damage", "", generate_faults)
+    generated = with_recurring_faults("silent_corruption", "", generate_faults)
     question = "A log loses its end, and nothing shows it: is a loss told as what no server could have known?"
-    return replace(raft_group(name="silent_damage"), question=question, plan=generated.plan)
+    return replace(raft_group(name="silent_corruption"), question=question, plan=generated.plan)
 
 
 def clock_skew() -> Scenario:
@@ -71,7 +71,7 @@ def clock_skew() -> Scenario:
         return (jump,) if rng.below(2) else (ClockDrift(at, 9_000, target, rng.between(-300_000, 300_000)),)
 
     question = "Clocks are set, and run wrong by up to a third: do leaders, deadlines and duplicates bear it?"
-    return with_recurring_faults("wrong_clocks", question, generate_faults)
+    return with_recurring_faults("clock_skew", question, generate_faults)
 
 
 def delayed_messages() -> Scenario:
@@ -82,7 +82,7 @@ def delayed_messages() -> Scenario:
         return (Swizzle(at, rng.between(3_000, 12_000), (first, second, third), (second, third, first)),)
 
     question = "What goes from and to one server after the other arrives late, all at once: is it taken for new?"
-    return with_recurring_faults("held_up", question, generate_faults)
+    return with_recurring_faults("delayed_messages", question, generate_faults)
 
 
 def degraded_disks() -> Scenario:
@@ -94,7 +94,7 @@ def degraded_disks() -> Scenario:
         return (DiskFull(at, lasting, target),) if rng.below(2) else (SlowDisk(at, lasting, target, rng.below(4_000)),)
 
     question = "Disks are full, or take seconds to sync: is anything acknowledged that is not there afterwards?"
-    return with_recurring_faults("poor_disks", question, generate_faults)
+    return with_recurring_faults("degraded_disks", question, generate_faults)
 
 
 def admin_operations() -> Scenario:
@@ -111,7 +111,7 @@ def admin_operations() -> Scenario:
         return (orders[rng.below(len(orders))],)
 
     question = "Leaders step down, streams are scaled, servers retire and restart: do clients see more than a pause?"
-    return with_recurring_faults("operators", question, generate_faults)
+    return with_recurring_faults("admin_operations", question, generate_faults)
 
 
 def multi_region() -> Scenario:
@@ -121,7 +121,7 @@ def multi_region() -> Scenario:
         return (Partition(at, rng.between(1_000, 9_000), (servers[rng.below(len(servers))],), clients=True),)
 
     question = "Servers and clients are on three continents, and lines between them break: is there one truth?"
-    return replace(with_recurring_faults("far_apart", question, generate_faults), setup=Setup(shape=Shape.REGIONS))
+    return replace(with_recurring_faults("multi_region", question, generate_faults), setup=Setup(shape=Shape.REGIONS))
 
 
 def _two(rng: Rng, servers: tuple[str, ...]) -> tuple[str, str]:

@@ -62,7 +62,7 @@ def mixed_workload() -> Scenario:
     question = (
         "Clients give back, forget and terminate, administrators purge, change and pause: do all counts stay true?"
     )
-    return Scenario("daily_work", question, JetStreamCluster, _plan, _CLIENTS)
+    return Scenario("mixed_workload", question, JetStreamCluster, _plan, _CLIENTS)
 
 
 def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:

@@ -40,7 +40,7 @@ def standalone() -> Scenario:
     """Return the scenario of a lone server that syncs always."""
     question = "A lone server syncs always, and its power fails in the middle of any write: is anything taken back?"
     return Scenario(
-        "lone_server",
+        "standalone",
         question,
         StandaloneServer,
         partial(_plan, 0),

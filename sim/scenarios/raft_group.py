@@ -99,7 +99,7 @@ def raft_fuzz() -> Scenario:
     usual = raft_group()
     return dataclasses.replace(
         usual,
-        name="raft_anything",
+        name="raft_fuzz",
         question="Does Raft alone hold with any timers, windows and sizes, where each fault strikes as another ends?",
         deploy=_tuned,
         plan=_generate,

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from sim.bad_input import BadInputError
+from sim.former_names import current_name
 from sim.scenarios.cluster import (
     chaos,
     chaos_of_five,
@@ -74,7 +76,28 @@ _ALL: Final = (
     silent_corruption(),
 )
 
-SCENARIOS: Final[Mapping[str, Scenario]] = {scenario.name: scenario for scenario in _ALL}
+_BY_NAME: Final = {scenario.name: scenario for scenario in _ALL}
+
+
+class _Scenarios(Mapping[str, Scenario]):
+    """Lists the current names, and accepts the former ones too.
+
+    A history begins with the name of its scenario, so the name is part of the fingerprint.  A scenario that is looked
+    up by its former name therefore runs under that name, and a stored run replays with the same fingerprint.
+    """
+
+    def __getitem__(self, name: str) -> Scenario:
+        scenario = _BY_NAME[current_name(name)]
+        return scenario if scenario.name == name else replace(scenario, name=name)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(_BY_NAME)
+
+    def __len__(self) -> int:
+        return len(_BY_NAME)
+
+
+SCENARIOS: Final[Mapping[str, Scenario]] = _Scenarios()
 """What ``refjs sim`` can run, in the order of its list."""
 
 

@@ -46,7 +46,7 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 def retention() -> Scenario:
     """Return the scenario."""
     question = "Do work queues, interest and limits let go what they may, on every replica, and nothing else?"
-    return Scenario("keeping", question, JetStreamCluster, _plan, _CLIENTS)
+    return Scenario("retention", question, JetStreamCluster, _plan, _CLIENTS)
 
 
 def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:

@@ -38,7 +38,7 @@ def test_a_cluster_comes_through(name: str) -> None:
 
 def test_every_judge_has_something_to_look_at() -> None:
     """Together the scenarios put every property to the test."""
-    names = [*WHOLE, "conversations"]
+    names = [*WHOLE, "vectors"]
     checked = {v.property_id for name in names for v in whole_run(name).result.verdicts if v.examined}
 
     assert set(PROPERTY_IDS) - checked == set()

@@ -15,7 +15,7 @@ from sim.clients.scripts import all_recorded
 from sim.clients.vector_client import held_here
 from sim.conformance_pass import the_round
 from sim.exploration.corpus import BadCorpusError, Corpus, Entry
-from sim.exploration.mutators import ANYTHING, SHARES, changed
+from sim.exploration.mutators import FUZZ, SHARES, changed
 from sim.exploration.search import plans, play, runnable
 from sim.exploration.sites import minimize
 from sim.faults import Fate, PowerFailure
@@ -35,7 +35,7 @@ FIRST: Final = 4 * PIECE
 
 
 def drawn(seed: int) -> Plan:
-    return generate_plan(SCENARIOS[ANYTHING], seed)
+    return generate_plan(SCENARIOS[FUZZ], seed)
 
 
 def test_drawn_plans_are_plans_that_the_promise_covers() -> None:
@@ -85,7 +85,7 @@ def test_the_round_has_every_script_and_every_conversation_once() -> None:
     assert outcome.result.kind is Kind.OK
     assert tuple(talk.vector for talk in outcome.history.of(VectorPlayed)) == action.scripts
     assert [each.examined for each in outcome.result.verdicts if each.property_id == "M5"] == [len(action.scripts)]
-    first = next(plans(Rng(1), Corpus(), ["scripts"], (), is_new=True))
+    first = next(plans(Rng(1), Corpus(), ["traces"], (), is_new=True))
     assert first.clients is not None
     assert len(getattr(first.clients[0], "scripts", ())) > 1
 
@@ -107,7 +107,7 @@ def test_a_run_is_the_same_whether_its_reach_is_watched_or_not() -> None:
     found = play(plan)
 
     assert found.plan.came_to is not None
-    assert found.plan.came_to.history == run(SCENARIOS[ANYTHING], 6).history.fingerprint()
+    assert found.plan.came_to.history == run(SCENARIOS[FUZZ], 6).history.fingerprint()
     assert any("Publish > " in what for what in found.coverage)
 
 
@@ -131,7 +131,7 @@ def test_a_folder_holds_what_was_new_and_takes_one_exploration_at_a_time(tmp_pat
 def test_the_command_explores_and_goes_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """It ends when its budget is spent, and a second one knows the plans of the first."""
     budget = "--runs", "3", "--jobs", "1", "--seed", "1"
-    words = ["sim", "explore", "--scenario", "raft_anything", *budget, "--out", str(tmp_path / "found")]
+    words = ["sim", "explore", "--scenario", "raft_fuzz", *budget, "--out", str(tmp_path / "found")]
 
     main(words)
     first = capsys.readouterr()
@@ -144,7 +144,7 @@ def test_the_command_explores_and_goes_on(tmp_path: Path, capsys: pytest.Capture
 def test_a_scenario_that_cannot_be_explored_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """One sentence names those that can."""
     assert main(["sim", "explore", "--scenario", "chaos", "--out", str(tmp_path)]) == 2
-    assert "'chaos' cannot be explored with this core; these can: anything," in capsys.readouterr().err
+    assert "'chaos' cannot be explored with this core; these can: fuzz," in capsys.readouterr().err
 
 
 def test_a_new_exploration_begins_with_the_tour_and_goes_on_with_plans_of_every_scenario() -> None:

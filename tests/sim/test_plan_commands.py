@@ -262,7 +262,7 @@ def test_a_stream_goes_with_all_that_use_it() -> None:
         """No message is published to S2."""
         return [str(each) for each in evidence.publishes.get("S2", ()) if each.outcome == "ok"]
 
-    scenario = dataclasses.replace(SCENARIOS["anything"], checkers=(holds_nothing,))
+    scenario = dataclasses.replace(SCENARIOS["fuzz"], checkers=(holds_nothing,))
     failing = run(scenario, 1, Plan(3_000, 11_000, (Kill(2_000, 100),), clients, Setup(1)))
     *_, last = shrink(failing, lambda plan: run(scenario, plan.seed or 0, plan))
     small = last.best.plan

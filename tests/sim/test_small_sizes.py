@@ -28,9 +28,9 @@ def test_small_sizes_lead_where_the_same_run_does_not_come() -> None:
     probes, plan = Probes(reading), Plan(1, 10_000, (), clients, Setup(servers=1))
 
     with probes.watching() as usually:
-        run(SCENARIOS["anything"], 1, plan)
+        run(SCENARIOS["fuzz"], 1, plan)
     with probes.watching() as now:
-        done = run(SCENARIOS["anything_small"], 1, plan)
+        done = run(SCENARIOS["fuzz_small"], 1, plan)
 
     assert done.result.kind == "ok"
     assert now
@@ -42,4 +42,4 @@ def test_a_compiled_core_is_refused_in_a_sentence(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr("sim.cluster.small_sizes.COMPILED", True)
 
     with pytest.raises(BadPlanError, match="need the core in Python"):
-        run(SCENARIOS["anything_small"], 0)
+        run(SCENARIOS["fuzz_small"], 0)

@@ -229,7 +229,7 @@ def test_messages_keep_their_sequences_when_first_seq_is_changed(servers: int, b
         Scale(4_000, servers),
     )
 
-    outcome = run(SCENARIOS["anything"], 1, Plan(5_000, 13_000, (), clients, Setup(servers, quicker=8)))
+    outcome = run(SCENARIOS["fuzz"], 1, Plan(5_000, 13_000, (), clients, Setup(servers, quicker=8)))
 
     assert [finding for verdict in outcome.result.verdicts for finding in verdict.findings] == []
 
@@ -245,7 +245,7 @@ def test_a_clock_that_is_set_ahead_may_end_a_pause() -> None:
     )
     plan = Plan(4_000, 12_000, (ClockJump(1_000, 2_000, by_ms=5_000),), clients, Setup(1))
 
-    assert run(SCENARIOS["anything"], 1, plan).result.kind is Kind.OK
+    assert run(SCENARIOS["fuzz"], 1, plan).result.kind is Kind.OK
 
 
 def test_a_request_that_a_server_without_jetstream_refuses_may_be_done_by_another() -> None:
@@ -255,7 +255,7 @@ def test_a_request_that_a_server_without_jetstream_refuses_may_be_done_by_anothe
 
     for fault in sleeping:
         plan = Plan(4_000, 14_000, (fault,), clients, Setup(3, quicker=8))
-        assert run(SCENARIOS["anything"], 1, plan).result.kind is Kind.OK
+        assert run(SCENARIOS["fuzz"], 1, plan).result.kind is Kind.OK
 
 
 def test_a_failure_whose_cause_was_never_raised_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -266,7 +266,7 @@ def test_a_failure_whose_cause_was_never_raised_is_told(monkeypatch: pytest.Monk
 
     monkeypatch.setattr("refjs.broker.broker.Broker.step", fail)
 
-    outcome = run(SCENARIOS["anything"], 1, Plan(1, 2_000, (), (AddStream(0, replicas=1),), Setup(1)))
+    outcome = run(SCENARIOS["fuzz"], 1, Plan(1, 2_000, (), (AddStream(0, replicas=1),), Setup(1)))
 
     assert "the core is broken" in outcome.result.verdicts[0].findings[0]
 
@@ -288,13 +288,13 @@ def test_a_snapshot_may_take_the_place_of_a_longer_log() -> None:
     setup = Setup(3, 5_000_000, snapshot_entries=20)
     plan = Plan(6_000, 20_000, faults, appending(publishers=4, every_ms=20, count=100), setup)
 
-    assert run(SCENARIOS["raft_anything"], 3_923_002_265, plan).result.kind is Kind.OK
+    assert run(SCENARIOS["raft_fuzz"], 3_923_002_265, plan).result.kind is Kind.OK
 
 
 def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there() -> None:
     """The leader that was cut off carries it out when it is back, and the next one answers (CLU-PUB-005).
 
-    Found by ``anything``: M1 and W2 took the refusal to mean that the consumer was still there.
+    Found by ``fuzz``: M1 and W2 took the refusal to mean that the consumer was still there.
     """
     clients = (
         AddStream(1_200, "S1", config={"retention": "interest"}),
@@ -309,7 +309,7 @@ def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there() -> 
         Partition(2_145, 1_684, ("n3",)),
     )
     setup = Setup(5, routes_end=True, quicker=8, snapshot_entries=20, snapshot_part=512)
-    outcome = run(SCENARIOS["anything"], 1_758_286_447, Plan(5_238, 13_238, faults, clients, setup))
+    outcome = run(SCENARIOS["fuzz"], 1_758_286_447, Plan(5_238, 13_238, faults, clients, setup))
 
     assert "consumer not found" in [each.error for each in outcome.history.of(Completed)]
     assert outcome.result.kind is Kind.OK

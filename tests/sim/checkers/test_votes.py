@@ -17,10 +17,10 @@ def test_a_leader_without_a_quorum_is_objected_to_though_no_other_one_leads() ->
         for each in mutants_of("refjs.raft.election")
         if each.operator == "early return left out" and each.function == "_count"
     )
-    assert not any(each.lacks for each in run(SCENARIOS["raft_anything"], 1).history.of(Elected))
+    assert not any(each.lacks for each in run(SCENARIOS["raft_fuzz"], 1).history.of(Elected))
 
     with applied(hasty):
-        done = run(SCENARIOS["raft_anything"], 1)
+        done = run(SCENARIOS["raft_fuzz"], 1)
 
     hasty_leader = next(each for each in done.history.of(Elected) if each.lacks)
     findings = one_leader_a_term(collect(done.history)).findings

@@ -45,7 +45,7 @@ def busy(servers: int, *faults: Fault, more: tuple[Action, ...] = ()) -> Plan:
 
 def test_what_meddling_has_left_works() -> None:
     """It is tried once the servers have had time for all that they were told."""
-    outcome = run(SCENARIOS["meddling"], 1, MEDDLING)
+    outcome = run(SCENARIOS["concurrent_admin"], 1, MEDDLING)
 
     assert findings(outcome) == []
     assert [talk.vector for talk in outcome.history.of(VectorPlayed)] == ["meddling", "what meddling has left"]
@@ -57,7 +57,9 @@ def test_streams_that_share_a_subject_are_objected_to(monkeypatch: pytest.Monkey
     alone = Setup(1, quicker=8)
     plans = (Plan(1, 30_000, (), (Meddle(0, "x1", 50, 10_000, 20, wishes),), alone) for wishes in range(100))
 
-    assert any("alone" in finding for plan in plans for finding in findings(run(SCENARIOS["meddling"], 1, plan)))
+    assert any(
+        "alone" in finding for plan in plans for finding in findings(run(SCENARIOS["concurrent_admin"], 1, plan))
+    )
 
 
 @pytest.mark.parametrize(
@@ -71,14 +73,14 @@ def test_what_is_told_after_meddling_must_be_true(function: str, words: str, mon
     """An advisory that is missing is objected to, and so are figures of the account that do not add up."""
     monkeypatch.setattr(function, lambda *_arguments: None)
 
-    assert re.search(words, findings(run(SCENARIOS["meddling"], 1, MEDDLING))[0])
+    assert re.search(words, findings(run(SCENARIOS["concurrent_admin"], 1, MEDDLING))[0])
 
 
 def test_a_deleted_stream_that_stays_in_memory_is_objected_to(monkeypatch: pytest.MonkeyPatch) -> None:
     """The finding says who still refers to it."""
     monkeypatch.setattr(StreamHost, "discard", lambda host: host.engine.shutdown_hooks.append(lambda _conn: bool(host)))
 
-    found = findings(run(SCENARIOS["meddling"], 1, MEDDLING))
+    found = findings(run(SCENARIOS["concurrent_admin"], 1, MEDDLING))
 
     assert any("StreamHost that is gone in memory, and Engine refers to it" in each for each in found)
 
@@ -92,9 +94,9 @@ def test_a_backup_comes_back_damaged_and_whole(
     plan = busy(servers, more=(Backup(9_000, "x1", compressed=compressed, damaged=6),))
     plan = replace_struct(plan, end_ms=20_000)
 
-    assert findings(run(SCENARIOS["anything"], 1, plan)) == []
+    assert findings(run(SCENARIOS["fuzz"], 1, plan)) == []
     monkeypatch.setattr(s2, "_checksum" if not compressed else "decompress", lambda _data: bytes(4))
-    assert "backup of ORDERS" in findings(run(SCENARIOS["anything"], 1, plan))[0]
+    assert "backup of ORDERS" in findings(run(SCENARIOS["fuzz"], 1, plan))[0]
 
 
 @given(st.lists(st.tuples(st.binary(max_size=70), st.sampled_from((1, 2, 9, 300))), max_size=6), st.integers(0, 99))
@@ -111,7 +113,7 @@ def test_a_server_that_cannot_start_on_a_full_disk_is_started_when_there_is_room
     meddling = Meddle(1_200, "x1", 50, 10_200, 3, wishes=361707028)
     plan = Plan(5_000, 30_000, (DiskFull(2_000, 2_000, "n1"), Kill(2_500, 100, "n1")), (meddling,), Setup(1))
 
-    assert findings(run(SCENARIOS["meddling"], 1, plan)) == []
+    assert findings(run(SCENARIOS["concurrent_admin"], 1, plan)) == []
 
 
 @pytest.mark.parametrize("servers", [1, 3])
@@ -121,13 +123,13 @@ def test_nothing_is_lost_to_a_new_key(servers: int, writes: int) -> None:
     clusters: list[Cluster] = []
 
     def deploy(world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]) -> Cluster:
-        clusters.append(SCENARIOS["anything"].deploy(world, network, history, setup, actions))
+        clusters.append(SCENARIOS["fuzz"].deploy(world, network, history, setup, actions))
         return clusters[0]
 
     everybody = Setup(servers).server_names
     plan = busy(servers, Rekey(2_200, 100, everybody, writes), Rekey(4_000, 100, everybody))
 
-    outcome = run(replace(SCENARIOS["anything"], deploy=deploy), 1, plan)
+    outcome = run(replace(SCENARIOS["fuzz"], deploy=deploy), 1, plan)
 
     assert findings(outcome) == []
     assert any(mark.mark is Mark.POWER_FAILED for mark in outcome.history.of(Marked)) == (writes > 0)
@@ -153,7 +155,7 @@ def test_a_simulated_key_opens_only_what_it_has_sealed_at_that_place() -> None:
 @pytest.mark.parametrize("off", [("n1",), ("n1", "n2", "n3")])
 def test_streams_outlive_a_time_without_jetstream(off: tuple[str, ...]) -> None:
     """They sleep on the servers where the account has none, and have everything afterwards."""
-    assert findings(run(SCENARIOS["anything"], 1, busy(3, Quota(2_000, 1_500, 0, off=off)))) == []
+    assert findings(run(SCENARIOS["fuzz"], 1, busy(3, Quota(2_000, 1_500, 0, off=off)))) == []
 
 
 def test_a_burst_that_leaves_together_is_stored_as_a_row(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -168,7 +170,7 @@ def test_a_burst_that_leaves_together_is_stored_as_a_row(monkeypatch: pytest.Mon
     monkeypatch.setattr(StreamLog, "_append_row", noting)
     bursts = Burst(0, "b1", 1, 50, size=7, together=True), Burst(0, "b2", 1, 50, size=9)
 
-    assert findings(run(SCENARIOS["anything"], 1, busy(1, more=bursts))) == []
+    assert findings(run(SCENARIOS["fuzz"], 1, busy(1, more=bursts))) == []
     assert rows == [7]
 
 
@@ -183,7 +185,7 @@ def test_a_client_gives_a_message_back_again_and_again(policy: str) -> None:
         UpdateConsumer(900, {"description": "changed"}),
     )
 
-    outcome = run(SCENARIOS["anything"], 1, Plan(1, 10_000, (), clients, Setup(1)))
+    outcome = run(SCENARIOS["fuzz"], 1, Plan(1, 10_000, (), clients, Setup(1)))
 
     assert findings(outcome) == []
     assert [(each.seq, each.delivery) for each in outcome.history.of(Delivered)] == [
@@ -196,7 +198,7 @@ def test_a_lone_server_that_answers_before_it_has_synced_is_objected_to(monkeypa
     """Though its power never fails."""
     monkeypatch.setattr("sim.world.disk.SimDisk.sync_now", lambda _disk: None)
 
-    outcome = run(SCENARIOS["anything"], 1, busy(1))
+    outcome = run(SCENARIOS["fuzz"], 1, busy(1))
 
     assert outcome.result.kind is Kind.SAFETY
     assert "answered clients when its stream had come to 1, and its disk to 0" in findings(outcome)[0]
@@ -205,4 +207,4 @@ def test_a_lone_server_that_answers_before_it_has_synced_is_objected_to(monkeypa
 @pytest.mark.parametrize("seed", range(4))
 def test_servers_go_on_with_damaged_files(seed: int) -> None:
     """Whatever is lost, none of them fails, and nothing is made up."""
-    assert findings(run(SCENARIOS["damage"], seed)) == []
+    assert findings(run(SCENARIOS["corruption"], seed)) == []

@@ -64,7 +64,7 @@ CLIENTS = (
 @cache
 def day() -> Run:
     """One run without faults."""
-    return run(SCENARIOS["daily_work"], 1, Plan(15_000, 45_000, clients=CLIENTS))
+    return run(SCENARIOS["mixed_workload"], 1, Plan(15_000, 45_000, clients=CLIENTS))
 
 
 def test_all_answers_are_given_and_heard() -> None:
@@ -159,7 +159,7 @@ def test_what_an_administrator_deletes_is_gone_and_may_be_created_anew() -> None
         Delete(13_000, "OTHER"),
         AddStream(13_500, "OTHER"),
     )
-    done = run(SCENARIOS["daily_work"], 1, Plan(15_000, 40_000, clients=clients))
+    done = run(SCENARIOS["mixed_workload"], 1, Plan(15_000, 40_000, clients=clients))
     held = {record.stream: [seq for seq, _ in record.messages] for record in done.history.of(Observed)}
     (deletions,) = [verdict for verdict in done.result.verdicts if verdict.property_id == "M6"]
 
@@ -181,7 +181,7 @@ def test_a_message_comes_again_within_its_window_and_after_it() -> None:
     late = Publish(0, "p1", 4, 10, again_one_in=2, again_after_ms=900)
     later = Publish(0, "p2", 4, 10, again_one_in=2, again_after_ms=1_200, stream="OTHER")
     plan = Plan(15_000, 40_000, clients=(*streams, late, later))
-    history = run(SCENARIOS["daily_work"], 1, plan).history
+    history = run(SCENARIOS["mixed_workload"], 1, plan).history
 
     reported = {client: [r.duplicate for r in history.of(Completed) if r.client == client] for client in ("p1", "p2")}
 
@@ -192,7 +192,7 @@ def test_a_message_that_is_never_answered_is_given_up() -> None:
     """A client that ignores a message is given it as often as its consumer may deliver it."""
     limits: dict[str, object] = {"ack_wait": 200_000_000, "max_deliver": 3}
     clients = AddStream(0), AddConsumer(0, config=limits), Publish(0, "p1", 6, 10), Work(0, "c1", ignore_one_in=3)
-    done = run(SCENARIOS["daily_work"], 1, Plan(15_000, 40_000, clients=clients))
+    done = run(SCENARIOS["mixed_workload"], 1, Plan(15_000, 40_000, clients=clients))
     times = Counter(delivered.seq for delivered in done.history.of(Delivered))
 
     assert [verdict for verdict in done.result.verdicts if not verdict.ok] == []
@@ -219,6 +219,6 @@ def test_a_creation_that_was_not_answered_is_done_though_the_stream_has_changed(
         Purge(3_183, "S1", keep=10),
     )
     setup = Setup(quicker=8, routes_end=True, snapshot_entries=1_000)
-    done = run(SCENARIOS["anything"], 17, Plan(5_200, 13_200, faults, clients, setup))
+    done = run(SCENARIOS["fuzz"], 17, Plan(5_200, 13_200, faults, clients, setup))
 
     assert not list(done.history.of(Failed))

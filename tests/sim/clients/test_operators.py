@@ -54,7 +54,7 @@ def planned(*faults: Fault, clients: tuple[Action, ...] = CLIENTS, servers: int 
 
 def borne(plan: Plan) -> Run:
     """Run a plan to which no judge may object."""
-    done = run(SCENARIOS["anything"], 1, plan)
+    done = run(SCENARIOS["fuzz"], 1, plan)
     assert [verdict for verdict in done.result.verdicts if not verdict.ok] == []
     return done
 
@@ -194,9 +194,9 @@ def test_stories_and_pictures_know_who_came_and_went() -> None:
 @pytest.mark.parametrize(
     ("scenario", "plan", "says"),
     [
-        ("anything", planned(Grow(1, 1), Kill(2, 1, "n5")), "names the server 'n5'; there are n1, n2, n3, n4"),
-        ("anything", planned(Grow(1, 1), clients=(AddStream(BEGIN_MS), Pull(0, "n4"))), "no client can be called 'n4'"),
-        ("anything", planned(Grow(1, 1), servers=1), "needs a cluster"),
+        ("fuzz", planned(Grow(1, 1), Kill(2, 1, "n5")), "names the server 'n5'; there are n1, n2, n3, n4"),
+        ("fuzz", planned(Grow(1, 1), clients=(AddStream(BEGIN_MS), Pull(0, "n4"))), "no client can be called 'n4'"),
+        ("fuzz", planned(Grow(1, 1), servers=1), "needs a cluster"),
         ("raft_group", Plan(10, 20, (Replace(1, 1),)), "needs a cluster"),
     ],
 )

@@ -19,7 +19,7 @@ def test_one_client_is_served_while_it_can(policy: str) -> None:
         Publish(1_000, "p1", 20, 50, stream="S"),
         *(Pull(0, name, batch=5, stream="S", consumer="c") for name in ("c1", "c2")),
     )
-    done = run(SCENARIOS["anything"], 1, Plan(5_000, 12_000, (), clients, Setup(servers=1)))
+    done = run(SCENARIOS["fuzz"], 1, Plan(5_000, 12_000, (), clients, Setup(servers=1)))
     given = {delivered.client for delivered in done.history.of(Delivered)}
 
     assert [verdict.findings for verdict in done.result.verdicts if not verdict.ok] == []

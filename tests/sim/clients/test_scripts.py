@@ -24,7 +24,7 @@ WAITING = "consumers/pulls/batch=3,max_bytes=132/empty"
 def played(servers: int, *scripts: str, restarts: int = 0, ending: Ending = Ending.KILL) -> Run:
     setup = Setup(servers, 50_000, routes_end=True, quicker=8, snapshot_entries=3)
     playing = Play(5_000, "x1", scripts, servers, restarts, ending)
-    return run(SCENARIOS["scripts"], 1, Plan(1, 60_000, (), (playing,), setup))
+    return run(SCENARIOS["traces"], 1, Plan(1, 60_000, (), (playing,), setup))
 
 
 def findings(done: Run) -> list[str]:
@@ -62,7 +62,7 @@ def test_a_plan_is_shrunk_to_the_script_that_goes_wrong() -> None:
     """Here the first, for all of them tell when the last message came."""
     scripts = ACKS, "streams/requests/delete-99/full/memory", WAITING
     with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
-        *_, last = shrink(played(1, *scripts), lambda plan: run(SCENARIOS["scripts"], plan.seed or 0, plan))
+        *_, last = shrink(played(1, *scripts), lambda plan: run(SCENARIOS["traces"], plan.seed or 0, plan))
 
     assert [action.scripts for action in last.best.plan.clients or () if isinstance(action, Play)] == [(ACKS,)]
 
@@ -104,7 +104,7 @@ def test_a_name_that_no_script_has_is_refused() -> None:
 @pytest.mark.parametrize("seed", range(4))
 def test_drawn_scripts_go_as_with_one_server(seed: int) -> None:
     """The scenario plays what it has drawn, and judges it."""
-    done = run(SCENARIOS["scripts"], seed)
+    done = run(SCENARIOS["traces"], seed)
 
     assert done.result.kind == "ok"
     assert next(verdict for verdict in done.result.verdicts if verdict.property_id == "M5").examined >= 5

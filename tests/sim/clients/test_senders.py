@@ -22,7 +22,7 @@ CLIENTS = (
 
 def test_messages_go_by_themselves_are_counted_and_come_by_a_schedule() -> None:
     """A lone server has in the end what the headers of its messages asked for."""
-    done = run(SCENARIOS["anything"], 1, Plan(5_000, 12_000, (), CLIENTS, Setup(servers=1)))
+    done = run(SCENARIOS["fuzz"], 1, Plan(5_000, 12_000, (), CLIENTS, Setup(servers=1)))
     held = {record.stream: [value for _, value in record.messages] for record in done.history.of(Observed)}
     said = {record.client: record.said for record in done.history.of(VectorPlayed)}
 
@@ -44,7 +44,7 @@ def test_senders_are_told_in_words() -> None:
 def test_a_lone_server_copies_streams() -> None:
     """What a mirror holds on a lone server is a copy, and not published by no client."""
     clients = AddStream(0, "S", 1), AddStream(0, "TWIN", 1, mirror="S"), Publish(0, "p1", 5, 20, stream="S")
-    done = run(SCENARIOS["anything"], 1, Plan(5_000, 12_000, (), clients, Setup(servers=1)))
+    done = run(SCENARIOS["fuzz"], 1, Plan(5_000, 12_000, (), clients, Setup(servers=1)))
     held = {record.stream: [seq for seq, _ in record.messages] for record in done.history.of(Observed)}
 
     assert [verdict.findings for verdict in done.result.verdicts if not verdict.ok] == []

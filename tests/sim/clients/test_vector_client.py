@@ -19,7 +19,7 @@ from sim.world.setup import Setup
 def talked(servers: int, *actions: Action, end_ms: int = 40_000) -> Run:
     """Let clients act on calm servers."""
     plan = Plan(1, end_ms, (), actions, Setup(servers=servers, quicker=8))
-    return run(SCENARIOS["conversations"], 1, plan)
+    return run(SCENARIOS["vectors"], 1, plan)
 
 
 @pytest.mark.parametrize("servers", [1, 3])

@@ -55,7 +55,7 @@ OF_SNAPSHOTS = {
 
 def ran(*faults: Fault, seed: int = 1, entries: int = 1_000) -> Run:
     clients = appending(publishers=2, every_ms=50, count=100)
-    return run(SCENARIOS["raft_anything"], seed, Plan(HEAL, 15_000, faults, clients, Setup(snapshot_entries=entries)))
+    return run(SCENARIOS["raft_fuzz"], seed, Plan(HEAL, 15_000, faults, clients, Setup(snapshot_entries=entries)))
 
 
 def marked(outcome: Run, *marks: Mark) -> list[Marked]:
@@ -67,7 +67,7 @@ def test_a_lone_server_gives_the_cues_of_its_files(cue: Cue) -> None:
     """A stream's files come and go with it."""
     clients = AddStream(500, replicas=1), Publish(0, "p1", 3, 10), Delete(1_000)
     plan = Plan(2_000, 9_000, (Ambush(400, 1_500, cue, down_ms=10),), clients, Setup(1))
-    outcome = run(SCENARIOS["anything"], 1, plan)
+    outcome = run(SCENARIOS["fuzz"], 1, plan)
 
     assert len(marked(outcome, Mark.KILLED)) == 1
     assert outcome.result.kind is Kind.OK

@@ -86,7 +86,7 @@ def test_what_a_client_has_alone_is_stored_on_disks_too() -> None:
     assert not survivable(Plan(10, 20, lost, (*clients, Send(0, "s2", 1, replicas=1))), Setup()).survivable
 
 
-BEYOND = {"silent_damage", "damage", "damage_small"}
+BEYOND = {"silent_corruption", "corruption", "corruption_small"}
 """The scenarios that go beyond the promise on purpose."""
 
 
@@ -101,7 +101,7 @@ def test_scenarios_draw_what_is_covered(name: str) -> None:
 
 def test_a_loss_that_no_server_could_have_known_is_allowed() -> None:
     """Where a log loses its end without a trace, runs lose messages, and each is judged an allowed loss."""
-    kinds = {run(SCENARIOS["silent_damage"], seed).result.kind for seed in range(1, 7)}
+    kinds = {run(SCENARIOS["silent_corruption"], seed).result.kind for seed in range(1, 7)}
 
     assert Kind.ALLOWED_LOSS in kinds
     assert kinds <= {Kind.OK, Kind.ALLOWED_LOSS}

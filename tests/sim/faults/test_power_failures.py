@@ -125,7 +125,7 @@ def test_the_judge_finds_what_an_early_acknowledgement_loses() -> None:
 
 @pytest.mark.req("CFG-JS-002", "STR-SEQ-001", "STR-DUP-001", "CON-ACK-002", "CLU-PUB-001", "CLU-REC-001")
 @pytest.mark.parametrize("seeds", [6, pytest.param(500, marks=pytest.mark.slow)])
-@pytest.mark.parametrize("name", ["lone_server", "power_cuts"])
+@pytest.mark.parametrize("name", ["standalone", "power_cuts"])
 def test_power_cuts_take_nothing_back(name: str, seeds: int) -> None:
     """Power fails in the middle of writes: no acknowledged message goes, none comes twice, ack floors never fall."""
     bad = [(row.seed, row.finding) for row in campaign(name, range(seeds), jobs=1) if row.kind is not Kind.OK]
@@ -133,7 +133,7 @@ def test_power_cuts_take_nothing_back(name: str, seeds: int) -> None:
     assert bad == []
 
 
-@pytest.mark.parametrize("name", ["lone_server", "power_cuts"])
+@pytest.mark.parametrize("name", ["standalone", "power_cuts"])
 def test_the_power_cuts_strike_where_it_matters(name: str) -> None:
     """The runs see power fail with writes under way, while messages are acknowledged, delivered and tried again."""
     histories = [run(SCENARIOS[name], seed).history for seed in range(4)]
@@ -151,7 +151,7 @@ def test_the_power_cuts_strike_where_it_matters(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "deploy", "found"),
     [
-        ("lone_server", partial(StandaloneServer, sync_always=False), "P3"),
+        ("standalone", partial(StandaloneServer, sync_always=False), "P3"),
         ("power_cuts", partial(JetStreamCluster, quicker=8, rules=RaftRules(ack_before_sync=True)), "R8"),
     ],
 )

@@ -85,7 +85,7 @@ def test_the_table_has_two_figures_for_each_scenario() -> None:
     assert first.split() == ["3,", "1", "of", "5", "one"]
     assert second.split() == ["0,", "0", "of", "5", "other"]
     assert last == "chaos: of 2 mutants, 50 % are triggered and 50 % are killed"
-    *_, together = table([*rows, Counts("other", "anything", 5, 1, 0)])
+    *_, together = table([*rows, Counts("other", "fuzz", 5, 1, 0)])
     assert together == "together: of 2 mutants, 100 % are triggered and 50 % are killed"
 
 
