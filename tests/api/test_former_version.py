@@ -1,6 +1,6 @@
-"""What version 0.1.0 documented goes on working: imports, arguments, fixtures, commands, flags.
+"""Everything that a released version documented still works: imports, arguments, fixtures, commands and flags.
 
-``version_0_1.json`` is the table of it, as ``tests.tools.documented`` read it off that version.
+``tests.tools.documented`` generated one table from each release: ``version_0_1.json`` and ``version_0_2.json``.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import warnings
 from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NewType
 
 import pytest
 
@@ -23,9 +23,19 @@ from sim.former_names import MOVED
 from tests.tools import documented
 from tests.tools.tidy import ROOT
 
-TABLE: Final = json.loads((Path(__file__).parent / "version_0_1.json").read_bytes())
-PROGRAMS: Final[dict[str, str]] = TABLE["programs"]
+TABLES: Final = {
+    version: json.loads((Path(__file__).parent / f"version_{version.replace('.', '_')}.json").read_bytes())
+    for version in ("0.1", "0.2")
+}
+PROGRAMS: Final[dict[str, str]] = {
+    f"{version}/{page}": code for version, table in TABLES.items() for page, code in table["programs"].items()
+}
 OURS: Final = ("refjs", "sim", "models")
+
+
+def listed(section: str) -> list[str]:
+    """Return the entries of one section of all tables, each once."""
+    return sorted({entry for table in TABLES.values() for entry in table[section]})
 
 
 @pytest.fixture(autouse=True)
@@ -50,7 +60,7 @@ def load(module: str, name: str) -> Any:  # noqa: ANN401 - whatever a program ma
     try:
         return getattr(import_module(module), name)
     except (ImportError, AttributeError) as error:
-        pytest.fail(f"version 0.1.0 documented `from {module} import {name}`, which fails now: {error}", pytrace=False)
+        pytest.fail(f"a release documented `from {module} import {name}`, which fails now: {error}", pytrace=False)
 
 
 @pytest.mark.parametrize("page", PROGRAMS)
@@ -67,14 +77,14 @@ def test_arguments(page: str) -> None:
     for call in ast.walk(ast.parse(PROGRAMS[page])):
         if isinstance(call, ast.Call) and isinstance(call.func, ast.Name) and call.func.id in known:
             module, name = known[call.func.id]
+            if isinstance(load(module, name), NewType):
+                continue  # it has no signature, and takes exactly one argument
             given = [each for each in call.args if not isinstance(each, ast.Starred)]
             named = {keyword.arg: None for keyword in call.keywords if keyword.arg}
             try:
                 inspect.signature(load(module, name)).bind_partial(*given, **named)
             except TypeError as error:
-                pytest.fail(
-                    f"{page} of version 0.1.0 has `{ast.unparse(call)}`, which fails now: {error}", pytrace=False
-                )
+                pytest.fail(f"{page} has `{ast.unparse(call)}`, which fails now: {error}", pytrace=False)
 
 
 def with_names_of_today(code: str) -> str:
@@ -89,44 +99,61 @@ def test_attributes(tmp_path: Path) -> None:
     """mypy knows every attribute, method and argument that a program on a page used."""
     for number, code in enumerate(PROGRAMS.values()):
         (tmp_path / f"program_{number}.py").write_text(with_names_of_today(code))
-    command = [sys.executable, "-m", "mypy", "--check-untyped-defs", "--cache-dir", "cache", "."]
+    # The examples of one page reuse variable names for values of different types.
+    command = [
+        sys.executable,
+        "-m",
+        "mypy",
+        "--check-untyped-defs",
+        "--allow-redefinition",
+        "--cache-dir",
+        "cache",
+        ".",
+    ]
     environment = {"PYTHONPATH": str(ROOT), "MYPYPATH": str(ROOT), "HOME": str(tmp_path)}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert "checked" in done.stdout, done.stdout + done.stderr
     assert [line for line in done.stdout.splitlines() if re.search(r"\[(attr-defined|call-arg|import)", line)] == []
 
 
-@pytest.mark.parametrize("name", TABLE["modules"])
+@pytest.mark.parametrize("name", listed("modules"))
 def test_modules(name: str) -> None:
     """Every module that a page named is there."""
-    assert documented.is_there(name), f"version 0.1.0 documented {name}, which is not there now"
+    assert documented.is_there(name), f"a release documented {name}, which is not there now"
 
 
 def test_python_m() -> None:
     """What was run by ``python -m`` can be: each is loaded as that would, up to its last lines."""
-    load_all = "import runpy, sys; [runpy.run_module(name, run_name='loaded', alter_sys=True) for name in sys.argv[1:]]"
-    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", load_all, *TABLE["run as modules"]]
+    load_all = (
+        "import runpy, sys\n"
+        "for name in sys.argv[1:]:\n"
+        "    sys.modules.pop(name, None)  # an earlier one may have imported it\n"
+        "    runpy.run_module(name, run_name='loaded', alter_sys=True)"
+    )
+    command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", load_all, *listed("run as modules")]
     done = subprocess.run(command, cwd=ROOT, env={"PYTHONPATH": str(ROOT)}, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
 
 
-@pytest.mark.parametrize("command", TABLE["flags"])
+@pytest.mark.parametrize("command", listed("flags"))
 def test_flags(command: str) -> None:
     """Every command has the flags that it had."""
-    lost = set(TABLE["flags"][command]) - set(documented.flags().get(command, []))
-    assert not lost, f"version 0.1.0 had `{command}` with {', '.join(sorted(lost))}"
+    lost = {flag for table in TABLES.values() for flag in table["flags"].get(command, ())} - set(
+        documented.flags().get(command, [])
+    )
+    assert not lost, f"a release had `{command}` with {', '.join(sorted(lost))}"
 
 
-@pytest.mark.parametrize("line", TABLE["commands"])
+@pytest.mark.parametrize("line", listed("commands"))
 def test_commands(line: str) -> None:
     """Every command line on a page is understood."""
-    assert documented.accepts(line), f"version 0.1.0 documented `{line}`, which is refused now"
+    assert documented.accepts(line), f"a release documented `{line}`, which is refused now"
 
 
 def test_targets() -> None:
     """Every target of make that a page named is there."""
     makefile = (ROOT / "Makefile").read_text()
-    assert [target for target in TABLE["targets"] if not re.search(rf"^{target}:", makefile, re.MULTILINE)] == []
+    assert [target for target in listed("targets") if not re.search(rf"^{target}:", makefile, re.MULTILINE)] == []
 
 
 def test_fixtures(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ import re
 import shlex
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import redirect_stderr
+from contextlib import redirect_stderr, redirect_stdout
 from importlib import import_module
 from importlib.util import find_spec
 from io import StringIO
@@ -52,12 +52,12 @@ def _serving() -> ModuleType:
 def flags() -> dict[str, list[str]]:
     """Return the flags of every command."""
     found = {"refjs serve": re.findall(r"(?<![\w-])--?[a-zA-Z]\w*", _serving().usage())}
-    waiting = [_parser()]
-    for parser in waiting:
-        found[parser.prog] = [flag for action in parser._actions for flag in action.option_strings]
+    waiting = [("refjs", _parser())]
+    for command, parser in waiting:
+        found[command] = [flag for action in parser._actions for flag in action.option_strings]
         for action in parser._actions:
             if isinstance(action, argparse._SubParsersAction):
-                waiting += action.choices.values()
+                waiting += [(f"{command} {name}", each) for name, each in action.choices.items()]
     return {name: sorted(set(those)) for name, those in found.items()}
 
 
@@ -68,7 +68,7 @@ def accepts(line: str) -> bool:
         if words[:1] == ["serve"]:
             read = _serving().read_flags(words[1:])
             return isinstance(read, tuple) and not read[1]
-        with redirect_stderr(StringIO()):
+        with redirect_stderr(StringIO()), redirect_stdout(StringIO()):
             _parser().parse_args(words)
     except (SystemExit, ValueError):
         return False
