@@ -17,6 +17,8 @@ from tests.tools.documented import programs
 from tests.tools.tidy import ROOT
 
 PAGES: Final = ("docs/python-api.md", "docs/embedding.md")
+FORMER_NAMES: Final = {"judge", "draw_plan", "fates", "Became"}
+"""Aliases from version 0.2.0.  The pages show the current names, and test_former_version.py checks these."""
 PACKAGES: Final = (
     "refjs.testing",
     "refjs.broker",
@@ -93,7 +95,7 @@ def test_every_name_has_an_example(package: str) -> None:
     """A program on the pages uses each name that a package declares, and none that it does not."""
     declared = set(import_module(package).__all__)
     shown = {name for example in EXAMPLES for module, name in used(example.code) if module == package}
-    assert (declared - shown, shown - declared) == (set(), set())
+    assert (declared - shown - FORMER_NAMES, shown - declared) == (set(), set())
 
 
 @pytest.mark.parametrize(("page", "code"), programs(ROOT).items())
@@ -157,7 +159,7 @@ def test_the_page_lists_what_is_declared() -> None:
         named = {name for row in rows for name in re.findall(r"`(\w+)`", row.split(" | ")[0])}
         also = {name for row in rows for name in re.findall(r"`(\w+)`", row)}
         declared = set(import_module(package).__all__)
-        assert (named - declared, declared - also) == (set(), set()), package
+        assert (named - declared, declared - also - FORMER_NAMES) == (set(), set()), package
 
 
 @pytest.mark.slow
