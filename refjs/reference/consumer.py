@@ -112,8 +112,12 @@ class Consumer:
         self.redelivery_queue: list[int] = []
         self.exhausted: set[int] = set()
         self.replaying = config.replay_policy == "original" and bool(self.undelivered())
-        self.last_sent: tuple[Message, int] | None = None
-        """The last message that was delivered for the first time, and the time of that delivery."""
+        self.last_sent: Message | None = None
+        """The last message that was delivered for the first time."""
+        self.gap_start: int | None = None
+        """The time when the current replay gap started, or None if no gap has started since ``last_sent``."""
+        self.replay_wait_until = 0
+        """The time when the current replay wait ends. Removing the delayed message does not shorten the wait."""
 
     # -- reading ------------------------------------------------------------------------------------------------
 
@@ -152,29 +156,37 @@ class Consumer:
                 return seq
             self.exhaust(seq)
         undelivered = self.undelivered()
-        return undelivered[0].seq if undelivered and not self.is_full() and self.replay_time() <= now else None
+        if not undelivered or self.is_full() or self.delay_for_replay(undelivered[0], now):
+            return None
+        return undelivered[0].seq
 
     def is_full(self) -> bool:
         """Return whether ``max_ack_pending`` blocks new messages. All clients of the consumer share this limit."""
         return 0 < (self.config.max_ack_pending or 1000) <= len(self.ack_pending)
 
-    def replay_time(self) -> int:
-        """Return the earliest time for the next new message, or 0 if it does not have to wait (CON-DLV-008).
+    def delay_for_replay(self, message: Message, now: int) -> bool:
+        """Start or continue the replay gap before ``message``, and return whether it must wait (CON-DLV-008).
 
-        With ``replay_policy="original"``, the gap between two deliveries is at least the gap between the two messages'
-        timestamps. The pacing ends permanently when the consumer first catches up with the stream.
+        With ``replay_policy="original"``, a message waits as long as the gap between its timestamp and that of the
+        previous message. The gap starts when a request is waiting and ``max_ack_pending`` leaves room, so idle time
+        does not count. A gap that has started continues even if the request expires. The pacing ends permanently when
+        the consumer first catches up with the stream.
         """
-        undelivered = self.undelivered()
-        if not self.replaying or self.last_sent is None or not undelivered:
-            return 0
-        previous, sent_at = self.last_sent
-        gap = undelivered[0].timestamp - previous.timestamp
-        return sent_at + gap if gap > MILLISECOND else 0
+        if not self.replaying or self.last_sent is None:
+            return False
+        if self.gap_start is None:
+            self.gap_start = now
+        gap = message.timestamp - self.last_sent.timestamp
+        end = self.gap_start + gap
+        if gap <= MILLISECOND or end <= now:
+            return False
+        self.replay_wait_until = min(self.replay_wait_until, end) if self.replay_wait_until > now else end
+        return True
 
     def deliver(self, seq: int, now: int) -> Delivery:
         """Deliver the message that ``next_to_deliver`` chose, and start its ack timer (CON-DLV-003)."""
         if seq not in self.ack_pending:
-            self.last_sent = self.undelivered()[0], now
+            self.last_sent, self.gap_start, self.replay_wait_until = self.undelivered()[0], None, 0
             self.initial = [later for later in self.initial if later > seq]
             self.next_seq = max(self.next_seq, seq + 1)
             self.replaying = self.replaying and bool(self.undelivered())

@@ -95,10 +95,8 @@ class PullQueue:
             self._deliver(now, woken=woken or resumed or pin_expired or bool(expired))
 
         # A no_wait request does wait if max_ack_pending or the replay pace is what blocks it (CON-PUL-008).
-        if self.consumer.is_full():
-            blocked = not expired and not (woken and self.paused_until)
-        else:
-            blocked = not self.paused_until and self.consumer.replay_time() > now
+        needs_acks = self.consumer.is_full() and not expired and not (woken and self.paused_until)
+        blocked = needs_acks or self.consumer.replay_wait_until > now
         for request in list(self.requests):
             # With both no_wait and expires, a request waits for its first message.
             if request.no_wait and not blocked and (request.messages or not request.expires):
@@ -136,7 +134,7 @@ class PullQueue:
     def deadlines(self) -> list[int]:
         """Return the times at which the consumer acts without any input. Zeros and past times mean nothing."""
         times = [*self.consumer.timers().values(), *(request.deadline for request in self.requests)]
-        return [*times, self.consumer.replay_time(), self.paused_until, self.pin_deadline if self.pin_id else 0]
+        return [*times, self.consumer.replay_wait_until, self.paused_until, self.pin_deadline if self.pin_id else 0]
 
     def on_time(self, now: int) -> None:
         """Handle the timers that have fired by ``now``."""

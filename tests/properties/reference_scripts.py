@@ -108,7 +108,7 @@ class Session:
         self.seen.update(request.status for request, _ in self.pulls)
         for consumer in self.model.consumers():
             self.seen["exhausted"] += bool(consumer.exhausted)
-            self.seen["paced"] += consumer.replay_time() > self.model.now
+            self.seen["paced"] += consumer.replay_wait_until > self.model.now
             self.seen["full"] += consumer.is_full()
             self.seen["redelivered"] += consumer.num_redelivered() > 0
 
@@ -170,8 +170,7 @@ class Session:
             opt_start_seq=self.random.randint(1, 6) if policy == "by_start_sequence" else self.rarely(0, 1, odds=40),
             opt_start_time=self.model.now + self.random.randint(-8, 1) * TICK if policy == "by_start_time" else None,
             ack_policy=self.rarely("explicit", "all", "none", odds=8 if is_queue else 2),
-            # The core does not pace the initial messages of last_per_subject, although nats-server does.
-            replay_policy="instant" if policy == "last_per_subject" else self.rarely("instant", "original", odds=3),
+            replay_policy=self.rarely("instant", "original", odds=3),
             max_waiting=self.rarely(512, 2),
         )
         if name in self.model.queues and self.random.random() < 0.9:
@@ -196,16 +195,8 @@ class Session:
 
     def pull(self) -> None:
         name = self.rarely(self.pick(*self.model.queues or NAMES), *NAMES, odds=20)
-        expires, no_wait = self.pick(0, 0, 2 * TICK, 2 * SECOND), self.random.random() < 0.5 and self.may_not_wait(name)
+        expires, no_wait = self.pick(0, 0, 2 * TICK, 2 * SECOND), self.random.random() < 0.5
         self.call("pull", name, self.pick(0, 1, 1, 2, 3, 5), expires=expires, no_wait=no_wait)
-
-    def may_not_wait(self, name: str) -> bool:
-        """Return whether a random step may send a ``no_wait`` request to this consumer.
-
-        If a replay holds a message back and that message is removed, no rule says when the request gets its 404. The
-        reference sends it at once, and the core sends it when the consumer next wakes.
-        """
-        return name not in self.model.queues or not self.model.queues[name].consumer.replaying
 
     def answer(self) -> None:
         deliveries = [delivery for request, _ in self.pulls for delivery in request.messages]
@@ -218,7 +209,7 @@ class Session:
 
     def drain(self) -> None:
         """Let each consumer either ack or nak all that it receives, so that retention and max_deliver interact."""
-        for name in filter(self.may_not_wait, list(self.model.queues)):
+        for name in list(self.model.queues):
             method = self.pick("ack", "nak")
             for _ in range(3):
                 self.call("pull", name, 2, expires=0, no_wait=True)

@@ -28,7 +28,8 @@ class ReplayPace:
     def __init__(self, *, replays: bool) -> None:
         self._replays = replays
         self._last: StoredMessage | None = None
-        self._sent_at: Nanos = 0
+        self._gap_start: Nanos | None = None
+        """The time when the next message could first have been delivered. None if that time has not come yet."""
         self.next_at: Nanos | None = None
         """When the message that was last held back may go."""
 
@@ -37,17 +38,23 @@ class ReplayPace:
         if self._last is None or not self._replays:
             return False
         gap = message.ts - self._last.ts
-        if gap <= _GAP_MIN or self._sent_at + gap <= now:
+        start = self._gap_start = now if self._gap_start is None else self._gap_start
+        if gap <= _GAP_MIN or start + gap <= now:
             return False
-        self.next_at = self._sent_at + gap
+        self.next_at = start + gap if self.next_at is None else min(self.next_at, start + gap)
         return True
 
-    def sent(self, message: StoredMessage, now: Nanos, left: int) -> None:
+    def advance(self, now: Nanos) -> None:
+        """End the current wait if its time is up. Removing the delayed message does not end the wait."""
+        if self.next_at is not None and self.next_at <= now:
+            self.next_at = None
+
+    def sent(self, message: StoredMessage, left: int) -> None:
         """Note that a message that is no redelivery went out, with ``left`` others behind it."""
         if not left:
             self._replays = False
         self._last = message
-        self._sent_at = now
+        self._gap_start = self.next_at = None
 
 
 @final
@@ -61,7 +68,8 @@ class DeliveryOrder:
         self.paused = consumer.is_paused(now)
         self._pace = pace
         if pace is not None:
-            pace.next_at = None  # until a message is held back again
+            pace.advance(now)
+        self._is_delayed = False
         self._due = consumer.pending.due()
         self._first = iter(consumer.first)
         self._seq: Seq = consumer.next_seq
@@ -110,7 +118,7 @@ class DeliveryOrder:
     def take(self) -> None:
         """Count the message last peeked at as part of the batch."""
         if self._is_new and self._pace is not None and self._candidate is not None:
-            self._pace.sent(self._candidate, self.now, self.consumer.num_pending - self._new)
+            self._pace.sent(self._candidate, self.consumer.num_pending - self._new)
         self._candidate = None
         self._taken += 1
 
@@ -140,22 +148,28 @@ class DeliveryOrder:
         return None
 
     def _next_new(self) -> StoredMessage | None:
-        if not self._has_room():
+        if self._is_delayed or not self._has_room():
             return None
-        consumer = self.consumer
+        message = self._next_initial()
+        if message is None:
+            message = next_matching(self.store, self.consumer.filters, self._seq)
+            self.scanned = self.store.last_seq if message is None else message.seq - 1
+            if message is None:
+                return None
+            self._seq = message.seq + 1
+        if self._pace is not None and self._pace.holds_back(message, self.now):
+            self._is_delayed = True
+            return None
+        self._new += 1
+        return message
+
+    def _next_initial(self) -> StoredMessage | None:
+        """Return the next initial message of a ``last_per_subject`` consumer, or None (CON-POS-006)."""
         for seq in self._first:
             message = self.store.get(seq)
             if message is not None:
-                self._new += 1
                 return message
-        message = next_matching(self.store, consumer.filters, self._seq)
-        self.scanned = self.store.last_seq if message is None else message.seq - 1
-        if message is not None and self._pace is not None and self._pace.holds_back(message, self.now):
-            return None
-        if message is not None:
-            self._seq = message.seq + 1
-            self._new += 1
-        return message
+        return None
 
     def _has_room(self) -> bool:
         consumer = self.consumer

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 
+from refjs.reference import ConsumerConfig, PullRequest
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire import client as wire
+from tests.support.wire_jetstream import VirtualLink, WireJetStream
 
 GAPS: tuple[Nanos, ...] = (0, 500 * MILLISECOND, 3 * SECOND, MILLISECOND // 2)
 
@@ -107,3 +110,65 @@ def test_what_is_stored_during_an_original_replay_follows_at_once() -> None:
     client.send(wire.pub(b"s", b"new"))
 
     assert client.receive().count(b"MSG s 1 ") == 1
+
+
+def _one_second_apart(subjects: str, config: ConsumerConfig) -> WireJetStream:
+    """Return a server with one message per second on ``subjects``, and a consumer ``c`` with original replay."""
+    js = WireJetStream(VirtualLink())
+    for subject in subjects:
+        js.publish(subject)
+        js.advance(SECOND)
+    assert js.add_consumer("c", replace(config, ack_policy="explicit", replay_policy="original")) is None
+    return js
+
+
+def _assert_changes_after(js: WireJetStream, request: PullRequest, delay: Nanos, before: str, after: str) -> None:
+    js.advance(delay - 1)
+    assert repr(request) == before
+    js.advance(1)
+    assert repr(request) == after
+
+
+@pytest.mark.req("CON-DLV-008", "CON-POS-006")
+def test_the_initial_messages_of_last_per_subject_are_paced() -> None:
+    """Original replay also reproduces the gaps between the last messages of the subjects."""
+    js = _one_second_apart("aba", ConsumerConfig(deliver_policy="last_per_subject", filter_subject=">"))
+    _assert_changes_after(js, js.pull("c", 2), SECOND, "<received [2], waiting>", "<received [2, 3], complete>")
+
+
+@pytest.mark.req("CON-DLV-008")
+def test_time_without_a_request_does_not_count_towards_a_gap() -> None:
+    """A gap starts when a request waits for the message, and not at the previous delivery."""
+    js = _one_second_apart("aa", ConsumerConfig())
+    js.pull("c")
+    js.advance(5 * SECOND)
+    _assert_changes_after(js, js.pull("c"), SECOND, "<received [], waiting>", "<received [2], complete>")
+
+
+@pytest.mark.req("CON-DLV-008")
+def test_time_at_max_ack_pending_does_not_count_towards_a_gap() -> None:
+    """If ``max_ack_pending`` blocks the message, the gap starts at the ack that makes room."""
+    js = _one_second_apart("aa", ConsumerConfig(max_ack_pending=1))
+    request = js.pull("c", 2)
+    js.advance(5 * SECOND)
+    js.ack(request.messages[0])
+    _assert_changes_after(js, request, SECOND, "<received [1], waiting>", "<received [1, 2], complete>")
+
+
+@pytest.mark.req("CON-DLV-008")
+def test_a_gap_continues_after_its_request_expires() -> None:
+    """A client whose requests are shorter than the gap still receives the message."""
+    js = _one_second_apart("aa", ConsumerConfig())
+    js.pull("c", 2, expires=SECOND // 4)
+    js.advance(SECOND // 2)
+    _assert_changes_after(js, js.pull("c"), SECOND // 2, "<received [], waiting>", "<received [2], complete>")
+
+
+@pytest.mark.req("CON-DLV-008", "CON-PUL-007")
+def test_a_no_wait_request_ends_with_the_gap_of_a_removed_message() -> None:
+    """The 404 comes when the gap ends, even if an ack wakes the consumer earlier."""
+    js = _one_second_apart("aa", ConsumerConfig())
+    request = js.pull("c", 3, no_wait=True)
+    js.delete_message(2)
+    js.ack(request.messages[0])
+    _assert_changes_after(js, request, SECOND, "<received [1], waiting>", "<received [1], 404 No Messages>")
