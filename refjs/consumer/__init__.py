@@ -1,1 +1,1 @@
-"""A consumer as a fold over its entries, and the requests that wait for its messages."""
+"""The replicated state machine of a consumer, and the queue of pull requests that wait for its messages."""

@@ -1,6 +1,7 @@
-"""How the ack floor moves: the delivery, and the message, up to which nothing is pending (CON-POS-011).
+"""The rules that move a consumer's ack floor (CON-POS-011).
 
-``floor`` and ``delivered`` are places of a consumer, ``pending`` is what it waits to hear about.
+The ack floor is the position up to which no acknowledgement is outstanding. In each function, ``floor`` is the ack
+floor, ``delivered`` is the position of the latest delivery, and ``pending`` holds the unacknowledged messages.
 """
 
 from __future__ import annotations
@@ -11,7 +12,10 @@ from refjs.types.units import Seq
 
 
 def move_on(floor: SequenceInfo, acked: Seq, delivered: SequenceInfo, pending: PendingSet) -> None:
-    """Follow the end of a delivery: the floor moves where ``acked``, its consumer sequence, was the next above."""
+    """Update the ack floor after one message leaves the set of unacknowledged messages.
+
+    The floor moves only if no unacknowledged message remains, or if the finished delivery was directly above the floor.
+    """
     lowest = pending.first()
     if lowest is None:
         floor.consumer_seq, floor.stream_seq = delivered.consumer_seq, delivered.stream_seq
@@ -20,13 +24,20 @@ def move_on(floor: SequenceInfo, acked: Seq, delivered: SequenceInfo, pending: P
 
 
 def move_through(floor: SequenceInfo, acked: SequenceInfo, delivered: SequenceInfo, pending: PendingSet) -> None:
-    """Follow an ack of everything up to ``acked``, the first delivery of a message (CON-ACK-004)."""
+    """Update the ack floor after an ack that also covers all earlier messages (CON-ACK-004).
+
+    The new floor is the first delivery of the acknowledged message, or ``delivered`` if no unacknowledged message
+    remains.
+    """
     reached = acked if pending.lowest() else delivered
     floor.consumer_seq, floor.stream_seq = reached.consumer_seq, reached.stream_seq
 
 
 def move_past_purged(floor: SequenceInfo, first_seq: Seq, delivered: SequenceInfo, pending: PendingSet) -> None:
-    """Follow a purge of everything below ``first_seq``, or of some subjects there, which may leave pending messages."""
+    """Raise the ack floor after a purge of the messages below ``first_seq``.
+
+    A filtered purge can leave unacknowledged messages below ``first_seq``. The floor stays below those messages.
+    """
     lowest = pending.first()
     stream_seq = (first_seq if lowest is None else min(first_seq, lowest.seq)) - 1
     if floor.stream_seq < stream_seq:

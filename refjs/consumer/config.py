@@ -1,7 +1,7 @@
-"""What a consumer may be asked to be: defaults, contradictions, what its stream demands, what an update may change.
+"""Defaults and validation for consumer configurations, including updates and the limits set by the stream.
 
-The order of the checks is nats-server's, for a configuration may break several rules and the answer names the first
-(CON-API-004, CON-CFG-032).  The stream is known by its configuration alone.
+A configuration can break several rules, and the response reports only the first error. The checks therefore run in the
+same order as in nats-server (CON-API-004, CON-CFG-032). The checks read the stream's configuration but not its state.
 """
 
 from __future__ import annotations
@@ -74,9 +74,10 @@ def with_defaults(
     pedantic: bool,
     known: ConsumerConfig | None = None,
 ) -> ConsumerConfig | ApiError:
-    """Return ``config`` with its defaults, those of ``stream`` among them, or what ``pedantic`` refuses to correct.
+    """Return ``config`` with the defaults of the server and of ``stream`` filled in.
 
-    ``known`` is the consumer that has the name already, which stays as durable as it was.
+    In pedantic mode, return an error instead of silently correcting a value. For an update, ``known`` is the
+    configuration of the existing consumer. An update does not change whether the consumer is durable.
     """
     if pedantic:
         refused = _check_pedantic(config, stream)
@@ -94,13 +95,20 @@ def with_defaults(
 
 
 def replicas_of(config: ConsumerConfig, stream: StreamConfig) -> int:
-    """Return how many servers a consumer asks for: those of its stream, unless it is short-lived (CLU-PLC-005)."""
+    """Return the number of replicas that a consumer requests (CLU-PLC-005).
+
+    The default is 1 for an ephemeral consumer on a stream with limits retention. All other consumers default to the
+    stream's replica count.
+    """
     inherits = config.durable_name or stream.retention is not Retention.LIMITS
     return config.num_replicas or (stream.num_replicas if inherits else 1)
 
 
 def check(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
-    """Tell why a consumer of ``stream`` cannot be like ``config`` (with its defaults), or None (CON-CFG-032)."""
+    """Return the first validation error in a consumer configuration, or None (CON-CFG-032).
+
+    The defaults must already be filled in.
+    """
     return (
         _check_names(config)
         or _check_replicas(config, stream)
@@ -119,7 +127,10 @@ def check(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
 
 
 def check_new(config: ConsumerConfig, stream: StreamConfig, others: list[list[str]]) -> ApiError | None:
-    """Tell why a work queue refuses a new consumer, or None; ``others`` are the filters of the others (STR-RET-002)."""
+    """Return the error with which a work queue rejects a new consumer, or None (STR-RET-002).
+
+    ``others`` holds the filters of each existing consumer.
+    """
     if stream.retention is not Retention.WORK_QUEUE or is_for_servers(config):
         return None
     if config.ack_policy not in (AckPolicy.EXPLICIT, AckPolicy.FLOW_CONTROL):
@@ -132,9 +143,10 @@ def check_new(config: ConsumerConfig, stream: StreamConfig, others: list[list[st
 
 
 def check_unique(config: ConsumerConfig, stream: StreamConfig, others: list[list[str]]) -> ApiError | None:
-    """Tell whether another consumer of a work queue may get the same messages; asked first on an update.
+    """Return an error if the filters overlap those of another consumer of the work queue (STR-RET-002).
 
-    A consumer without filters passes, and so may become one by an update (STR-RET-002).
+    An update runs this check first. A consumer without filters passes the check, so an update can remove all of a
+    consumer's filters.
     """
     if stream.retention is not Retention.WORK_QUEUE or is_for_servers(config):
         return None
@@ -145,7 +157,7 @@ def check_unique(config: ConsumerConfig, stream: StreamConfig, others: list[list
 
 
 def is_same(one: ConsumerConfig, other: ConsumerConfig) -> bool:
-    """Tell whether two configurations differ in nothing that a client said (CON-API-009)."""
+    """Return whether two configurations are equal, ignoring the metadata that the server adds (CON-API-009)."""
     return replace(one, metadata=_of_client(one)) == replace(other, metadata=_of_client(other))
 
 
@@ -154,7 +166,10 @@ def _of_client(config: ConsumerConfig) -> dict[str, str]:
 
 
 def check_update(old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
-    """Tell which change from ``old`` to ``new`` (both with their defaults) is refused, or None (CON-CFG-033)."""
+    """Return an error if the update changes an immutable field, or None (CON-CFG-033).
+
+    The defaults must already be filled in for both configurations.
+    """
     fixed = (
         ("deliver policy", old.deliver_policy is not new.deliver_policy),
         ("storage type", old.mem_storage != new.mem_storage),
@@ -177,19 +192,19 @@ def check_update(old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
 
 
 def exceeds(config: ConsumerConfig, limits: ConsumerLimits) -> bool:
-    """Tell whether a consumer asks for more than its stream's limits allow (STR-CFG-028)."""
+    """Return whether a consumer's configuration exceeds the stream's ``consumer_limits`` (STR-CFG-028)."""
     return (
         0 < limits.max_ack_pending < config.max_ack_pending or 0 < limits.inactive_threshold < config.inactive_threshold
     )
 
 
 def filters_of(config: ConsumerConfig) -> list[str]:
-    """Return the filters of a consumer, however it names them; none means everything."""
+    """Return the filters from ``filter_subjects`` or ``filter_subject``. An empty list matches all subjects."""
     return config.filter_subjects or ([config.filter_subject] if config.filter_subject else [])
 
 
 def _check_pedantic(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
-    """Return the first silent correction that is needed (CON-CFG-031)."""
+    """Return a pedantic-mode error for the first field that would need a silent correction (CON-CFG-031)."""
     limits = stream.consumer_limits
     corrections = (
         ("max_deliver must be set to -1", config.max_deliver < -1),
@@ -221,7 +236,7 @@ def _check_pedantic(config: ConsumerConfig, stream: StreamConfig) -> ApiError | 
 
 
 def _fill_numbers(config: ConsumerConfig) -> None:
-    """Correct what is negative or unset and does not depend on anything else."""
+    """Replace negative and unset numeric fields with their defaults."""
     config.max_deliver = max(config.max_deliver, -1) or -1
     config.max_waiting = max(config.max_waiting, 0)
     config.inactive_threshold = max(config.inactive_threshold, 0)
@@ -235,14 +250,17 @@ def _fill_numbers(config: ConsumerConfig) -> None:
 
 
 def _is_durable(config: ConsumerConfig, known: ConsumerConfig | None) -> bool:
-    """Tell whether the consumer stays where no client uses it: in an update, whether the ``known`` one does."""
+    """Return whether the consumer is kept while it has no clients.
+
+    For an update, the existing configuration (``known``) decides.
+    """
     return bool(config.durable_name) if known is None else bool(known.durable_name) or not known.inactive_threshold
 
 
 def _fill_inactive_threshold(
     asked: ConsumerConfig, config: ConsumerConfig, stream: StreamConfig, *, is_durable: bool
 ) -> None:
-    """Give a consumer that left it out its stream's threshold, or, where it is ephemeral, 5 s (CON-CFG-022)."""
+    """Default ``inactive_threshold`` to the stream's limit, or else to 5 s for an ephemeral consumer (CON-CFG-022)."""
     if config.inactive_threshold == 0:
         config.inactive_threshold = stream.consumer_limits.inactive_threshold
     if asked.inactive_threshold == config.inactive_threshold == 0 and not is_durable:
@@ -250,7 +268,7 @@ def _fill_inactive_threshold(
 
 
 def _fill_acknowledgement(config: ConsumerConfig, stream: StreamConfig) -> None:
-    """Fill in how long and for how many messages an ack may be outstanding (CON-CFG-007, CON-CFG-016)."""
+    """Fill in the defaults of ``ack_wait`` and ``max_ack_pending`` (CON-CFG-007, CON-CFG-016)."""
     if config.backoff:
         config.ack_wait = config.backoff[0]
     acknowledged = config.ack_policy is not AckPolicy.NONE
@@ -263,7 +281,7 @@ def _fill_acknowledgement(config: ConsumerConfig, stream: StreamConfig) -> None:
 
 
 def stored_metadata(config: ConsumerConfig, profile: Profile) -> dict[str, str]:
-    """Return the metadata that is stored: the client's, and the API level the options ask for (CON-CFG-026)."""
+    """Return the client's metadata plus the API level that the configuration requires (CON-CFG-026)."""
     if not profile.versioned_assets:
         return config.metadata
     return {**_of_client(config), "_nats.req.level": _required_level(config)}
@@ -286,7 +304,7 @@ def _check_names(config: ConsumerConfig) -> ApiError | None:
 
 
 def may_have_replicas(config: ConsumerConfig, stream: StreamConfig) -> bool:
-    """Tell whether a consumer of ``stream`` may have as many replicas as it asks for."""
+    """Return whether the consumer's ``num_replicas`` is valid for ``stream``."""
     return _check_replicas(config, stream) is None
 
 
@@ -306,7 +324,7 @@ def _check_description(config: ConsumerConfig) -> ApiError | None:
 
 
 def _check_stream_limits(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
-    """Check what the stream caps (STR-CFG-028)."""
+    """Check the configuration against the stream's ``consumer_limits`` (STR-CFG-028)."""
     limits = stream.consumer_limits
     if 0 < limits.max_ack_pending < config.max_ack_pending:
         return CONSUMER_MAX_PENDING_ACK_EXCESS.filled(limits.max_ack_pending)

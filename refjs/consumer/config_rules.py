@@ -1,4 +1,4 @@
-"""The rules of single parts of a consumer's configuration: acknowledgement, delivery, filters, start (CON-CFG)."""
+"""Validation of a consumer's acknowledgement, delivery, filter, start and priority settings (CON-CFG)."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos
 
 SHORTEST_HEARTBEAT_NS: Final[Nanos] = 100 * MILLISECOND
 FLOW_HEARTBEAT_NS: Final[Nanos] = SECOND
-"""The heartbeat of every consumer that is acknowledged by flow control (CON-CFG-030)."""
+"""The heartbeat interval of every consumer whose ack policy is ``flow_control`` (CON-CFG-030)."""
 
 _I64_LIMIT: Final = 1 << 63
 PINNED_DEFAULT_NS: Final[Nanos] = 120 * SECOND
@@ -67,7 +67,7 @@ _IN_GROUP: Final = ascii_letters + digits + "-_/="
 
 
 def check_ack_and_backoff(config: ConsumerConfig) -> ApiError | None:
-    """Check how long acks may take (CON-CFG-007, CON-CFG-009)."""
+    """Validate ``ack_wait`` and ``backoff`` (CON-CFG-007, CON-CFG-009)."""
     if any(wait < 0 for wait in config.backoff):
         return CONSUMER_BACK_OFF_NEGATIVE
     if config.ack_wait < 0:
@@ -80,7 +80,7 @@ def check_ack_and_backoff(config: ConsumerConfig) -> ApiError | None:
 
 
 def _check_flow_acks(config: ConsumerConfig) -> ApiError | None:
-    """Check what acknowledgement by flow control rests on (CON-CFG-030)."""
+    """Check the settings that the ack policy ``flow_control`` requires (CON-CFG-030)."""
     if not config.deliver_subject:
         return CONSUMER_ACK_FC_REQUIRES_PUSH
     if not config.flow_control:
@@ -95,7 +95,7 @@ def _check_flow_acks(config: ConsumerConfig) -> ApiError | None:
 
 
 def check_direct(config: ConsumerConfig) -> ApiError | None:
-    """Check what a consumer that is not listed must be (CON-CFG-029)."""
+    """Check that a direct consumer is an ephemeral push consumer (CON-CFG-029)."""
     if not config.direct:
         return None
     if not config.deliver_subject:
@@ -104,12 +104,12 @@ def check_direct(config: ConsumerConfig) -> ApiError | None:
 
 
 def check_delivery(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
-    """Check what belongs to push or to pull consumers alone (CON-CFG-015 to CON-CFG-020)."""
+    """Validate the settings that apply only to push or only to pull consumers (CON-CFG-015 to CON-CFG-020)."""
     return _check_push(config, stream) if config.deliver_subject else _check_pull(config, stream)
 
 
 def check_filters(config: ConsumerConfig) -> ApiError | None:
-    """Check the filters one by one and against one another (CON-CFG-010, CON-CFG-011)."""
+    """Check that each filter is a valid subject and that no filter contains another (CON-CFG-010, CON-CFG-011)."""
     if config.filter_subject and config.filter_subjects:
         return CONSUMER_DUPLICATE_FILTER_SUBJECTS
     if config.filter_subject and not is_valid_config_subject(config.filter_subject.encode()):
@@ -131,13 +131,13 @@ def check_filters(config: ConsumerConfig) -> ApiError | None:
 
 
 def check_start(config: ConsumerConfig) -> ApiError | None:
-    """Check the start that is asked for against the policy (CON-CFG-005)."""
+    """Check that the start sequence and the start time are consistent with the deliver policy (CON-CFG-005)."""
     reason = _start_contradiction(config)
     return CONSUMER_INVALID_POLICY.filled(f"consumer delivery policy is deliver {reason}") if reason else None
 
 
 def check_sampling(config: ConsumerConfig) -> ApiError | None:
-    """Check that the frequency of samples is a number, with or without a percent sign (CON-CFG-014)."""
+    """Check that ``sample_freq`` is a number with an optional percent sign (CON-CFG-014)."""
     if not config.sample_freq:
         return None
     number = config.sample_freq.removesuffix("%")
@@ -151,7 +151,7 @@ def check_sampling(config: ConsumerConfig) -> ApiError | None:
 
 
 def check_flow_control(config: ConsumerConfig) -> ApiError | None:
-    """Flow control rests on heartbeats (CON-CFG-017)."""
+    """Check that a consumer with flow control also has idle heartbeats (CON-CFG-017)."""
     needs_heartbeat = config.flow_control and not config.idle_heartbeat
     return CONSUMER_WITH_FLOW_CONTROL_NEEDS_HEARTBEATS if needs_heartbeat else None
 
@@ -186,7 +186,7 @@ def _check_pull(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None
 
 
 def _start_contradiction(config: ConsumerConfig) -> str:
-    """Return what contradicts the deliver policy, or an empty text."""
+    """Return a description of the setting that conflicts with the deliver policy, or an empty string."""
     by_seq, by_time = config.opt_start_seq > 0, config.opt_start_time is not None
     match config.deliver_policy:
         case DeliverPolicy.BY_START_SEQUENCE:
@@ -208,14 +208,14 @@ def _start_contradiction(config: ConsumerConfig) -> str:
 
 
 def fill_priority(config: ConsumerConfig) -> None:
-    """Fill in how long a client stays pinned that does not ask."""
+    """Fill in the default of ``priority_timeout``, after which an inactive client is unpinned."""
     config.priority_timeout = max(config.priority_timeout, 0)
     if config.priority_policy is PriorityPolicy.PINNED_CLIENT and not config.priority_timeout:
         config.priority_timeout = PINNED_DEFAULT_NS
 
 
 def check_priority(config: ConsumerConfig) -> ApiError | None:
-    """Tell why the priority groups of ``config`` cannot be, or None."""
+    """Return the first error in the priority group settings, or None."""
     if config.priority_policy is PriorityPolicy.NONE:
         if config.priority_groups:
             return CONSUMER_PRIORITY_GROUP_WITH_POLICY_NONE
@@ -233,5 +233,5 @@ def check_priority(config: ConsumerConfig) -> ApiError | None:
 
 
 def is_group_name(name: str) -> bool:
-    """Tell whether a priority group can have this name (CON-CFG-028)."""
+    """Return whether ``name`` is a valid name for a priority group (CON-CFG-028)."""
     return 0 < len(name) <= GROUP_SIZE_MAX and all(letter in _IN_GROUP for letter in name)

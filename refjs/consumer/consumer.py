@@ -1,8 +1,8 @@
-"""A consumer: a fold over its entries (docs/decisions/0002).
+"""The state machine of a consumer, driven by log entries (docs/decisions/0002).
 
-Where it stands in the stream, what it delivered, what is settled.  Knows nothing of clients: which requests wait
-is ``request_queue``'s business, and where messages are sent is the broker's.  Knows the stream only by what it is told:
-``stored`` and ``removed``.
+The state consists of the consumer's position in the stream, its deliveries and its unacknowledged messages. The state
+does not include clients: ``request_queue`` holds the pull requests, and the broker sends the messages. The consumer
+never reads the stream. The replica reports stream changes by calling ``stored`` and ``removed``.
 """
 
 from __future__ import annotations
@@ -36,14 +36,14 @@ from refjs.types.records import SequenceInfo
 from refjs.types.units import MILLISECOND, Nanos, Seq, Subject
 
 _FOREVER: Final[Nanos] = 1 << 61
-"""Longer than any wait: 73 years."""
+"""An ack wait that never ends in practice (73 years)."""
 SHORTEST_WAIT_NS: Final[Nanos] = MILLISECOND
-"""What is to happen again and again does so after this time at the soonest: no configuration keeps the server awake."""
+"""The minimum interval of a repeating timer, so that no configuration can cause a busy loop."""
 
 
 @final
 class Delivery:
-    """One message on its way: the numbers of its ack subject (CON-DLV-001)."""
+    """The numbers in the ack subject of one delivery (CON-DLV-001)."""
 
     __slots__ = ("consumer_seq", "deliveries", "pending", "seq")
 
@@ -56,7 +56,7 @@ class Delivery:
 
 @final
 class Applied:
-    """What an entry did: what goes out, what is settled for good, what was given up."""
+    """The result of applying a consumer entry: the delivered, the acknowledged and the exhausted messages."""
 
     __slots__ = ("deliveries", "exhausted", "removed")
 
@@ -68,7 +68,7 @@ class Applied:
 
 @final
 class Start:
-    """Where a consumer begins, found in the stream when it is created (CON-POS)."""
+    """The start position of a consumer, computed from the stream when the consumer is created (CON-POS)."""
 
     __slots__ = ("first", "num_pending", "seq")
 
@@ -76,7 +76,7 @@ class Start:
         self.seq = seq
         self.num_pending = num_pending
         self.first = first
-        """For ``last_per_subject``: what is delivered before everything from ``seq`` on."""
+        """The initial messages of a ``last_per_subject`` consumer, which it delivers before it continues at ``seq``."""
 
 
 @final
@@ -85,13 +85,19 @@ class Consumer:
 
     def __init__(self, name: str, config: ConsumerConfig, created: Nanos, start: Start) -> None:
         self.name = name
-        """The name in the API; a name that the server gave stands only here (CON-API-011)."""
+        """The consumer's name in the API.
+
+        A server-generated name is stored here but not in ``config`` (CON-API-011).
+        """
         self.config = config
         self.created = created
         self.filters = patterns_of(config)
         self.next_seq: Seq = start.seq
         self.first: OrderedDict[Seq, None] = OrderedDict.fromkeys(start.first)
-        """What is delivered before everything from ``next_seq`` on, ascending; a dict would be slow at its front."""
+        """The undelivered initial messages of a ``last_per_subject`` consumer, in ascending order.
+
+        Removing the first key is fast in an ``OrderedDict`` and slow in a plain dict.
+        """
         before = (start.first[0] if start.first else start.seq) - 1
         self.delivered = SequenceInfo(0, before)
         self.ack_floor = SequenceInfo(0, before)
@@ -101,21 +107,24 @@ class Consumer:
         self.exhausted: dict[Seq, None] = {}
         self.timestamp: Nanos = created
         self.revision = 0
-        """How often the configuration was replaced, or the consumer reset."""
+        """The number of times that the consumer was updated or reset."""
 
-    # -- what the stream tells ----------------------------------------------------------------------------------
+    # -- stream changes -----------------------------------------------------------------------------------------
 
     def wants(self, subject: Subject) -> bool:
-        """Tell whether ``subject`` passes the filter."""
+        """Return whether ``subject`` matches the consumer's filters."""
         return not self.filters or any(matches(pattern, subject) for pattern in self.filters)
 
     def stored(self, message: StoredMessage) -> None:
-        """Note a new message that the consumer wants."""
+        """Count a newly stored message that matches the consumer's filters."""
         if message.seq >= self.next_seq:
             self.num_pending += 1
 
     def removed(self, message: StoredMessage, timestamp: Nanos, *, purged: bool = False) -> Delivery | None:
-        """Forget a message that left the stream; return its delivery where that was not settled (CON-PRG-004)."""
+        """Forget a message that was removed from the stream (CON-PRG-004).
+
+        Return the message's delivery if the message was unacknowledged, and None otherwise.
+        """
         seq = message.seq
         count = self.deliveries.pop(seq, 1)
         if seq in self.exhausted:
@@ -135,32 +144,32 @@ class Consumer:
         return None
 
     def emptied(self) -> None:
-        """Wait for no message any more: the stream has none."""
+        """Clear the backlog of undelivered messages because the stream is empty."""
         self.first.clear()
         self.num_pending = 0
 
     def purged(self, first_seq: Seq) -> None:
-        """Move on to ``first_seq``: nothing is left below it (CON-PRG-001, CON-PRG-002)."""
+        """Move the consumer forward after a purge of the messages below ``first_seq`` (CON-PRG-001, CON-PRG-002)."""
         self.next_seq = max(self.next_seq, first_seq)
         self.delivered.stream_seq = max(self.delivered.stream_seq, first_seq - 1)
         ack_floor.move_past_purged(self.ack_floor, first_seq, self.delivered, self.pending)
 
     def outstanding(self) -> list[Seq]:
-        """Return the delivered messages that still mean something here: pending ones, and those given up."""
+        """Return the sequences of the delivered but unacknowledged messages, including the exhausted messages."""
         return [*(seq for seq, _ in self.pending.items()), *self.exhausted]
 
     def owes(self, message: StoredMessage) -> bool:
-        """Tell whether interest retention must keep ``message`` for this consumer (STR-RET-005)."""
+        """Return whether interest retention must keep ``message`` for this consumer (STR-RET-005)."""
         return self.wants(message.subject) and self.awaits(message.seq)
 
     def awaits(self, seq: Seq) -> bool:
-        """Tell whether a message that the consumer wants is still to be delivered or settled."""
+        """Return whether the matching message at ``seq`` is still undelivered or unacknowledged."""
         return seq in self.pending or seq >= self.next_seq or seq in self.first or seq in self.exhausted
 
-    # -- applying -----------------------------------------------------------------------------------------------
+    # -- applying entries ---------------------------------------------------------------------------------------
 
     def apply(self, entry: ConsumerEntry) -> Applied:
-        """Apply a committed entry; the result is a function of the state and the entry alone."""
+        """Apply a committed entry. The result depends only on the consumer's state and the entry."""
         applied = Applied()
         if isinstance(entry, AcknowledgeEach):
             for seq in entry.seqs:
@@ -226,7 +235,7 @@ class Consumer:
             self.pending.restart(seq, timestamp + self.ack_wait(count))
 
     def ack_wait(self, count: int) -> Nanos:
-        """Return how long the ack of a message's ``count``-th delivery may take (CON-ACK-011)."""
+        """Return the ack wait for delivery number ``count`` of a message (CON-ACK-011)."""
         return ack_wait_of(self.config, count)
 
     def _acknowledge(self, entry: Acknowledge | Terminate, applied: Applied) -> None:
@@ -236,24 +245,26 @@ class Consumer:
             self._ack_one(entry.seq, entry.timestamp, applied)
 
     def _ack_through(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, applied: Applied) -> None:
-        """Settle everything up to ``seq``; a delivery that is settled already, or never was, settles nothing."""
+        """Acknowledge all messages up to ``seq``. An ack for a finished or unknown delivery has no effect."""
         acked = self.pending.through(seq) if seq <= self.delivered.stream_seq else []
         if acked and self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq:
             acknowledged = self.pending.get(seq)
             for pending_seq in acked:
                 self._forget(pending_seq)
             applied.removed += acked
-            # What comes behind may have been delivered before this message came again: its acks are still to come.
+            # Later messages may have been delivered before this message was redelivered, and their acks are still
+            # outstanding. The floor therefore moves only to this message's first delivery.
             first = consumer_seq if acknowledged is None else acknowledged.consumer_seq
             ack_floor.move_through(self.ack_floor, SequenceInfo(first, seq), self.delivered, self.pending)
             self.ack_floor.last_active = timestamp
         elif seq > self.delivered.stream_seq and self.config.ack_policy is AckPolicy.FLOW_CONTROL:
-            self.ack_floor.last_active = (
-                timestamp  # what a client has from before a reset: it was heard of (CON-ACK-003)
-            )
+            self.ack_floor.last_active = timestamp  # An ack from before a reset counts as activity (CON-ACK-003).
 
     def _ack_one(self, seq: Seq, timestamp: Nanos, applied: Applied) -> None:
-        """Settle one message, late where it was given up already; the client was heard of anyway (CON-ACK-002, 016)."""
+        """Acknowledge one message, even if it has reached ``max_deliver`` (CON-ACK-002, CON-ACK-016).
+
+        Every ack updates ``last_active``, including an ack that has no other effect.
+        """
         self.ack_floor.last_active = timestamp
         if self._remove_pending(seq):
             applied.removed.append(seq)
@@ -262,7 +273,7 @@ class Consumer:
             self.deliveries.pop(seq, None)
             applied.removed.append(seq)
         elif 0 < seq < self.next_seq:
-            applied.removed.append(seq)  # already, or before a reset: no client waits for it here (CON-RST-003)
+            applied.removed.append(seq)  # Already acknowledged, or delivered before a reset (CON-RST-003).
 
     def _forget(self, seq: Seq) -> None:
         self.pending.remove(seq)
@@ -270,7 +281,7 @@ class Consumer:
             self.deliveries.pop(seq, None)
 
     def _remove_pending(self, seq: Seq) -> bool:
-        """Forget a message and let the ack floor follow; return whether it was pending."""
+        """Remove a message from the pending set, update the ack floor, and return whether the message was pending."""
         pending = self.pending.remove(seq)
         if pending is None:
             return False
@@ -285,7 +296,7 @@ class Consumer:
         if isinstance(entry, Requeue):
             self.pending.put_back(entry.seq)
             return
-        if entry.delay > 0:  # on top of what a back-off has grown by
+        if entry.delay > 0:  # The nak delay is extended by the growth of the backoff.
             grown = self.ack_wait(self.deliveries.get(entry.seq, 1)) - self.ack_wait(1)
             self.pending.restart(entry.seq, entry.timestamp + entry.delay + grown)
             self.delivered.last_active = entry.timestamp
@@ -301,13 +312,16 @@ class Consumer:
         self.timestamp = max(self.timestamp, entry.timestamp)
         limit = self.config.max_deliver
         for seq in self.pending.expired(entry.timestamp):
-            if limit == 1 or 0 < limit < self.deliveries.get(seq, 1):  # else when it is to be delivered (CON-ACK-013)
+            if limit == 1 or 0 < limit < self.deliveries.get(seq, 1):  # Other cases are exhausted later (CON-ACK-013).
                 self._give_up(seq, entry.timestamp, applied)
             else:
                 self.pending.queue(seq)
 
     def _give_up(self, seq: Seq, timestamp: Nanos, applied: Applied) -> None:
-        """Wait for the ack of a message no longer; the ack floor stays where it is (CON-ACK-012)."""
+        """Stop waiting for the ack of a message that has reached ``max_deliver`` (CON-ACK-012).
+
+        The ack floor does not move.
+        """
         if self.pending.remove(seq) is None:
             return
         self.delivered.last_active = timestamp
@@ -316,13 +330,13 @@ class Consumer:
         applied.exhausted.append(seq)
 
     def _skip(self, entry: Skip) -> None:
-        """Begin behind what was looked through in vain, as long as nothing was delivered (CON-POS-014)."""
+        """Move past the messages that the filters exclude, if the consumer has delivered nothing yet (CON-POS-014)."""
         if entry.revision == self.revision and not self.delivered.consumer_seq and not self.ack_floor.stream_seq:
             self.next_seq = max(self.next_seq, entry.seq)
             self.delivered.stream_seq = max(self.delivered.stream_seq, entry.seq - 1)
 
     def _reset(self, entry: Reset) -> None:
-        """Forget every delivery; how many messages wait is counted where the stream is known."""
+        """Forget all deliveries and move to the new start position. The replica then recomputes ``num_pending``."""
         seq = entry.seq or self._first_unresolved_seq()
         self.revision += 1
         self.next_seq = seq
@@ -334,7 +348,10 @@ class Consumer:
         self.exhausted = {}
 
     def _first_unresolved_seq(self) -> Seq:
-        """Return the sequence behind the ack floor, and behind what was given up: that does not come by itself."""
+        """Return the sequence at which a reset without an explicit sequence restarts the consumer.
+
+        The consumer restarts after the ack floor and after any exhausted messages directly above the floor.
+        """
         lowest = self.pending.get(self.pending.lowest())
         if lowest is not None and lowest.consumer_seq > self.ack_floor.consumer_seq + 1:
             return self.pending.lowest()
@@ -343,7 +360,7 @@ class Consumer:
         return self.delivered.stream_seq + 1
 
     def _reconfigure(self, config: ConsumerConfig) -> None:
-        """Follow a new configuration; what is pending waits for the difference longer or shorter (CON-CFG-034)."""
+        """Apply a new configuration, and shift each ack deadline by the change in the ack wait (CON-CFG-034)."""
         old, self.config = self.config, config
         self.filters = patterns_of(config)
         self.revision += 1
@@ -353,25 +370,25 @@ class Consumer:
             if difference:
                 self.pending.extend(seq, pending.deadline + difference)
             if config.deliver_subject != old.deliver_subject:
-                self.pending.queue(seq)  # another client listens there (CON-PSH-008)
+                self.pending.queue(seq)  # Redeliver the message to the new deliver subject (CON-PSH-008).
 
-    # -- looking ------------------------------------------------------------------------------------------------
+    # -- queries ------------------------------------------------------------------------------------------------
 
     def is_exhausted(self, seq: Seq) -> bool:
-        """Tell whether the pending message at ``seq`` was delivered as often as it may be."""
+        """Return whether the unacknowledged message at ``seq`` has reached ``max_deliver``."""
         return 0 < self.config.max_deliver <= self.deliveries.get(seq, 1)
 
     def is_paused(self, now: Nanos) -> bool:
-        """Tell whether nothing may be delivered at ``now`` (CON-PAU-002)."""
+        """Return whether the consumer is paused at ``now`` (CON-PAU-002)."""
         until = self.config.pause_until
         return until is not None and until > now
 
     def next_deadline(self) -> Nanos | None:
-        """Return when the next ack wait is over and ``AdvanceTime`` is due."""
+        """Return the earliest ack deadline, at which the leader must propose an ``AdvanceTime`` entry."""
         return self.pending.next_deadline()
 
     def check_invariants(self, *, is_counting: bool = False) -> None:
-        """Assert every invariant (C2, C3).  ``is_counting`` means that ``num_pending`` is not complete yet."""
+        """Assert the consumer's invariants (C2, C3). Set ``is_counting`` while ``num_pending`` is being recomputed."""
         self.pending.check_invariants()
         assert self.ack_floor.consumer_seq <= self.delivered.consumer_seq
         assert is_counting or self.num_pending >= 0
@@ -382,7 +399,7 @@ class Consumer:
 
 
 def ack_wait_of(config: ConsumerConfig, count: int) -> Nanos:
-    """Return how long ``config`` waits for the ack of a message's ``count``-th delivery (CON-ACK-011)."""
+    """Return the ack wait that ``config`` sets for delivery number ``count`` of a message (CON-ACK-011)."""
     if config.ack_policy is AckPolicy.FLOW_CONTROL:
         return _FOREVER
     backoff = config.backoff
@@ -390,5 +407,5 @@ def ack_wait_of(config: ConsumerConfig, count: int) -> Nanos:
 
 
 def patterns_of(config: ConsumerConfig) -> list[Subject]:
-    """Return the filter patterns of ``config`` as they are matched; none means every message."""
+    """Return the consumer's filters as bytes. An empty list matches all subjects."""
     return [pattern.encode() for pattern in filters_of(config)]

@@ -1,4 +1,4 @@
-"""The entries of a consumer: everything durable that can happen to it, as a closed union."""
+"""The log entries that change a consumer's durable state, and their binary encoding."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from refjs.types.units import Nanos, Seq
 
 @final
 class Deliver:
-    """The messages at ``seqs`` go out, in this order: redeliveries of pending ones, or the next new ones.
+    """Deliver the messages at ``seqs`` in the given order. The list can contain redeliveries and new messages.
 
-    They were chosen under the configuration that the consumer counts as its ``revision``; under another one the
-    choice would leave out what its filter lets through, so nothing goes out.
+    ``revision`` identifies the consumer configuration under which the leader chose the messages. If the configuration
+    has changed since then, the entry delivers nothing, because it could skip messages that match the new filters.
     """
 
     __slots__ = ("revision", "seqs", "timestamp")
@@ -26,7 +26,7 @@ class Deliver:
 
 @final
 class Acknowledge:
-    """The client settled the delivery ``consumer_seq`` of the message at ``seq`` (CON-ACK-001, CON-ACK-004)."""
+    """A client acknowledged delivery ``consumer_seq`` of the message at ``seq`` (CON-ACK-001, CON-ACK-004)."""
 
     __slots__ = ("consumer_seq", "seq", "timestamp")
 
@@ -38,7 +38,7 @@ class Acknowledge:
 
 @final
 class AcknowledgeEach:
-    """The client settled the messages at ``seqs``, each on its own, as ``Acknowledge`` would one after the other."""
+    """A batch of explicit acks, equivalent to one ``Acknowledge`` entry for each sequence in ``seqs``."""
 
     __slots__ = ("seqs", "timestamp")
 
@@ -49,7 +49,7 @@ class AcknowledgeEach:
 
 @final
 class Nak:
-    """The client wants the message at ``seq`` again, after ``delay`` ns (-NAK; CON-ACK-005)."""
+    """A client sent ``-NAK`` to request a redelivery of the message at ``seq`` after ``delay`` ns (CON-ACK-005)."""
 
     __slots__ = ("delay", "seq", "timestamp")
 
@@ -61,7 +61,7 @@ class Nak:
 
 @final
 class InProgress:
-    """The client is still at work on the message at ``seq`` (+WPI; CON-ACK-007)."""
+    """A client sent ``+WPI`` to restart the ack timer of the message at ``seq`` (CON-ACK-007)."""
 
     __slots__ = ("seq", "timestamp")
 
@@ -72,7 +72,7 @@ class InProgress:
 
 @final
 class Terminate:
-    """The client never wants the message of the delivery ``consumer_seq`` again (+TERM; CON-ACK-008)."""
+    """A client sent ``+TERM`` to stop all redeliveries of the message at ``seq`` (CON-ACK-008)."""
 
     __slots__ = ("consumer_seq", "seq", "timestamp")
 
@@ -84,7 +84,7 @@ class Terminate:
 
 @final
 class AdvanceTime:
-    """Time has reached ``timestamp``: deliveries whose ack wait is over are due again (CON-ACK-010)."""
+    """Advance the consumer's clock, and queue the messages whose ack wait has ended for redelivery (CON-ACK-010)."""
 
     __slots__ = ("timestamp",)
 
@@ -94,7 +94,7 @@ class AdvanceTime:
 
 @final
 class ExhaustDeliveries:
-    """The message at ``seq`` was delivered ``max_deliver`` times in vain (CON-ACK-012)."""
+    """The message at ``seq`` was delivered ``max_deliver`` times without an acknowledgement (CON-ACK-012)."""
 
     __slots__ = ("seq", "timestamp")
 
@@ -105,7 +105,7 @@ class ExhaustDeliveries:
 
 @final
 class Requeue:
-    """The message at ``seq`` is due, and no waiting request may have it: others go before it (CON-DLV-010)."""
+    """Move a message to the back of the redelivery queue because no waiting request can take it (CON-DLV-010)."""
 
     __slots__ = ("seq", "timestamp")
 
@@ -116,7 +116,10 @@ class Requeue:
 
 @final
 class Skip:
-    """Nothing below ``seq`` is left that the consumer wants under its ``revision`` (CON-POS-014)."""
+    """Move the consumer to ``seq`` because no earlier message matches its filters (CON-POS-014).
+
+    The entry has no effect if the consumer was updated or reset after ``revision``.
+    """
 
     __slots__ = ("revision", "seq", "timestamp")
 
@@ -128,9 +131,9 @@ class Skip:
 
 @final
 class Reset:
-    """Begin again at ``seq``, as a new consumer would; what was delivered before is forgotten (CON-RST-001).
+    """Forget all deliveries and restart the consumer at ``seq`` (CON-RST-001).
 
-    0 means behind the ack floor.
+    If ``seq`` is 0, the consumer restarts after its ack floor.
     """
 
     __slots__ = ("seq", "timestamp")
@@ -142,7 +145,7 @@ class Reset:
 
 @final
 class Reconfigure:
-    """Put ``config`` (canonical, ``types.plain``) in force (CON-CFG-034)."""
+    """Replace the consumer's configuration (CON-CFG-034). ``config`` uses the encoding of ``types.plain``."""
 
     __slots__ = ("config",)
 
@@ -179,7 +182,7 @@ _ACKNOWLEDGE_EACH: Final = 11
 _PUT_BACK: Final = 12
 
 _Brief: TypeAlias = InProgress | ExhaustDeliveries | Requeue | Reset
-"""The entries that say no more than which message, and when."""
+"""The entry types that contain only a sequence and a timestamp."""
 
 _BRIEF: Final[dict[int, type[_Brief]]] = {
     _EXTEND: InProgress,
@@ -232,7 +235,7 @@ def _write(writer: Writer, kind: int, seq: Seq, timestamp: Nanos) -> None:
 
 
 def read_consumer_entry(reader: Reader) -> ConsumerEntry:
-    """Return the entry that stands next; raise ``CorruptData`` where none does."""
+    """Decode the next consumer entry. Raise ``CorruptData`` if the bytes are not a valid entry."""
     kind = reader.u64()
     if kind == _DELIVER:
         return Deliver(reader.u64s(), reader.i64(), reader.u64())

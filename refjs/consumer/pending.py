@@ -1,6 +1,7 @@
-"""The deliveries a consumer waits to hear about: which, since when, and which are due again.
+"""A consumer's unacknowledged messages, with their ack deadlines and the redelivery queue.
 
-Every operation costs the logarithm of how many are pending, whatever the stream holds.
+Adding, acknowledging or expiring a message takes logarithmic time in the number of unacknowledged messages. The size of
+the stream does not affect the cost.
 """
 
 from __future__ import annotations
@@ -14,16 +15,16 @@ from typing import Final, final
 from refjs.types.units import Nanos, Seq
 
 _NEVER: Final[Nanos] = (1 << 63) - 1
-"""The last deadline that can be written: what lies behind it, three centuries on, does not come."""
+"""The latest deadline that can be encoded, about three centuries after 1970. Later deadlines are clamped to it."""
 
 _SOON: Final[Nanos] = 1 << 61
 _CHECKED_EVERY: Final = 256
-"""After how many messages it is seen whether more is kept of what is settled than of what is not."""
+"""The number of added messages between two checks of whether the pending set needs compaction."""
 
 
 @final
 class Pending:
-    """One unsettled message: its first delivery's ``consumer_seq`` and when its ack wait is over."""
+    """One unacknowledged message, with the consumer sequence of its first delivery and its ack deadline."""
 
     __slots__ = ("consumer_seq", "deadline", "is_removed", "is_timed", "seq")
 
@@ -32,28 +33,31 @@ class Pending:
         self.consumer_seq = consumer_seq
         self.deadline = deadline
         self.is_timed = False
-        """Whether its deadline is out of the order of the others."""
+        """Whether the message's deadline is tracked in the timer heap because it is out of delivery order."""
         self.is_removed = False
 
 
 @final
 class PendingSet:
-    """Unsettled messages by stream sequence, with the queue of those due again."""
+    """The unacknowledged messages by stream sequence, and the queue of messages that are due for redelivery."""
 
     def __init__(self) -> None:
         self._pending: dict[Seq, Pending] = {}
         self._row: list[Pending] = []
-        """All in the order of their first deliveries, in which sequences and deadlines ascend, but for what is timed.
-        Those that are settled stay a while."""
+        """The messages in the order of their first delivery.
+
+        Sequences ascend, and so do the deadlines that are not in the timer heap. Removed messages stay in the list
+        until the next compaction.
+        """
         self._lowest_at = 0
-        """Where in the row the lowest unsettled message is looked for."""
+        """The index in ``_row`` at which the search for the lowest unacknowledged message starts."""
         self._next_at = 0
-        """Where in it the next deadline is looked for."""
+        """The index in ``_row`` at which the search for the next ack deadline starts."""
         self._timers: list[tuple[Nanos, Seq]] = []
-        """All other deadlines, a heap; those that do not hold any more stay a while."""
+        """A heap of the deadlines that are out of delivery order. Stale deadlines are removed lazily."""
         self._last_wait: Nanos = 0
         self._unchecked = 0
-        self._due: OrderedDict[Seq, None] = OrderedDict()  # no dict: taking from its front grows dear
+        self._due: OrderedDict[Seq, None] = OrderedDict()  # A plain dict is slow at removing its first key.
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -62,15 +66,15 @@ class PendingSet:
         return seq in self._pending
 
     def get(self, seq: Seq) -> Pending | None:
-        """Return what is known of the message at ``seq``."""
+        """Return the record of the unacknowledged message at ``seq``, or None."""
         return self._pending.get(seq)
 
     def items(self) -> list[tuple[Seq, Pending]]:
-        """Return everything unsettled, by sequence."""
+        """Return all unacknowledged messages, sorted by stream sequence."""
         return sorted(self._pending.items(), key=_by_seq)
 
     def add(self, seq: Seq, consumer_seq: Seq, deadline: Nanos) -> None:
-        """Note the first delivery of the message at ``seq``; sequences arrive in ascending order."""
+        """Record the first delivery of the message at ``seq``. Sequences must be added in ascending order."""
         row = self._row
         assert not row or row[-1].seq < seq
         pending = Pending(seq, consumer_seq, _writable(deadline))
@@ -87,12 +91,12 @@ class PendingSet:
                 self._compact()
 
     def restart(self, seq: Seq, deadline: Nanos) -> None:
-        """Give the message at ``seq`` a new deadline and take it out of the queue of those due."""
+        """Set a new ack deadline for the message at ``seq``, and remove the message from the redelivery queue."""
         self._due.pop(seq, None)
         self.extend(seq, deadline)
 
     def extend(self, seq: Seq, deadline: Nanos) -> None:
-        """Give the message at ``seq`` a new deadline."""
+        """Set a new ack deadline for the message at ``seq``."""
         pending = self._pending[seq]
         pending.deadline = _writable(deadline)
         self._time(pending)
@@ -104,23 +108,23 @@ class PendingSet:
         heappush(self._timers, (pending.deadline, pending.seq))
 
     def _compact(self) -> None:
-        """Give up what is kept of settled messages and of deadlines that do not hold any more."""
+        """Free the records of removed messages and of stale deadlines."""
         self._row = [pending for pending in self._row if not pending.is_removed]
         self._lowest_at = self._next_at = 0
         self._timers = sorted({timer: None for timer in self._timers if self._armed(timer)})
 
     def queue(self, seq: Seq) -> None:
-        """Make the message at ``seq`` due now, behind those already due."""
+        """Append the message at ``seq`` to the redelivery queue, unless it is already queued."""
         assert seq in self._pending
         self._due.setdefault(seq)
 
     def put_back(self, seq: Seq) -> None:
-        """Let all others that are due go before the message at ``seq``, if it is."""
+        """Move the message at ``seq`` to the back of the redelivery queue, if it is queued."""
         if seq in self._due:
             self._due.move_to_end(seq)
 
     def remove(self, seq: Seq) -> Pending | None:
-        """Forget the message at ``seq``; return what was known of it, if it was there."""
+        """Remove the message at ``seq`` and return its record, or None if the message was not pending."""
         pending = self._pending.get(seq)
         if pending is not None:
             del self._pending[seq]
@@ -130,15 +134,15 @@ class PendingSet:
         return pending
 
     def count_due(self) -> int:
-        """Return how many messages are due."""
+        """Return the length of the redelivery queue."""
         return len(self._due)
 
     def due(self) -> Iterator[Seq]:
-        """Yield all that is due, in order of redelivery; nothing may change meanwhile."""
+        """Iterate over the redelivery queue. The queue must not change during the iteration."""
         return iter(self._due)
 
     def expired(self, now: Nanos) -> list[Seq]:
-        """Return, by sequence, the messages whose deadline is reached and that are not due already."""
+        """Return the sorted sequences whose ack deadline has passed and that are not queued for redelivery yet."""
         found: dict[Seq, None] = {}
         waiting = self._next_waiting()
         while waiting is not None and waiting.deadline <= now:
@@ -152,7 +156,7 @@ class PendingSet:
         return sorted(found)
 
     def next_deadline(self) -> Nanos | None:
-        """Return the earliest deadline of a message that is not due already."""
+        """Return the earliest ack deadline among the messages that are not queued for redelivery."""
         waiting = self._next_waiting()
         while self._timers and not self._armed(self._timers[0]):
             heappop(self._timers)
@@ -161,7 +165,7 @@ class PendingSet:
         return self._timers[0][0] if waiting is None else min(waiting.deadline, self._timers[0][0])
 
     def _next_waiting(self) -> Pending | None:
-        """Return the first in the row whose deadline holds."""
+        """Return the first message in delivery order whose original ack timer is still running."""
         row, at = self._row, self._next_at
         while at < len(row):
             pending = row[at]
@@ -173,7 +177,10 @@ class PendingSet:
         return None
 
     def last_deadline(self) -> Nanos:
-        """Return the latest deadline of a message that is not due already, 0 where there is none; looks at each."""
+        """Return the latest ack deadline among the messages that are not queued for redelivery, or 0.
+
+        This method scans all unacknowledged messages.
+        """
         return max((pending.deadline for seq, pending in self._pending.items() if seq not in self._due), default=0)
 
     def _armed(self, timer: tuple[Nanos, Seq]) -> bool:
@@ -182,12 +189,12 @@ class PendingSet:
         return pending is not None and seq not in self._due and pending.deadline == deadline
 
     def lowest(self) -> Seq:
-        """Return the lowest unsettled sequence, or 0."""
+        """Return the lowest unacknowledged stream sequence, or 0."""
         lowest = self.first()
         return 0 if lowest is None else lowest.seq
 
     def first(self) -> Pending | None:
-        """Return what is known of the lowest unsettled message."""
+        """Return the record of the unacknowledged message with the lowest sequence, or None."""
         row, at = self._row, self._lowest_at
         while at < len(row):
             pending = row[at]
@@ -199,7 +206,7 @@ class PendingSet:
         return None
 
     def through(self, seq: Seq) -> list[Seq]:
-        """Return the unsettled sequences at or below ``seq``, ascending."""
+        """Return the unacknowledged sequences up to and including ``seq``, in ascending order."""
         found: list[Seq] = []
         for pending in islice(self._row, self._lowest_at, None):
             if pending.seq > seq:
@@ -209,7 +216,7 @@ class PendingSet:
         return found
 
     def check_invariants(self) -> None:
-        """Assert every invariant."""
+        """Assert that the index, the delivery order, the timer heap and the redelivery queue are consistent."""
         unsettled = [pending for pending in self._row if not pending.is_removed]
         assert [pending.seq for pending in unsettled] == sorted(self._pending)
         assert all(self._pending[pending.seq] is pending for pending in unsettled)
@@ -223,7 +230,7 @@ class PendingSet:
 
 
 def _writable(deadline: Nanos) -> Nanos:
-    return deadline if deadline < _SOON else min(deadline, _NEVER)  # compiled, small numbers are compared faster
+    return deadline if deadline < _SOON else min(deadline, _NEVER)  # mypyc compares small integers faster.
 
 
 def _by_seq(item: tuple[Seq, Pending]) -> Seq:

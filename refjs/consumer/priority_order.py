@@ -1,7 +1,8 @@
-"""Whose turn it is among the pull requests of a priority group (CON-PRI).
+"""The order in which the priority policies serve pull requests (CON-PRI).
 
-Requests that wish for the same stand in one line, and each has a number that tells how long it has waited: to find
-the next one costs the number of different wishes, whatever waits behind.
+Requests with the same priority options share one queue, called a ``Line``. Each request has a turn number that orders
+it across all lines. The cost of finding the next request depends on the number of lines, and not on the number of
+requests.
 """
 
 from __future__ import annotations
@@ -13,31 +14,31 @@ from typing import Final, final
 from refjs.consumer.request_queue import PriorityOptions, PullRequest, RequestOrder
 
 LAST_PRIORITY: Final = 10
-"""That of requests that say nothing of themselves: behind all that a client can ask for."""
+"""The priority of a request without a JSON body, which ranks after every priority that a client can specify."""
 
 
 @final
 class Line:
-    """Requests by the numbers of their turns."""
+    """A queue of pull requests, ordered by turn number."""
 
     def __init__(self) -> None:
         self._line: deque[tuple[int, PullRequest]] = deque()
         self._later = 0
-        """By how much each turn is later than is noted with its request: a whole line is put back at once."""
+        """An offset that is added to every stored turn number, so that a whole line can move back in constant time."""
 
     def __len__(self) -> int:
         return len(self._line)
 
     def add(self, turn: int, request: PullRequest) -> None:
-        """Put ``request`` at the tail; its ``turn`` is later than all others."""
+        """Append ``request`` to the line. ``turn`` must be higher than all other turn numbers."""
         self._line.append((turn - self._later, request))
 
     def add_first(self, turn: int, request: PullRequest) -> None:
-        """Put ``request`` before all others."""
+        """Insert ``request`` at the front of the line."""
         self._line.appendleft((turn - self._later, request))
 
     def head(self) -> tuple[int, PullRequest] | None:
-        """Return the request that waits longest, and the number of its turn."""
+        """Return the turn number and the request at the front of the line, or None."""
         line = self._line
         while line:
             turn, request = line[0]
@@ -47,12 +48,12 @@ class Line:
         return None
 
     def take(self) -> tuple[int, PullRequest]:
-        """Remove the head and return it, with the number of its turn."""
+        """Remove the request at the front of the line, and return it with its turn number."""
         turn, request = self._line.popleft()
         return turn + self._later, request
 
     def put_back(self, turn: int, by: int) -> None:
-        """Make the turns of all that come before ``turn`` later ``by`` so much, which puts them behind the others."""
+        """Add ``by`` to every turn number below ``turn``, which moves those requests to the back of the line."""
         line, own = self._line, turn - self._later
         if line and line[-1][0] < own:
             self._later += by
@@ -62,15 +63,15 @@ class Line:
             line.append((early + by, request))
 
     def items(self) -> list[tuple[int, PullRequest]]:
-        """Return all that wait."""
+        """Return the waiting requests with their turn numbers."""
         return [(turn + self._later, request) for turn, request in self._line if request.waiting]
 
     def compact(self) -> None:
-        """Give up the places of those that left."""
+        """Free the slots of the requests that are no longer waiting."""
         self._line, self._later = deque(self.items()), 0
 
     def merge(self, other: Line) -> None:
-        """Take over all that wait in ``other``."""
+        """Move all waiting requests from ``other`` into this line."""
         self._line, self._later = deque(sorted([*self.items(), *other.items()], key=_by_turn)), 0
         other._line.clear()
 
@@ -80,21 +81,21 @@ def _by_turn(item: tuple[int, PullRequest]) -> int:
 
 
 class _Lines(RequestOrder):
-    """Several lines, among which the policies choose in their ways."""
+    """The base class of the priority policies, which each choose the next request from several lines."""
 
     def __init__(self) -> None:
         self._turn = 0
-        """The last turn that was given."""
+        """The highest turn number assigned so far."""
         self._first = 1
-        """No turn is earlier."""
+        """A lower bound for the turn numbers of all waiting requests."""
 
     @abstractmethod
     def _line_of(self, request: PullRequest) -> Line:
-        """Return the line in which ``request`` waits."""
+        """Return the line that ``request`` belongs to."""
 
     @abstractmethod
     def _all_lines(self) -> list[Line]:
-        """Return every line."""
+        """Return all lines of this policy."""
 
     def add(self, request: PullRequest) -> None:
         self._turn += 1
@@ -105,7 +106,10 @@ class _Lines(RequestOrder):
         self._line_of(request).add_first(self._first, request)
 
     def _serve_head(self, line: Line, *, done: bool) -> None:
-        """Take the head of ``line`` out, or put it last; requests before it go behind (CON-PRI-008)."""
+        """Remove the first request of ``line`` if it is ``done``, and otherwise move it to the back.
+
+        Earlier requests that the policy skipped also move to the back (CON-PRI-008).
+        """
         turn, request = line.take()
         passed = turn - self._first
         if passed:
@@ -117,12 +121,15 @@ class _Lines(RequestOrder):
             self.add(request)
 
     def _refuse_head(self, line: Line) -> None:
-        """Take the head of ``line`` out; where it came last of all, the first goes last instead (CON-PRI-009)."""
+        """Remove the first request of ``line`` because a message is too large for it (CON-PRI-009).
+
+        If the removed request was last in the overall order, the first request in that order moves to the back.
+        """
         *others, last = self.all()
         _, request = line.take()
         if request is last and others:
             first = self._line_of(others[0])
-            first.head()  # gives up the places of those that left
+            first.head()  # Discard the requests at the front that are no longer waiting.
             first.take()
             self.add(others[0])
 
@@ -140,14 +147,18 @@ class _Lines(RequestOrder):
 
 @final
 class Overflow(_Lines):
-    """Requests wait until enough messages do, or enough acks; those that may be served are in turn (CON-PRI-002)."""
+    """The ``overflow`` policy, which serves a request only if the consumer's backlog is large enough (CON-PRI-002).
+
+    A request is eligible if the consumer has reached its ``min_pending`` or its ``min_ack_pending``. Eligible requests
+    are served round-robin.
+    """
 
     def __init__(self) -> None:
         super().__init__()
         self._lines: dict[tuple[int, int], Line] = {}
         self._next: Line | None = None
         self.pending = 0
-        """How many messages wait, with the one that is to be served."""
+        """The number of messages that are waiting for delivery, including the message that is about to be delivered."""
         self.ack_pending = 0
 
     def _line_of(self, request: PullRequest) -> Line:
@@ -174,17 +185,20 @@ class Overflow(_Lines):
         return 0 < min_pending <= self.pending or 0 < min_ack_pending <= self.ack_pending
 
     def served(self, *, done: bool) -> None:
-        assert self._next is not None, "the head was looked for"
+        assert self._next is not None, "head() must be called first"
         self._serve_head(self._next, done=done)
 
     def refused(self) -> None:
-        assert self._next is not None, "the head was looked for"
+        assert self._next is not None, "head() must be called first"
         self._refuse_head(self._next)
 
 
 @final
 class Prioritized(_Lines):
-    """Requests of a lower number go before all others, those of the same in turn (CON-PRI-007)."""
+    """The ``prioritized`` policy, which serves the lowest priority number first (CON-PRI-007).
+
+    Requests with the same priority are served round-robin.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -192,7 +206,11 @@ class Prioritized(_Lines):
         self._next = self._lines[0]
 
     def take_over(self, requests: list[PullRequest]) -> None:
-        """Take ``requests`` in their order, whatever their numbers are; those that are ranked go by their rank."""
+        """Add the requests that were waiting before the policy changed.
+
+        Requests that arrived under the ``prioritized`` policy are sorted by priority. All other requests keep their
+        order.
+        """
         highest = 0
         for request in requests:
             if request.ranked:
@@ -229,21 +247,22 @@ class Prioritized(_Lines):
 
 @final
 class Pinned(_Lines):
-    """One client is served alone; requests under a former name of it are met and sent away (CON-PRI-003).
+    """The ``pinned_client`` policy, which serves only the pinned client (CON-PRI-003).
 
-    A client that names no group is never pinned, and served as long as no other is.
+    A request with an outdated pin ID is rejected when its turn comes. A client that specifies no group is never pinned,
+    and it is served only while no other client is pinned.
     """
 
     def __init__(self, pin: str = "") -> None:
         super().__init__()
         self._nameless = Line()
         self._named = Line()
-        """Of the pinned client."""
+        """The requests of the pinned client."""
         self._former = Line()
         self.pin = pin
-        """The name of the pinned client."""
+        """The pin ID of the pinned client, or an empty string."""
         self.unpinned_requests: list[PullRequest] = []
-        """Those that were met, and are to be sent away."""
+        """The requests with an outdated pin ID whose turn has come. The caller must reject these requests."""
 
     def _line_of(self, request: PullRequest) -> Line:
         name = request.priority_options.pin
@@ -263,17 +282,17 @@ class Pinned(_Lines):
         return None if found is None else found[1]
 
     def choose(self, pin: str) -> None:
-        """Pin the client that sent the head, under the name ``pin``."""
+        """Pin the client that sent the next request, and assign it the ID ``pin``."""
         head = self._nameless.head()
-        assert head is not None, "a request waits"
-        assert not self.pin, "no client is pinned"
+        assert head is not None, "a request must be waiting"
+        assert not self.pin, "a client is already pinned"
         self.pin = pin
         _, request = self._nameless.take()
         request.priority_options = PriorityOptions(request.priority_options.group, pin=pin)
         self._named.add_first(head[0], request)
 
     def release(self) -> None:
-        """Pin no client any more."""
+        """Unpin the pinned client."""
         self.pin = ""
         self._former.merge(self._named)
 

@@ -1,7 +1,8 @@
 """The pull requests that wait for a consumer's messages (CON-PUL).
 
-Leader-local and volatile: no entry speaks of them, and a new leader begins without any.  Which is served next is for
-``RequestOrder`` to say: here round-robin, in ``priority_order`` by the policies of priority groups.
+Pull requests exist only in the leader's memory and are not replicated, so a new leader starts with an empty queue. A
+``RequestOrder`` decides which request is served next. This module implements round-robin order, and ``priority_order``
+implements the priority policies.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from typing import Final, final
 from refjs.types.units import Nanos, Subject
 
 _LEFT_MAX: Final = 64
-"""How many places of those that left are kept at least."""
+"""The number of stale slots that the request queue tolerates before it considers compaction."""
 
 
 @final
 class PriorityOptions:
-    """What a request of a priority group says of itself (CON-PRI): 0 and "" say nothing."""
+    """The priority group fields of a pull request (CON-PRI). Zero or an empty string means that a field is unset."""
 
     __slots__ = ("group", "min_ack_pending", "min_pending", "pin", "priority")
 
@@ -36,12 +37,16 @@ class PriorityOptions:
 NO_PRIORITY_OPTIONS: Final = PriorityOptions()
 
 UNBOUNDED: Final = -(1 << 62)
-"""The bytes that are left of a request that named no ``max_bytes``."""
+"""The value of ``bytes_left`` for a pull request without ``max_bytes``."""
 
 
 @final
 class PullRequest:
-    """One request; times are ns, ``expires`` and ``heartbeat`` 0 mean none, negative ``bytes_left`` unlimited."""
+    """A waiting pull request.
+
+    Times are in nanoseconds. ``expires`` and ``heartbeat`` are 0 if they are unset. A negative ``bytes_left`` means
+    that the request has no byte limit.
+    """
 
     __slots__ = (
         "batch",
@@ -58,7 +63,7 @@ class PullRequest:
         "watched",
     )
 
-    def __init__(  # noqa: PLR0913 - the record's fields
+    def __init__(  # noqa: PLR0913 - one parameter per field of the request
         self,
         reply: Subject,
         batch: int,
@@ -81,33 +86,33 @@ class PullRequest:
         self.delivered = 0
         self.waiting = False
         self.watched: Nanos = 0
-        """Its deadline in the heap of those that wait."""
+        """The deadline under which the request is stored in the queue's heap of deadlines."""
         self.priority_options = priority_options
         self.ranked = ranked
-        """Whether it asked while priorities counted, and the order has not changed since."""
+        """Whether the request arrived under the ``prioritized`` policy and the policy has not changed since."""
 
     def next_deadline(self) -> Nanos:
-        """Return when the request expires or wants a heartbeat; 0 for never."""
+        """Return the time of the request's expiry or next heartbeat, whichever is earlier, or 0 if it has neither."""
         if not self.heartbeat:
             return self.expires
         return min(self.expires, self.next_heartbeat) if self.expires else self.next_heartbeat
 
 
 class RequestOrder(ABC):
-    """The order in which requests are served; those that left keep their places until they are met."""
+    """The order in which pull requests are served. Requests that have ended are removed lazily."""
 
     @abstractmethod
     def add(self, request: PullRequest) -> None:
-        """Put ``request`` behind all others."""
+        """Add ``request`` at the back of the queue."""
 
     def take_over(self, requests: list[PullRequest]) -> None:
-        """Put in those that wait already, in their order."""
+        """Add the requests that were waiting under the previous policy, and keep their order."""
         for request in requests:
             self.add(request)
 
     @abstractmethod
     def add_first(self, request: PullRequest) -> None:
-        """Put ``request`` before all others."""
+        """Add ``request`` at the front of the queue."""
 
     @abstractmethod
     def head(self) -> PullRequest | None:
@@ -115,28 +120,28 @@ class RequestOrder(ABC):
 
     @abstractmethod
     def served(self, *, done: bool) -> None:
-        """Take the head out where it is ``done``, else put it behind the others."""
+        """Remove the request that was just served if it is ``done``, and otherwise move it to the back."""
 
     @abstractmethod
     def refused(self) -> None:
-        """Take the head out: a message is too large for it."""
+        """Remove the next request because a message exceeds its byte limit."""
 
     @abstractmethod
     def all(self) -> list[PullRequest]:
-        """Return every waiting request, in order of their turns."""
+        """Return all waiting requests in the order in which they will be served."""
 
     @abstractmethod
     def slots(self) -> int:
-        """Return how many places there are, those that left included."""
+        """Return the number of slots in the queue, including those of requests that have ended."""
 
     @abstractmethod
     def compact(self) -> None:
-        """Give up the places of those that left."""
+        """Free the slots of the requests that have ended."""
 
 
 @final
 class RoundRobin(RequestOrder):
-    """A request with batch left goes to the tail after each message (CON-PUL-012)."""
+    """The default order, in which a request moves to the back of the queue after each message (CON-PUL-012)."""
 
     def __init__(self) -> None:
         self._queue: deque[PullRequest] = deque()
@@ -177,10 +182,11 @@ class RoundRobin(RequestOrder):
 
 @final
 class WaitQueue:
-    """Waiting requests, in order of service; the cost of every operation hardly grows with their number.
+    """The waiting pull requests of a consumer, in the order in which they will be served.
 
-    A request that leaves before its turn keeps its places in the queue and in the heap of deadlines for a while;
-    ``waiting`` tells that it is not meant any more.
+    The cost of adding, serving or removing a request grows only slightly with the length of the queue. A request that
+    ends before its turn is marked with ``waiting = False``. Its slots in the queue and in the heap of deadlines are
+    freed later.
     """
 
     def __init__(self) -> None:
@@ -191,13 +197,13 @@ class WaitQueue:
         self._with_heartbeat: dict[Subject, list[PullRequest]] = {}
         self._no_wait = 0
         self.wanted = 0
-        """How many messages all that wait still ask for."""
+        """The total number of messages that the waiting requests can still receive."""
 
     def __len__(self) -> int:
         return self._count
 
     def order(self, turns: RequestOrder) -> None:
-        """Serve by ``turns``, which are empty, from now on."""
+        """Switch to the serving order ``turns``, which must be empty."""
         requests = self.all()
         turns.take_over(requests)
         for request in requests:
@@ -205,7 +211,7 @@ class WaitQueue:
         self._turns = turns
 
     def add(self, request: PullRequest) -> None:
-        """Put ``request`` at the tail."""
+        """Add ``request`` at the back of the queue."""
         self._turns.add(request)
         self._enter(request)
 
@@ -232,7 +238,7 @@ class WaitQueue:
                 del self._with_heartbeat[request.reply]
 
     def _watch(self, request: PullRequest) -> None:
-        """Put the request's deadline into the heap, unless it is there."""
+        """Add the request's next deadline to the heap, unless the heap already contains it."""
         deadline = request.next_deadline()
         if deadline and deadline != request.watched:
             request.watched = deadline
@@ -240,7 +246,7 @@ class WaitQueue:
             heappush(self._deadlines, (deadline, self._entries, request))
 
     def _compact(self) -> None:
-        """Give up the places of those that left."""
+        """Free the queue slots and the deadlines of the requests that have ended."""
         self._turns.compact()
         self._deadlines = [entry for entry in self._deadlines if entry[2].waiting and entry[2].watched == entry[0]]
         heapify(self._deadlines)
@@ -250,7 +256,7 @@ class WaitQueue:
         return self._turns.head()
 
     def serve(self, request: PullRequest, size: int) -> None:
-        """Take one message of ``size`` bytes off the demand of ``request``, the head."""
+        """Count one message of ``size`` bytes against the limits of ``request``, which must be next in the queue."""
         if request.batch > 0:
             self.wanted -= 1
         request.batch -= 1
@@ -264,17 +270,20 @@ class WaitQueue:
             self._turns.served(done=False)
 
     def refuse(self, request: PullRequest) -> None:
-        """Remove ``request``, the head, because a message is too large for it."""
+        """Remove ``request``, which must be next in the queue, because a message exceeds its byte limit."""
         self._turns.refused()
         self._leave(request)
 
     def give_back(self, request: PullRequest, size: int) -> None:
-        """Undo ``serve``: the message did not go out; a request that had its fill is served next again."""
+        """Undo ``serve`` for a message that was not sent.
+
+        If that message had completed the request, the request returns to the front of the queue.
+        """
         if request.batch <= 0 or request.bytes_left == 0:
             self._turns.add_first(request)
             self._enter(request)
         elif not request.waiting:
-            return  # it was sent away meanwhile, and asks for nothing
+            return  # The request has ended for another reason in the meantime.
         request.batch += 1
         if request.batch > 0:
             self.wanted += 1
@@ -283,16 +292,16 @@ class WaitQueue:
             request.bytes_left += size
 
     def drop(self, request: PullRequest) -> None:
-        """Remove ``request``."""
-        assert request.waiting, "only a request that waits can be sent away"
+        """Remove ``request`` from the queue."""
+        assert request.waiting, "only a waiting request can be dropped"
         self._leave(request)
 
     def all(self) -> list[PullRequest]:
-        """Return every waiting request, in order of service."""
+        """Return all waiting requests in the order in which they will be served."""
         return self._turns.all()
 
     def no_wait(self) -> list[PullRequest]:
-        """Return the requests that do not wait for messages, in order of service."""
+        """Return the ``no_wait`` requests in the order in which they will be served."""
         return [request for request in self.all() if request.no_wait] if self._no_wait else []
 
     def clear(self) -> list[PullRequest]:
@@ -304,13 +313,13 @@ class WaitQueue:
         return requests
 
     def heard(self, reply: Subject, now: Nanos) -> None:
-        """Note that something went to ``reply``: a request for heartbeats there needs none for a while."""
+        """Postpone the heartbeats of the requests with the inbox ``reply``, which has just received a message."""
         if self._with_heartbeat:
             for request in self._with_heartbeat.get(reply, ()):
                 request.next_heartbeat = now + request.heartbeat
 
     def take_due(self, now: Nanos) -> PullRequest | None:
-        """Return the first whose deadline is reached: it is to be dropped, or to ``beat``."""
+        """Return the next request whose deadline has passed, or None. The caller must ``drop`` or ``beat`` it."""
         deadline = self.next_deadline()
         if deadline is None or deadline > now:
             return None
@@ -319,12 +328,12 @@ class WaitQueue:
         return request
 
     def beat(self, request: PullRequest, now: Nanos) -> None:
-        """Set the next heartbeat of a request that was due."""
+        """Schedule the next heartbeat of a request whose heartbeat was due."""
         request.next_heartbeat = now + request.heartbeat
         self._watch(request)
 
     def next_deadline(self) -> Nanos | None:
-        """Return when the next request expires or wants a heartbeat."""
+        """Return the earliest time at which a request expires or needs a heartbeat, or None."""
         while self._deadlines:
             watched, _, request = self._deadlines[0]
             if request.waiting and request.next_deadline() == watched == request.watched:
@@ -333,5 +342,5 @@ class WaitQueue:
             if watched == request.watched:
                 request.watched = 0
                 if request.waiting:
-                    self._watch(request)  # a message went out in place of its heartbeat
+                    self._watch(request)  # A delivery has postponed the request's heartbeat.
         return None

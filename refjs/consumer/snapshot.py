@@ -1,4 +1,4 @@
-"""A consumer's state as canonical bytes: for digests, for forks, and to bring a replica up to date."""
+"""The canonical encoding of a consumer's state, used for snapshots, state digests and copies."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.types.records import SequenceInfo
 
 
 def write_consumer(writer: Writer, consumer: Consumer, num_pending: int | None = None) -> None:
-    """Append the canonical encoding of ``consumer``.  A given ``num_pending`` replaces the consumer's own."""
+    """Append the canonical encoding of ``consumer``. If ``num_pending`` is given, it overrides the consumer's count."""
     writer.text(consumer.name)
     writer.blob(encode_config(consumer.config))
     writer.i64(consumer.created)
@@ -36,7 +36,7 @@ def write_consumer(writer: Writer, consumer: Consumer, num_pending: int | None =
 
 
 def read_consumer(reader: Reader) -> Consumer:
-    """Return the consumer that ``write_consumer`` wrote."""
+    """Decode a consumer that ``write_consumer`` encoded."""
     name = reader.text()
     config = decode_consumer_config(reader.blob())
     created, timestamp, revision, next_seq = reader.i64(), reader.i64(), reader.u64(), reader.u64()

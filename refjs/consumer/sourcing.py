@@ -1,7 +1,8 @@
-"""What becomes of a consumer that a server asks for because it mirrors or sources the stream (CON-SRC).
+"""Adjustments to the consumers that a server creates in order to mirror or source a stream (CON-SRC).
 
-Such a server asks for an ephemeral consumer that is not listed.  Where a message must not go before it has arrived,
-on streams with other than limits retention, it gets a durable one that is acknowledged by flow control.
+The mirroring or sourcing server requests an ephemeral, unlisted consumer. With interest or work queue retention, a
+message must not be removed before it has been copied. Such streams therefore create a durable consumer with the ack
+policy ``flow_control`` instead.
 """
 
 from __future__ import annotations
@@ -10,14 +11,14 @@ from refjs.types.config import AckPolicy, ConsumerConfig, Retention, StreamConfi
 
 
 def is_for_servers(config: ConsumerConfig) -> bool:
-    """Tell whether another server asked for the consumer: no work queue minds it (CON-SRC-004)."""
+    """Return whether the consumer serves a mirror or a source, which exempts it from work queue rules (CON-SRC-004)."""
     return config.direct or config.sourcing
 
 
 def adapt(config: ConsumerConfig, stream: StreamConfig, suffix: str) -> None:
-    """Make of ``config``, as it was asked for, what ``stream`` needs (CON-SRC-001, CON-SRC-002).
+    """Adjust the configuration of a sourcing consumer to the stream's retention policy (CON-SRC-001, CON-SRC-002).
 
-    On streams with limits retention the name asked for is only the beginning of one that ends with ``suffix``.
+    On a stream with limits retention, ``suffix`` is appended to the requested consumer name.
     """
     if not (config.direct and config.sourcing and config.name):
         return
@@ -33,7 +34,7 @@ def adapt(config: ConsumerConfig, stream: StreamConfig, suffix: str) -> None:
 
 
 def keep_start(config: ConsumerConfig, known: ConsumerConfig) -> None:
-    """Begin where ``known`` does: a server that asks again asks to go on (CON-SRC-005)."""
+    """Keep the start position of the existing sourcing consumer, so that a repeated request resumes (CON-SRC-005)."""
     if config.sourcing:
         config.deliver_policy = known.deliver_policy
         config.opt_start_seq = known.opt_start_seq

@@ -32,8 +32,8 @@ The package leaves out:
 - the wire protocol, accounts, account limits, advisories, persistence, restarts and clustering;
 - a stream's ``subjects`` (this stream captures every publish), mirrors, sources, subject transforms, republishing,
   atomic batches, counters, schedules, delete markers and direct get;
-- push consumers, flow control, heartbeats, ``inactive_threshold``, and ``max_bytes`` in pull requests;
-- timer slack: the server can remove an expired message about 250 ms later than this package does;
+- push consumers, flow control, heartbeats, ``inactive_threshold``, ``max_expires``, and ``max_bytes`` in pull requests;
+- timer slack: a server checks ``max_age`` at most once every 250 ms, so it can remove a message up to 250 ms late;
 - the validation of names, of subject syntax and of negative values;
 - the nats-server defects that docs/spec marks as "Defect to avoid".
 """

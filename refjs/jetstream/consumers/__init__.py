@@ -1,1 +1,1 @@
-"""Consumers as the leader of their stream serves them."""
+"""The leader's side of consumers: message delivery, pull requests, acknowledgements and advisories."""

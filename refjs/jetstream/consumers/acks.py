@@ -1,4 +1,4 @@
-"""Acknowledgements: what they mean, and how they are confirmed (CON-ACK-001)."""
+"""Parsing and confirmation of the acknowledgements that clients send (CON-ACK-001)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from refjs.types.units import Nanos, Subject
 from refjs.wire import headers
 
 Answer: TypeAlias = Callable[[GroupOutcome], None]
-"""Called with what became of an entry, where this server proposed it and still leads."""
+"""A callback that receives the outcome of an entry, if this server proposed the entry and is still the leader."""
 
 NEXT: Final = b"+NXT"
 NAK: Final = b"-NAK"
@@ -25,7 +25,7 @@ PROGRESS: Final = b"+WPI"
 
 @final
 class Ack:
-    """An acknowledgement understood: the entry to propose, if any, and whether the next message is asked for."""
+    """A parsed acknowledgement: the entry to propose, if any, and whether the client requests another message."""
 
     __slots__ = ("entry", "next")
 
@@ -35,24 +35,27 @@ class Ack:
 
 
 def flow_control_position(block: bytes) -> AckPosition | None:
-    """Return the delivery up to which an answer to a flow-control request acknowledges (CON-PSH-007)."""
+    """Return the last delivery that a flow control response acknowledges, or None (CON-PSH-007)."""
     consumer_seq = clients_number(headers.get(block, b"Nats-Last-Consumer") or b"")
     seq = clients_number(headers.get(block, b"Nats-Last-Stream") or b"")
     return None if seq is None or consumer_seq is None else AckPosition(seq, consumer_seq)
 
 
 def is_plain(payload: bytes) -> bool:
-    """Tell whether ``payload`` says that a message was worked on, and nothing else."""
+    """Return whether ``payload`` is a plain positive acknowledgement."""
     return payload in (b"+ACK", b"", b"+OK")
 
 
 def is_final_ack(payload: bytes) -> bool:
-    """Tell whether ``payload`` says that a message is done with; only of one that was delivered is that confirmed."""
+    """Return whether ``payload`` is a plain ack or ``+TERM``.
+
+    The server confirms these two kinds of acknowledgement only for messages that it has delivered.
+    """
     return is_plain(payload) or payload.startswith(TERM)
 
 
 def parse_ack(payload: bytes, position: AckPosition, timestamp: Nanos) -> Ack:
-    """Return what ``payload`` says of the delivery at ``position``; unknown words change nothing (CON-ACK-001)."""
+    """Convert an ack payload to a consumer entry. An unknown payload produces no entry (CON-ACK-001)."""
     if is_plain(payload):
         return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp))
     if payload.startswith(NEXT):
@@ -67,7 +70,7 @@ def parse_ack(payload: bytes, position: AckPosition, timestamp: Nanos) -> Ack:
 
 
 def confirmation(router: Router, account: Account, reply: Subject) -> Answer | None:
-    """Return what confirms an ack to the client that asked for it, once it is applied (CON-ACK-002)."""
+    """Return a callback that confirms an applied ack, or None if the ack has no reply subject (CON-ACK-002)."""
     if not reply:
         return None
 

@@ -1,6 +1,6 @@
-"""Advisories and metrics: what JetStream says of itself on ``$JS.EVENT.>`` (catalogue EVT).
+"""The advisories and metrics that JetStream publishes on ``$JS.EVENT.>`` (the EVT rules).
 
-Said only where the exact subject has a subscriber at that moment (EVT-GEN-002).
+The server publishes an event only if its subject has a subscriber at that moment (EVT-GEN-002).
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from refjs.types.units import Nanos, Seq
 
 @final
 class Raw:
-    """A value that is JSON already; empty leaves its member out."""
+    """A value that is already encoded as JSON. If the text is empty, the field is omitted."""
 
     __slots__ = ("text",)
 
@@ -34,7 +34,7 @@ _PERCENT: Final = 100
 
 @final
 class Advisories:
-    """The advisories of one stream and its consumers."""
+    """The publisher of the advisories for one stream and its consumers."""
 
     def __init__(self, engine: Engine, account: Account, stream: str) -> None:
         self._engine = engine
@@ -42,17 +42,17 @@ class Advisories:
         self._stream = stream
 
     def stream_action(self, action: str) -> None:
-        """Say that the stream was created, modified or deleted (EVT-ADV-002)."""
+        """Announce that the stream was created, modified or deleted (EVT-ADV-002)."""
         word = {"create": "CREATED", "modify": "UPDATED", "delete": "DELETED"}[action]
         self._advise(f"STREAM.{word}.{self._stream}", "stream_action", [("stream", self._stream), ("action", action)])
 
     def snapshot_create(self, state: StreamState, client: str) -> None:
-        """Say that a backup is sent; ``client``, which asked for it, is JSON (EVT-ADV-010)."""
+        """Announce that a backup has started. ``client`` describes the requester as JSON (EVT-ADV-010)."""
         members: list[Member] = [("stream", self._stream), ("state", Raw(state_json(state))), ("client", Raw(client))]
         self._advise(f"STREAM.SNAPSHOT_CREATE.{self._stream}", "snapshot_create", members)
 
     def snapshot_complete(self, start: Nanos, client: str, error: str) -> None:
-        """Say that a backup was sent, or why not all of it (EVT-ADV-010)."""
+        """Announce that a backup has ended, and include the error if it failed (EVT-ADV-010)."""
         members = self._period(start)
         if error:
             members.append(("error", error))
@@ -60,12 +60,12 @@ class Advisories:
         self._advise(f"STREAM.SNAPSHOT_COMPLETE.{self._stream}", "snapshot_complete", members)
 
     def restore_create(self, client: str) -> None:
-        """Say that a stream is to be restored (EVT-ADV-011)."""
+        """Announce that a restore has started (EVT-ADV-011)."""
         members: list[Member] = [("stream", self._stream), ("client", Raw(client))]
         self._advise(f"STREAM.RESTORE_CREATE.{self._stream}", "restore_create", members)
 
     def restore_complete(self, start: Nanos, size: int, client: str) -> None:
-        """Say that a restore ended, however it did, after ``size`` bytes (EVT-ADV-011)."""
+        """Announce that a restore has ended after ``size`` bytes, whether or not it succeeded (EVT-ADV-011)."""
         members = [*self._period(start), ("bytes", size), ("client", Raw(client))]
         self._advise(f"STREAM.RESTORE_COMPLETE.{self._stream}", "restore_complete", members)
 
@@ -73,18 +73,18 @@ class Advisories:
         return [("stream", self._stream), ("start", format_time(start)), ("end", format_time(self._engine.now))]
 
     def consumer_action(self, consumer: str, action: str) -> None:
-        """Say that a consumer was created or deleted (EVT-ADV-003)."""
+        """Announce that a consumer was created or deleted (EVT-ADV-003)."""
         word = {"create": "CREATED", "delete": "DELETED"}[action]
         members: list[Member] = [("stream", self._stream), ("consumer", consumer), ("action", action)]
         self._advise(f"CONSUMER.{word}.{self._stream}.{consumer}", "consumer_action", members)
 
     def batch_abandoned(self, batch: str, reason: str) -> None:
-        """Say that an atomic batch came to nothing (EVT-ADV-009)."""
+        """Announce that an atomic batch was abandoned (EVT-ADV-009)."""
         members: list[Member] = [("stream", self._stream), ("batch", batch), ("reason", reason)]
         self._advise(f"STREAM.BATCH_ABANDONED.{self._stream}", "stream_batch_abandoned", members)
 
     def pause(self, consumer: str, until: Nanos | None, *, paused: bool) -> None:
-        """Say that a consumer is paused from now on, or is not any more (EVT-ADV-004)."""
+        """Announce that a consumer was paused or resumed (EVT-ADV-004)."""
         members: list[Member] = [
             ("stream", self._stream),
             ("consumer", consumer),
@@ -94,12 +94,12 @@ class Advisories:
         self._advise(f"CONSUMER.PAUSE.{self._stream}.{consumer}", "consumer_pause", members)
 
     def pinned(self, consumer: str, group: str, pin: str) -> None:
-        """Say that a client is served alone from now on, under the name ``pin`` (EVT-ADV-008)."""
+        """Announce that a client was pinned with the ID ``pin`` (EVT-ADV-008)."""
         members = [*self._group(consumer, group), ("pinned_id", pin)]
         self._advise(f"CONSUMER.PINNED.{self._stream}.{consumer}", "consumer_group_pinned", members)
 
     def unpinned(self, consumer: str, group: str, reason: str) -> None:
-        """Say that no client is pinned any more (EVT-ADV-008)."""
+        """Announce that the pinned client was unpinned (EVT-ADV-008)."""
         members = [*self._group(consumer, group), ("reason", reason)]
         self._advise(f"CONSUMER.UNPINNED.{self._stream}.{consumer}", "consumer_group_unpinned", members)
 
@@ -107,7 +107,7 @@ class Advisories:
         return [("account", self._account.name), ("stream", self._stream), ("consumer", consumer), ("group", group)]
 
     def max_deliver(self, consumer: str, seq: Seq, deliveries: int) -> None:
-        """Say that a message was given up (EVT-ADV-005)."""
+        """Announce that a message has reached ``max_deliver`` (EVT-ADV-005)."""
         members: list[Member] = [
             ("stream", self._stream),
             ("consumer", consumer),
@@ -117,26 +117,26 @@ class Advisories:
         self._advise(f"CONSUMER.MAX_DELIVERIES.{self._stream}.{consumer}", "max_deliver", members)
 
     def nak(self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int) -> None:
-        """Say that a client wants a message again (EVT-ADV-006)."""
+        """Announce that a client sent a nak for a message (EVT-ADV-006)."""
         members = self._delivery(consumer, seq, consumer_seq, deliveries)
         self._advise(f"CONSUMER.MSG_NAKED.{self._stream}.{consumer}", "nak", members)
 
     def terminated(self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int, reason: str) -> None:
-        """Say that a message is not delivered again; ``reason`` may be empty (EVT-ADV-007)."""
+        """Announce that the delivery of a message was terminated. ``reason`` can be empty (EVT-ADV-007)."""
         members = self._delivery(consumer, seq, consumer_seq, deliveries)
         if reason:
             members.append(("reason", reason))
         self._advise(f"CONSUMER.MSG_TERMINATED.{self._stream}.{consumer}", "terminated", members)
 
     def deleted(self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int) -> None:
-        """Say that a message left the stream before it was acknowledged (CON-PRG-004)."""
+        """Announce that an unacknowledged message was removed from the stream (CON-PRG-004)."""
         reason = "Unacknowledged message was deleted"
         self.terminated(consumer, seq, consumer_seq, max(deliveries - 1, 1), reason)
 
     def acknowledged(
         self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int, ack_time: Nanos, percent: int
     ) -> None:
-        """Report an acknowledgement with the probability ``percent`` (CON-MET-001, EVT-MET-001)."""
+        """Publish an ack metric with a probability of ``percent`` percent (CON-MET-001, EVT-MET-001)."""
         if percent < _PERCENT and self._engine.rng.below(_PERCENT) >= percent:
             return
         members: list[Member] = [

@@ -1,4 +1,4 @@
-"""A consumer as the leader of its stream serves it: acknowledgements in, messages out, time passing."""
+"""The leader's handler for one consumer, which receives acks and pull requests, delivers messages and runs timers."""
 
 from __future__ import annotations
 
@@ -62,9 +62,9 @@ _PUSH_BASED: Final = headers.build(b"409 Consumer is push based", [])
 
 @final
 class PendingChanges:
-    """Changes of a stream's consumers that are proposed and not yet agreed, and requests that wait (CLU-CON-004).
+    """The uncommitted changes to a stream's consumers, and the API requests that wait for them (CLU-CON-004).
 
-    On a lone server what is proposed is applied at once, and nothing ever waits.
+    A standalone server applies each change immediately, so its requests never wait.
     """
 
     __slots__ = ("_in_flight", "_waiting")
@@ -74,19 +74,19 @@ class PendingChanges:
         self._waiting: deque[Callable[[], None]] = deque()
 
     def busy(self, name: str = "") -> bool:
-        """Tell whether anything is under way, or, where there is a ``name``, whether it is for that."""
+        """Return whether a change to the consumer ``name`` is in flight. An empty name means any consumer."""
         return name in self._in_flight if name else bool(self._in_flight)
 
     def wait(self, request: Callable[[], None]) -> None:
-        """Let ``request`` be judged once nothing is under way any more."""
+        """Queue ``request`` to run after all changes in flight have been applied."""
         self._waiting.append(request)
 
     def begin(self, name: str) -> None:
-        """Note that a change was proposed."""
+        """Record that a change to the consumer ``name`` was proposed."""
         self._in_flight[name] = self._in_flight.get(name, 0) + 1
 
     def end(self, name: str) -> None:
-        """Note that it was applied, and take up the requests that wait, until one proposes something in turn."""
+        """Record that a change was applied, and run the queued requests until one of them proposes a new change."""
         if self._in_flight[name] > 1:
             self._in_flight[name] -= 1
         else:
@@ -95,13 +95,13 @@ class PendingChanges:
             self._waiting.popleft()()
 
     def clear(self) -> None:
-        """Forget everything: another server leads now."""
+        """Drop all changes and queued requests because this server is no longer the leader."""
         self._in_flight.clear()
         self._waiting.clear()
 
 
 class StreamGroup(ABC):
-    """What a consumer's host asks of its stream's."""
+    """The interface through which a ``ConsumerHost`` uses the host of its stream."""
 
     name: str
     replica: Replica
@@ -110,28 +110,28 @@ class StreamGroup(ABC):
 
     @abstractmethod
     def propose(self, entry: GroupEntry, answer: acks.Answer | None = None) -> None:
-        """Propose ``entry`` to the group's log."""
+        """Propose ``entry`` to the stream's replicated log."""
 
     @abstractmethod
     def delete_consumer(self, name: str, answer: acks.Answer) -> None:
-        """Propose that a consumer goes, and what is kept for it alone."""
+        """Propose the deletion of a consumer and of the messages that are retained only for that consumer."""
 
     @abstractmethod
     def lose(self, loss: LostMessage) -> None:
-        """Say that the disk has lost a message, and go on without it."""
+        """Report that a message could not be read from disk, and remove the message from the stream."""
 
     @abstractmethod
     def timestamp(self) -> Nanos:
-        """Return the time for a new entry."""
+        """Return the timestamp for a new log entry."""
 
     @abstractmethod
     def cluster_info(self) -> GroupInfo | None:
-        """Return where it is kept; None on a lone server."""
+        """Return the servers that host the stream, or None on a standalone server."""
 
 
 @final
 class ConsumerHost(Worker):
-    """One served consumer."""
+    """The worker that serves one consumer on the leader of its stream."""
 
     def __init__(self, engine: Engine, account: Account, group: StreamGroup, consumer: Consumer) -> None:
         self.engine = engine
@@ -150,31 +150,34 @@ class ConsumerHost(Worker):
         self._timer = Timer(self._on_timeout)
         self._subscriptions: list[Subscription] = []
         self._watched: Subject = b""
-        """The deliver subject whose interest wakes the host; empty for none."""
+        """The deliver subject whose subscribers wake this host. The subject is empty for a pull consumer."""
         self._in_flight: Decision | None = None
-        """The batch that is proposed and not yet committed."""
+        """The batch of deliveries that has been proposed but is not committed yet."""
         self._pace: ReplayPace | None = None
         self._last_body = b""
         self._last_demand = decode_pull_request(b"")
-        """Clients repeat their requests: the last one need not be read again."""
+        """The last pull request in parsed form.
+
+        Clients usually repeat the same request, so caching it saves parsing.
+        """
         self._searches = True
-        """Whether a request, or a listener, is new: the next search in vain moves the position (CON-POS-014)."""
+        """Whether a new request or subscriber lets the next unsuccessful search move the position (CON-POS-014)."""
         self._max_ack_pending = 0
-        """The limit by which it is served."""
-        self._time_passes = False  # that it has is proposed, and not yet committed
-        self._acked: list[Seq] = []  # acknowledged in this turn, and not proposed yet
+        """The last known ``max_ack_pending``, which is used to detect an update of the limit."""
+        self._time_passes = False  # Whether an AdvanceTime entry is proposed but not committed yet.
+        self._acked: list[Seq] = []  # The acks received in this turn that are not proposed yet.
         self._idle = Inactivity(consumer, engine.now)
         self._pause = ConsumerPause(consumer, group.advisories)
 
     def _largest_message(self) -> int:
-        """Return how many bytes a message of the stream can have."""
+        """Return the maximum size of a message in the stream, in bytes."""
         limit = self.group.replica.stream.config.max_msg_size
         return limit if limit >= 0 else self.engine.options.max_payload
 
-    # -- coming and going ---------------------------------------------------------------------------------------
+    # -- starting and stopping ----------------------------------------------------------------------------------
 
     def start_serving(self) -> None:
-        """Serve the consumer, or follow its new configuration."""
+        """Start serving the consumer, or apply its updated configuration."""
         if not self._subscriptions:
             self._listen()
             if self.consumer.config.replay_policy is ReplayPolicy.ORIGINAL:
@@ -185,7 +188,7 @@ class ConsumerHost(Worker):
             self._changes.retry = True
         self._idle.since = self.engine.now
         if self._pause.follow_config(self.engine.now):
-            self._changes.retry = True  # for those who wait for acks alone, too (CON-PUL-020)
+            self._changes.retry = True  # Also recheck requests that max_ack_pending blocks (CON-PUL-020).
         self.wake()
 
     def _listen(self) -> None:
@@ -196,14 +199,14 @@ class ConsumerHost(Worker):
         if self.consumer.config.flow_control:
             for prefix in (old_form(FLOW, stream, name), new_form(FLOW, options, account, stream, name)):
                 self._subscriptions.append(Subscription(prefix + b"*", sink=self._receive_flow))
-        if self.consumer.config.ack_policy in _ACKNOWLEDGED:  # else there is no client to take one (CON-DLV-004)
+        if self.consumer.config.ack_policy in _ACKNOWLEDGED:  # Other policies use no ack subjects (CON-DLV-004).
             old, new = old_form(ACK, stream, name), new_form(ACK, options, account, stream, name)
             self._subscriptions.append(Subscription(old + b">", sink=self._receive_ack, defers=True))
             self._subscriptions.append(Subscription(new + b">", sink=self._receive_new_ack, defers=True))
         self.account.subscribe_all(self._subscriptions)
 
     def _watch(self, target: Subject) -> None:
-        """Be woken by interest in ``target``, and no more in what an update has replaced by it (CON-PSH-002)."""
+        """Watch ``target`` for subscribers, and stop watching the previous deliver subject (CON-PSH-002)."""
         if target == self._watched:
             return
         if self._watched:
@@ -213,20 +216,24 @@ class ConsumerHost(Worker):
         self._watched = target
 
     def stop_serving(self, reason: str) -> None:
-        """Stop serving; ``reason`` is what the requests that wait are told (CON-PUL-017)."""
+        """Stop serving the consumer, and end the waiting requests with the status text ``reason`` (CON-PUL-017)."""
         for subscription in self._subscriptions:
             self.account.unsubscribe(subscription)
         self._subscriptions = []
         self._watch(b"")
         decision, self._in_flight = self._in_flight, None
-        if decision is not None:  # requests that were to have their fill wait again, and are told like the others
+        if decision is not None:  # Requeue the requests of the uncommitted batch, so that they also get the status.
             for index in range(len(decision.messages)):
                 self.service.give_back(decision, index)
         self.service.close(reason)
         self.engine.timers.set(self._timer, None)
 
     def delete(self, answer: acks.Answer | None = None) -> None:
-        """Propose that the consumer goes; another of its name is made only then, lest it gets what was for this one."""
+        """Propose the deletion of the consumer.
+
+        A new consumer with the same name can be created only after the deletion is applied. Otherwise the new consumer
+        could receive entries that were meant for the old one.
+        """
         pending, name = self.group.pending_changes, self.name
 
         def gone(outcome: GroupOutcome) -> None:
@@ -237,7 +244,7 @@ class ConsumerHost(Worker):
         pending.begin(name)
         self.group.delete_consumer(name, gone)
 
-    # -- receiving ----------------------------------------------------------------------------------------------
+    # -- receiving acks and requests ----------------------------------------------------------------------------
 
     def _receive_ack(self, message: Message) -> bool:
         return self._take_ack(message.subject, message.reply, message.payload())
@@ -275,33 +282,39 @@ class ConsumerHost(Worker):
         return True
 
     def _receive_new_ack(self, message: Message) -> bool:
-        """Take an ack whose subject begins with domain and account (CON-DLV-002)."""
+        """Handle an ack whose subject includes the domain and the account hash (CON-DLV-002)."""
         old_form = in_old_form(message.subject)
         return old_form != b"" and self._take_ack(old_form, message.reply, message.payload())
 
     def _may_refuse(self, consumer_seq: Seq) -> bool:
-        """Tell whether a nak counts: not below the ack floor, nor from before a reset (CON-ACK-005)."""
+        """Return whether a nak refers to an outstanding delivery.
+
+        The server ignores a nak at or below the ack floor, and a nak from before a reset (CON-ACK-005).
+        """
         return self.consumer.ack_floor.consumer_seq < consumer_seq <= self.consumer.delivered.consumer_seq + 1
 
     def _is_ahead(self, seq: Seq) -> bool:
-        """Tell whether an ack names what was not delivered yet; flow control lets it pass (CON-ACK-003)."""
+        """Return whether an ack refers to a message that has not been delivered yet (CON-ACK-003).
+
+        A consumer with flow control accepts such acks, so the result is always false for it.
+        """
         position = max(self.consumer.next_seq, self.service.scanned + 1)
         return seq >= position and seq not in self.consumer.pending and not self.consumer.config.flow_control
 
     def _may_hold(self, seq: Seq) -> bool:
-        """Tell whether a plain ack of the message at ``seq`` can wait for others, to be one entry with them."""
+        """Return whether a plain ack for ``seq`` can be batched with other acks into one log entry."""
         config = self.consumer.config
         return config.ack_policy is AckPolicy.EXPLICIT and not config.sample_freq and seq in self.consumer.pending
 
     def _propose_acks(self) -> None:
-        """Propose what was acknowledged in this turn."""
+        """Propose the acks that were received in this turn as one log entry."""
         acked, self._acked = self._acked, []
         if self._subscriptions:
             self._propose(AcknowledgeEach(acked, self.group.timestamp()))
             self.wake()
 
     def _advise(self, subject: Subject, index: AckPosition, payload: bytes) -> None:
-        """Say what the client made of a delivery: that it is terminated is said again and again (EVT-ADV-007)."""
+        """Publish the advisory or metric for an ack. A repeated ``+TERM`` repeats its advisory (EVT-ADV-007)."""
         name, say, config = self.name, self.group.advisories, self.consumer.config
         if payload.startswith(acks.TERM):
             reason = payload[len(acks.TERM) :].strip().decode("utf-8", "replace")
@@ -349,7 +362,7 @@ class ConsumerHost(Worker):
         return True
 
     def unpin(self, group: str) -> None:
-        """Let another client of a priority group be pinned (CON-PRI-004)."""
+        """Unpin the pinned client of a priority group, so that another client can be pinned (CON-PRI-004)."""
         service = self.service
         if isinstance(service, PullRequests):
             service.unpin(group)
@@ -359,16 +372,16 @@ class ConsumerHost(Worker):
     # -- delivering ---------------------------------------------------------------------------------------------
 
     def wake(self) -> None:
-        """Look for messages at the end of the turn, whether there are new ones or not."""
+        """Schedule a delivery pass for the end of this turn, even if the stream has no new messages."""
         self._changes.anything = True
         self.engine.wake(self)
 
     def work(self) -> None:
-        """Deliver what there is demand for, then see when to be woken next."""
+        """Deliver the messages that clients are waiting for, and set the timer for the next deadline."""
         if not self._subscriptions:
-            return  # it is gone
+            return  # This host no longer serves the consumer.
         if not self._changes.anything and self.service.is_idle() and not self._is_late():
-            self._searches = True  # for the next request
+            self._searches = True  # The next request can move the position again.
             return
         if self._watched and self.consumer.config.inactive_threshold:
             self._idle.note_listeners(self.engine.now, heard=self.service.active())
@@ -378,11 +391,11 @@ class ConsumerHost(Worker):
         self._set_timer()
 
     def _is_late(self) -> bool:
-        """Tell whether the alarm is about to ring."""
+        """Return whether the deadline of this host's timer has been reached."""
         return self._timer.deadline is not None and self._timer.deadline <= self.engine.now
 
     def _look(self) -> Decision:
-        """Decide what goes out now."""
+        """Decide which messages and statuses to send now."""
         if self._pause.ends(self.engine.now):
             self._changes.retry = True
         store = self.group.replica.stream.store
@@ -391,7 +404,7 @@ class ConsumerHost(Worker):
         return decision
 
     def _carry_out(self, decision: Decision) -> None:
-        """Propose what was decided; the messages go out once that is committed."""
+        """Propose the entries for a delivery decision. The messages are sent after their entry is committed."""
         order = decision.order
         for loss in order.losses:
             self.group.lose(loss)
@@ -409,7 +422,7 @@ class ConsumerHost(Worker):
             self._propose(Requeue(decision.put_back, self.group.timestamp()))
 
     def _skip(self, scanned: Seq, *, dismissed: bool) -> None:
-        """Begin behind what a request, or a new subscriber, was looked for in vain (CON-POS-014)."""
+        """Move an unused consumer past the messages that a search found not to match its filters (CON-POS-014)."""
         if self.consumer.delivered.consumer_seq or self.consumer.ack_floor.stream_seq:
             return
         if not self.service.active() and not dismissed:
@@ -426,14 +439,14 @@ class ConsumerHost(Worker):
             self._propose(AdvanceTime(self.engine.now))
 
     def _next_passing(self) -> Nanos | None:
-        """Return when the consumer must learn of the time, None where that is on its way already."""
+        """Return when the next ``AdvanceTime`` entry is due, or None if none is needed or one is already in flight."""
         return None if self._time_passes else self.consumer.next_deadline()
 
     def _propose(self, entry: ConsumerEntry, answer: acks.Answer | None = None) -> None:
         self.group.propose(ForConsumer(self.name, entry), answer)
 
     def applied(self, entry: ConsumerEntry, outcome: Applied) -> None:
-        """Send what an applied entry delivers, say what it gave up, and see what may be delivered now."""
+        """Handle an applied entry by sending its messages and advisories, and schedule the next delivery pass."""
         for seq in outcome.exhausted:
             self.group.advisories.max_deliver(self.name, seq, self.consumer.deliveries[seq])
         if isinstance(entry, AdvanceTime):
@@ -453,7 +466,7 @@ class ConsumerHost(Worker):
             self.wake()
 
     def _deliver(self, decision: Decision, deliveries: list[Delivery]) -> None:
-        """Send what was delivered: the messages decided on, but for those that were settled, or gone, by then."""
+        """Send the messages of a committed batch, except those that were acknowledged or removed in the meantime."""
         made = 0
         for index, message in enumerate(decision.messages):
             if made < len(deliveries) and deliveries[made].seq == message.seq:
@@ -462,7 +475,7 @@ class ConsumerHost(Worker):
                 made += 1
             else:
                 self.service.give_back(decision, index)
-        assert made == len(deliveries), "what is delivered was planned, in this order"
+        assert made == len(deliveries), "the committed deliveries must follow the planned order"
         self.service.finished()
         self._finish(decision)
 
@@ -491,7 +504,7 @@ class ConsumerHost(Worker):
             self.engine.router.post(self.account, target, b"", len(block), block)
 
     def info(self) -> ConsumerInfo:
-        """Return the consumer as its info shows it (CON-API-011)."""
+        """Return the data for a consumer info response (CON-API-011)."""
         consumer = self.consumer
         return ConsumerInfo(
             stream_name=self.group.name,
@@ -512,11 +525,14 @@ class ConsumerHost(Worker):
         )
 
     def _pick_servers(self) -> GroupInfo | None:
-        """Return as many of the stream's servers as the consumer asked for, though all of them keep it."""
+        """Return the cluster information for consumer info, limited to the consumer's replica count.
+
+        All servers of the stream store the consumer, even if the consumer requested fewer replicas.
+        """
         index, stream = self.group.cluster_info(), self.group.replica.stream.config
         return None if index is None else index.limited_to(replicas_of(self.consumer.config, stream))
 
-    # -- time ---------------------------------------------------------------------------------------------------
+    # -- timers -------------------------------------------------------------------------------------------------
 
     def _on_timeout(self, now: Nanos) -> None:
         self._changes.anything = True
@@ -535,7 +551,7 @@ class ConsumerHost(Worker):
         if not self._subscriptions:
             return
         deadlines = [self._idle.deadline()]
-        if self._in_flight is None:  # else the delivery wakes us when it is committed
+        if self._in_flight is None:  # If a batch is in flight, its commit wakes this host.
             deadlines += [self._next_passing(), self.service.next_deadline()]
             deadlines.append(None if self._pace is None else self._pace.next_at)
         deadlines.append(self._pause.deadline())

@@ -1,6 +1,7 @@
-"""What a consumer's host and its way of delivery tell each other: what has changed, and what is to be done.
+"""The interface between a consumer's host and its pull or push delivery service.
 
-``PullRequests`` and ``PushDelivery`` decide, ``ConsumerHost`` carries it out.
+``PullRequests`` or ``PushDelivery`` decides which messages and statuses to send. ``ConsumerHost`` carries out the
+decision. One such round is called a delivery pass.
 """
 
 from __future__ import annotations
@@ -22,35 +23,42 @@ from refjs.wire import headers
 _ACK_SUBJECT_TYPICAL: Final = 100
 
 Status: TypeAlias = tuple[Subject, bytes]
-"""An answer without a message: where it goes, and its header block."""
+"""A status message, given as its destination subject and its header block."""
 
 
 @final
 class Changes:
-    """What has happened to a consumer since it looked for messages last."""
+    """The events that have affected a consumer since its last delivery pass."""
 
     __slots__ = ("anything", "last_seq", "pin_over", "request_due", "request_joined", "retry")
 
     def __init__(self) -> None:
         self.anything = True
-        """Whether there was more than new messages; else a consumer that no request asks has nothing to look for."""
+        """Whether an event other than a new message has occurred.
+
+        If not, a consumer without requests skips the pass.
+        """
         self.request_joined = False
         self.request_due = False
-        """Whether a request ended, or wanted its heartbeat."""
+        """Whether a pull request has expired or needs a heartbeat."""
         self.retry = False
-        """Whether a message fell due again, an ack made room, a client was unpinned, a limit changed, a pause ended."""
+        """Whether an event has occurred that can unblock a delivery.
+
+        Such events are a redelivery that becomes due, an ack that makes room, an unpinned client, a changed
+        ``max_ack_pending``, and a changed or ended pause.
+        """
         self.pin_over = False
-        """Whether the pinned client had not asked for too long."""
+        """Whether the pinned client has timed out because it sent no pull requests."""
         self.last_seq: Seq = 0
-        """The stream's last sequence at that look: all behind it is new."""
+        """The stream's last sequence at the previous delivery pass. All later messages are new."""
 
     def forget(self, last_seq: Seq) -> None:
-        """Begin anew after a look at a stream that ends with ``last_seq``."""
+        """Clear the recorded events after a delivery pass, and remember the stream's ``last_seq``."""
         self.anything = self.request_joined = self.request_due = self.retry = self.pin_over = False
         self.last_seq = last_seq
 
     def note_applied(self, consumer: Consumer, entry: ConsumerEntry, outcome: Applied) -> bool:
-        """Note what ``entry`` did; return whether it gives what is due another chance (CON-DLV-010)."""
+        """Record an applied entry, and return whether the queued redeliveries should be retried (CON-DLV-010)."""
         if not consumer.pending.count_due():
             return False
         if isinstance(entry, Nak):
@@ -63,11 +71,11 @@ class Changes:
         return retry
 
     def are_any(self, consumer: Consumer, store: MessageStore) -> bool:
-        """Tell whether anything has happened: then a message that no request could have goes behind the others."""
+        """Return whether an event has occurred that moves an undeliverable redelivery to the back of its queue."""
         return self.request_due or self.pin_over or self.any_relevant(consumer, store)
 
     def any_relevant(self, consumer: Consumer, store: MessageStore) -> bool:
-        """Tell whether a request joined, a wanted message was stored, or ``retry`` has one of its reasons."""
+        """Return whether a request has arrived, a matching message was stored, or ``retry`` is set."""
         if self.request_joined or self.retry:
             return True
         return next_matching(store, consumer.filters, self.last_seq + 1) is not None
@@ -75,7 +83,7 @@ class Changes:
 
 @final
 class Decision:
-    """What comes of one look: a batch on its way, the statuses before and after it, and what is put back."""
+    """The result of a delivery pass: a batch of messages, the statuses to send, and the message to requeue."""
 
     __slots__ = (
         "after",
@@ -92,89 +100,96 @@ class Decision:
 
     def __init__(self, order: DeliveryOrder) -> None:
         self.order = order
-        """Says what was met on the way: messages to be given up, lost ones, how far was searched."""
+        """The search behind this decision, which lists the exhausted and lost messages and the last sequence scanned.
+        """
         self.before: list[Status | PinnedClient] = []
-        """What is said at once, in this order: statuses, and which client is pinned now."""
+        """The statuses and pin advisories that are sent immediately, in this order."""
         self.messages: list[StoredMessage] = []
         self.targets: list[Subject] = []
-        """Where each message goes."""
+        """The destination subject of each message."""
         self.requests: list[PullRequest] = []
-        """Which request each message answers; empty for a push consumer."""
+        """The pull request that receives each message. The list is empty for a push consumer."""
         self.sizes: list[int] = []
-        """What each message takes of the bytes of its request; 0 where that has no limit."""
+        """The size that each message counts against its request's ``max_bytes``, or 0 if the request has no limit."""
         self.pins: list[str | None] = []
-        """What each message says of the pinned client, None for nothing; empty without groups (CON-PRI-003)."""
+        """The ``Nats-Pin-Id`` header of each message, or None for no header (CON-PRI-003).
+
+        The list is empty if the consumer has no priority groups.
+        """
         self.after: list[Status] = []
-        """The statuses that follow the messages."""
+        """The statuses that are sent after the messages."""
         self.put_back: Seq = 0
-        """The message that goes behind all others that are due (CON-DLV-010); 0 for none."""
+        """The sequence to move to the back of the redelivery queue, or 0 (CON-DLV-010)."""
         self.dismissed = False
-        """Whether a request was sent away that might have been served otherwise."""
+        """Whether a request was ended because of its ``max_bytes`` limit or an outdated pin ID."""
 
 
 class DeliveryService(ABC):
-    """How messages leave a consumer."""
+    """The base class of pull delivery and push delivery."""
 
     scanned: Seq = 0
-    """Up to where new messages were looked for in vain, which heartbeats tell (CON-PUL-010)."""
+    """The highest sequence that was searched for new messages. Idle heartbeats report it (CON-PUL-010)."""
 
     @abstractmethod
     def decide(self, order: DeliveryOrder) -> Decision:
-        """Return the next batch, as far as there is demand for it."""
+        """Return the next batch of messages, limited to the number that the clients can receive."""
 
     @abstractmethod
     def sent(self, message: StoredMessage, target: Subject) -> None:
-        """Note that ``message`` went out to ``target``."""
+        """Record that ``message`` was sent to ``target``."""
 
-    def finished(self) -> None:  # noqa: B027 - only push consumers have something to do
-        """Note that a batch went out."""
+    def finished(self) -> None:  # noqa: B027 - only push consumers override this
+        """Record that a whole batch has been sent."""
 
     def pinned(self) -> PinnedClient | None:
-        """Return what info says of priority groups, None where there are none (CON-PRI-006)."""
+        """Return the priority group state for consumer info, or None if the consumer has no groups (CON-PRI-006)."""
         return None
 
     def rests(self) -> bool:
-        """Tell whether there is more to send, but others are to have a turn first."""
+        """Return whether the consumer has more messages to send but must first yield to other work."""
         return False
 
-    def wake_up(self) -> None:  # noqa: B027 - only push consumers rest
-        """Note that a new turn has begun."""
+    def wake_up(self) -> None:  # noqa: B027 - only push consumers yield
+        """Record that a new turn of the event loop has begun."""
 
     @abstractmethod
     def give_back(self, decision: Decision, position: int) -> None:
-        """Note that a message was not sent because it was acknowledged or removed.  ``position`` counts from 0."""
+        """Undo the planned delivery of one message in the batch, which was acknowledged or removed before the commit.
+
+        The second argument is the zero-based index of the message in the batch.
+        """
 
     @abstractmethod
     def next_deadline(self) -> Nanos | None:
-        """Return when ``decide`` must be asked again whatever happens."""
+        """Return the time at which ``decide`` must be called again even if no event occurs, or None."""
 
     def is_idle(self) -> bool:
-        """Tell whether a new message can change nothing, for no request waits for it."""
+        """Return whether new messages can be ignored because no pull request is waiting."""
         return False
 
     @abstractmethod
     def active(self) -> bool:
-        """Tell whether a client listens, which keeps an ephemeral consumer alive (CON-INA-001)."""
+        """Return whether a client is listening, which keeps an ephemeral consumer alive (CON-INA-001)."""
 
     @abstractmethod
     def waiting(self) -> int:
-        """Return how many requests wait."""
+        """Return the number of waiting pull requests."""
 
-    def notify_shutdown(self) -> None:  # noqa: B027 - push consumers just end
-        """Tell the clients that wait that the server stops (CON-PUL-021)."""
+    def notify_shutdown(self) -> None:  # noqa: B027 - push consumers send no shutdown status
+        """Notify the waiting clients that the server is shutting down (CON-PUL-021)."""
 
     @abstractmethod
     def close(self, reason: str) -> None:
-        """Tell the clients that wait that nothing comes any more."""
+        """Notify the waiting clients that this server no longer serves the consumer."""
 
 
 def delivered_size(message: StoredMessage) -> int:
-    """Return about how many bytes a message takes on its way."""
+    """Return the approximate size of a delivered message in bytes, including its subject and ack subject."""
     return len(message.subject) + _ACK_SUBJECT_TYPICAL + len(message.body)
 
 
 def idle_heartbeat(consumer: Consumer, scanned: Seq, extra: list[tuple[bytes, bytes]] | None = None) -> bytes:
-    """Return the heartbeat that tells where the consumer stands, and its search (CON-PUL-010, CON-PSH-003)."""
+    """Build an idle heartbeat with the last consumer sequence and stream sequence (CON-PUL-010, CON-PSH-003)."""
     position = [
         (b"Nats-Last-Consumer", b"%d" % consumer.delivered.consumer_seq),
         (b"Nats-Last-Stream", b"%d" % max(consumer.delivered.stream_seq, scanned)),

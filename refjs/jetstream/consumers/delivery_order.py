@@ -1,6 +1,7 @@
-"""What a consumer would deliver next: redeliveries go before new messages (CON-DLV-006, CON-DLV-007).
+"""The order in which a consumer delivers messages: redeliveries first, then new messages (CON-DLV-006, CON-DLV-007).
 
-``DeliveryOrder`` looks ahead over one batch without changing anything; the batch becomes one ``Deliver`` entry.
+``DeliveryOrder`` selects one batch of messages without changing the consumer's state. The batch then becomes one
+``Deliver`` entry.
 """
 
 from __future__ import annotations
@@ -15,26 +16,28 @@ from refjs.types.message import LostMessage, StoredMessage
 from refjs.types.units import MILLISECOND, Nanos, Seq
 
 _GAP_MIN: Final[Nanos] = MILLISECOND
-"""Shorter gaps of an original replay are not waited for."""
+"""An original replay ignores gaps of this length or less."""
 
 
 @final
 class ReplayPace:
-    """When the next stored message may go, where a consumer replays at the original speed (CON-DLV-008).
+    """The delays between deliveries for a consumer with ``replay_policy="original"`` (CON-DLV-008).
 
-    The gaps between stored messages come back as gaps between deliveries; once there was none left, all go at once.
+    Each new message waits as long as the gap between its timestamp and that of the previous message. The gap starts
+    when the message could otherwise be delivered. The delays end permanently when the consumer catches up with the
+    stream.
     """
 
     def __init__(self, *, replays: bool) -> None:
         self._replays = replays
         self._last: StoredMessage | None = None
         self._gap_start: Nanos | None = None
-        """The time when the next message could first have been delivered. None if that time has not come yet."""
+        """The time at which the current replay gap started, or None if no gap has started since the last delivery."""
         self.next_at: Nanos | None = None
-        """When the message that was last held back may go."""
+        """The time at which the current replay wait ends, or None if the consumer is not waiting."""
 
     def holds_back(self, message: StoredMessage, now: Nanos) -> bool:
-        """Tell whether ``message`` must wait; gaps of a millisecond or less are not waited for."""
+        """Start or continue the replay gap before ``message``, and return whether the message must still wait."""
         if self._last is None or not self._replays:
             return False
         gap = message.ts - self._last.ts
@@ -50,7 +53,7 @@ class ReplayPace:
             self.next_at = None
 
     def sent(self, message: StoredMessage, left: int) -> None:
-        """Note that a message that is no redelivery went out, with ``left`` others behind it."""
+        """Record the first delivery of ``message``, after which ``left`` messages remain undelivered."""
         if not left:
             self._replays = False
         self._last = message
@@ -59,7 +62,7 @@ class ReplayPace:
 
 @final
 class DeliveryOrder:
-    """One look ahead; under a pause there is nothing to see."""
+    """A cursor over the messages that a consumer can deliver now. A paused consumer has no such messages."""
 
     def __init__(self, consumer: Consumer, store: MessageStore, now: Nanos, pace: ReplayPace | None = None) -> None:
         self.consumer = consumer
@@ -78,14 +81,14 @@ class DeliveryOrder:
         self._candidate: StoredMessage | None = None
         self._is_new = False
         self.losses: list[LostMessage] = []
-        """Messages that the disk has lost: passed over, and to be removed before the batch is delivered."""
+        """The messages that could not be read from disk. The host removes them before it delivers the batch."""
         self.scanned: Seq = 0
-        """Up to which sequence new messages were looked for, and none found that was not taken."""
+        """The sequence up to which the stream contains no further matching message for this batch."""
         self.exhausted: list[Seq] = []
-        """Messages that were delivered as often as they may be: to be given up."""
+        """The messages that have reached ``max_deliver`` and must not be delivered again."""
 
     def peek(self) -> StoredMessage | None:
-        """Return the next message, or None where nothing may be delivered now."""
+        """Return the next message without taking it, or None if no message can be delivered now."""
         if self.paused:
             return None
         while self._candidate is None:
@@ -104,26 +107,30 @@ class DeliveryOrder:
         return self._candidate
 
     def will_go_on(self) -> bool:
-        """Tell whether a message's time will come (CON-DLV-008), or one to be given up makes room (CON-ACK-012)."""
+        """Return whether delivery will continue without any input from a client.
+
+        Delivery continues when a replay gap ends (CON-DLV-008), or when an exhausted message makes room under
+        ``max_ack_pending`` (CON-ACK-012).
+        """
         return bool(self.exhausted) or (self._pace is not None and self._pace.next_at is not None)
 
     def is_full(self) -> bool:
-        """Tell whether acks must come before anything new may go out (CON-DLV-007)."""
+        """Return whether ``max_ack_pending`` blocks the delivery of new messages (CON-DLV-007)."""
         return self._candidate is None and not self._has_room()
 
     def refused(self) -> Seq:
-        """Return the due message that was peeked at last and not taken, 0 where there is none."""
+        """Return the sequence of the redelivery that ``peek`` returned but no request took, or 0."""
         return 0 if self._candidate is None or self._is_new else self._candidate.seq
 
     def take(self) -> None:
-        """Count the message last peeked at as part of the batch."""
+        """Add the message that ``peek`` returned to the batch."""
         if self._is_new and self._pace is not None and self._candidate is not None:
             self._pace.sent(self._candidate, self.consumer.num_pending - self._new)
         self._candidate = None
         self._taken += 1
 
     def ack_numbers_size(self) -> int:
-        """Return the size of the numbers in the ack subject of the message last peeked at (CON-DLV-001)."""
+        """Return the length in bytes of the numbers in the next message's ack subject (CON-DLV-001)."""
         message, consumer = self._candidate, self.consumer
         assert message is not None
         count = 1 if self._is_new else consumer.deliveries.get(message.seq, 1) + 1
@@ -131,7 +138,10 @@ class DeliveryOrder:
         return len(b"%d.%d.%d.%d.%d" % (count, message.seq, consumer_seq, message.ts, consumer.num_pending - self._new))
 
     def backlog(self) -> tuple[int, int]:
-        """Return how many messages wait, the one last peeked at included, and how many acks do (CON-PRI-002)."""
+        """Return the pending and ack-pending counts that the ``overflow`` policy compares (CON-PRI-002).
+
+        The pending count includes the message that ``peek`` returned.
+        """
         consumer = self.consumer
         new = self._new - self._is_new
         acks = 0 if consumer.config.ack_policy is AckPolicy.NONE else len(consumer.pending) + new

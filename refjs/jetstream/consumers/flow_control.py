@@ -1,4 +1,4 @@
-"""Flow control: how many bytes may be on their way to a push consumer's client before it answers (CON-PSH-004)."""
+"""Flow control for push consumers, which limits the bytes that are sent but not yet confirmed (CON-PSH-004)."""
 
 from __future__ import annotations
 
@@ -13,11 +13,14 @@ _WINDOW_MAX: Final = 32 << 20
 
 @final
 class FlowControl:
-    """The window of one push consumer, which is held while it is full."""
+    """The flow control window of one push consumer. Delivery stops while the window is full."""
 
     def __init__(self, prefix: Subject, rng: Rng) -> None:
         self.asked: Subject = b""
-        """Where the client is asked to answer; empty while it is asked for nothing."""
+        """The reply subject of the outstanding flow control request.
+
+        The subject is empty if there is no such request.
+        """
         self._prefix = prefix
         self._rng = rng
         self._window = _WINDOW_FIRST
@@ -25,22 +28,25 @@ class FlowControl:
         self._asked_bytes = 0
 
     def credit(self) -> int:
-        """Return how many bytes may still go out; the consumer is held where there are none."""
+        """Return the number of bytes that can be sent before the window is full."""
         return self._window - self._unconfirmed
 
     def sent(self, size: int) -> bool:
-        """Note that ``size`` bytes went out; return whether it is time to ask the client for an answer."""
+        """Record that ``size`` bytes were sent, and return whether a flow control request is due."""
         self._unconfirmed += size
         return not self.asked and self._unconfirmed > self._window // 2
 
     def ask(self) -> Subject:
-        """Return the subject on which the client is to say that it has got everything so far."""
+        """Start a flow control request, and return the subject on which the client must respond."""
         self.asked = self._prefix + self._rng.token(4)
         self._asked_bytes = self._unconfirmed
         return self.asked
 
     def confirmed(self, subject: Subject) -> bool:
-        """Take an answer, which makes room and doubles the window; return whether it was the one asked for."""
+        """Handle a flow control response, and return whether it matches the outstanding request.
+
+        A matching response frees the confirmed bytes and doubles the window, up to the maximum size.
+        """
         if subject != self.asked:
             return False
         self.asked = b""

@@ -1,7 +1,7 @@
-"""How long a consumer has had no client, and when it goes for that (CON-INA-001).
+"""Tracking of a consumer's idle time, which decides when ``inactive_threshold`` deletes it (CON-INA-001).
 
-A pull consumer is not idle while it waits for acks.  A message that is due again keeps it for one more ack wait, for
-a client may come for it; then silence counts.
+A pull consumer is not idle while it waits for acks. When a message is queued for redelivery, the consumer stays active
+for one more ack wait, so that a client can still request the message.
 """
 
 from __future__ import annotations
@@ -14,40 +14,40 @@ from refjs.types.units import Nanos
 
 @final
 class Inactivity:
-    """Knows since when ``consumer`` is idle: ``since``, set anew with every sign of life."""
+    """The idle timer of one consumer. Each client activity resets ``since`` to the current time."""
 
     def __init__(self, consumer: Consumer, now: Nanos) -> None:
         self.since = now
         self._consumer = consumer
         self._heard = False
         self._expected: Nanos = 0
-        """Until when a client may come for what is due again."""
+        """The time until which a queued redelivery keeps the consumer active."""
 
     def note_listeners(self, now: Nanos, *, heard: bool) -> None:
-        """Note whether the deliver subject has a subscriber: silence begins when it has none any more."""
+        """Record whether the deliver subject has a subscriber. The idle time starts when the last subscriber leaves."""
         if heard or self._heard:
             self.since = now
         self._heard = heard
 
     def note_due(self, now: Nanos) -> None:
-        """Note that a message has become due again."""
+        """Record that a message was queued for redelivery."""
         self._expected = now + self._consumer.ack_wait(1)
 
     def is_over(self, now: Nanos) -> bool:
-        """Tell whether the consumer has been idle for its ``inactive_threshold``."""
+        """Return whether the consumer has been idle for its ``inactive_threshold``."""
         threshold = self._consumer.config.inactive_threshold
         if not threshold or now - self.since < threshold:
             return False
         if not self._consumer.config.deliver_subject:
-            self.since = max(self.since, self._awaited_until())  # from where ``deadline`` counts
+            self.since = max(self.since, self._awaited_until())  # The next deadline counts from this time.
         return now - self.since >= threshold
 
     def _awaited_until(self) -> Nanos:
-        """Return when the last wait for an ack ends, as far as is known now; 0 where nothing is pending."""
+        """Return the time at which the last ack wait ends, or 0 if no message is unacknowledged."""
         pending = self._consumer.pending
         return max(self._expected if pending.count_due() else 0, pending.last_deadline())
 
     def deadline(self) -> Nanos | None:
-        """Return when to look again, None where the consumer may be idle forever."""
+        """Return the time of the next inactivity check, or None if the consumer has no ``inactive_threshold``."""
         threshold = self._consumer.config.inactive_threshold
         return self.since + max(threshold, SHORTEST_WAIT_NS) if threshold else None

@@ -1,4 +1,4 @@
-"""A paused consumer: nothing is delivered before the pause is over, and both ends of it are announced (CON-PAU)."""
+"""The advisories and the timer for paused consumers, which deliver no messages until the pause ends (CON-PAU)."""
 
 from __future__ import annotations
 
@@ -12,19 +12,20 @@ from refjs.types.units import Nanos
 
 @final
 class ConsumerPause:
-    """What was announced of the pauses of one consumer, and when the present one is over."""
+    """The pause state that was last announced for one consumer."""
 
     def __init__(self, consumer: Consumer, advisories: Advisories) -> None:
         self._consumer = consumer
         self._advisories = advisories
         self._until = self._end()
-        """The end that the configuration had when it was followed last."""
+        """The value of ``pause_until`` when the configuration was last read."""
         self._is_on = False
 
     def follow_config(self, now: Nanos) -> bool:
-        """Announce a pause after each update, and the end of one, or of what never was one, after a change.
+        """Publish a pause advisory after a configuration update, and return whether ``pause_until`` has changed.
 
-        Tells whether there was a change.
+        The advisory is published if the consumer is paused, if it was paused before the update, or if ``pause_until``
+        has changed.
         """
         changed = self._end() != self._until
         self._until = self._end()
@@ -34,7 +35,7 @@ class ConsumerPause:
         return changed
 
     def ends(self, now: Nanos) -> bool:
-        """Tell, once, that the time of the pause is over, and announce it (CON-PAU-003)."""
+        """Return whether the pause has just expired, and publish the advisory if it has (CON-PAU-003)."""
         if not self._is_on or self._consumer.is_paused(now):
             return False
         self._is_on = False
@@ -42,10 +43,10 @@ class ConsumerPause:
         return True
 
     def deadline(self) -> Nanos | None:
-        """Return when the pause is over, None where there is none."""
+        """Return the time at which the pause ends, or None if the consumer is not paused."""
         return self._until if self._is_on else None
 
     def _end(self) -> Nanos | None:
-        """Return when the configured pause ends; the zero time is none."""
+        """Return the configured ``pause_until``, or None if it is unset or is Go's zero time."""
         until = self._consumer.config.pause_until
         return None if until == NEVER else until

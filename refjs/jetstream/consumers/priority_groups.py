@@ -1,7 +1,6 @@
-"""Priority groups as the leader serves them: which request is next, which client is pinned (CON-PRI).
+"""The leader's state for priority groups, which selects the next request and tracks the pinned client (CON-PRI).
 
-Like the requests themselves this is volatile: a new leader pins anew, and the client that was pinned learns it by
-status 423.
+This state is not replicated. A new leader pins a client again, and the previously pinned client receives status 423.
 """
 
 from __future__ import annotations
@@ -23,24 +22,27 @@ _PIN_SIZE: Final = 22
 
 @final
 class Pin:
-    """The client that is pinned; it stays so when the consumer gets another policy (CON-PRI-004)."""
+    """The pinned client of a consumer. The client stays pinned if the priority policy changes (CON-PRI-004)."""
 
     def __init__(self) -> None:
         self.name = ""
-        """Empty where no client is pinned."""
+        """The pin ID, or an empty string if no client is pinned."""
         self.group = ""
         self.since: Nanos = 0
         self.until: Nanos = 0
-        """When it must have asked again."""
+        """The time at which the pin expires unless the client sends another pull request."""
 
 
 def policy_of(consumer: Consumer, pin: Pin) -> PriorityPolicy:
-    """Return the policy by which ``consumer`` is served now."""
+    """Return the priority policy in effect, which is ``pinned_client`` as long as a client is pinned."""
     return PriorityPolicy.PINNED_CLIENT if pin.name else consumer.config.priority_policy
 
 
 def priority_options_of(demand: PullDemand) -> PriorityOptions:
-    """Return what a request says of itself, in case the policy asks for it, now or later (CON-PRI-007)."""
+    """Return the priority options of a pull request (CON-PRI-007).
+
+    The options are kept under every policy, because an update can change the policy while the request waits.
+    """
     return PriorityOptions(
         demand.group,
         min_pending=demand.min_pending,
@@ -52,9 +54,9 @@ def priority_options_of(demand: PullDemand) -> PriorityOptions:
 
 @final
 class PriorityGroups:
-    """Whose turn it is among the waiting requests of a consumer.
+    """The priority policy that orders the waiting pull requests of one consumer.
 
-    A client that is pinned is served alone until its time is over, whatever the policy is by then (CON-PRI-004).
+    Only the pinned client is served until its pin expires, even if an update has changed the policy (CON-PRI-004).
     """
 
     def __init__(self, consumer: Consumer, queue: WaitQueue, pin: Pin, rng: Rng) -> None:
@@ -66,10 +68,10 @@ class PriorityGroups:
         self._pin = pin
         self._rng = rng
 
-    # -- asking -------------------------------------------------------------------------------------------------
+    # -- new requests -------------------------------------------------------------------------------------------
 
     def has_wrong_pin(self, demand: PullDemand, now: Nanos) -> bool:
-        """Tell whether a request names another client than the pinned one, and note that the pinned one asks."""
+        """Return whether a request has a pin ID other than the current one. A matching ID renews the pin."""
         if self._pinned is None or not self._pinned.pin or not demand.id:
             return False
         if demand.id != self._pinned.pin:
@@ -78,25 +80,25 @@ class PriorityGroups:
         return False
 
     def _keep(self, now: Nanos) -> None:
-        """Note that the pinned client has asked."""
+        """Renew the pin for another ``priority_timeout``."""
         self._pin.until = now + self._consumer.config.priority_timeout
 
     # -- serving ------------------------------------------------------------------------------------------------
 
     def look(self, order: DeliveryOrder) -> None:
-        """Let the turns know of the message that is to be served next."""
+        """Update the backlog counts that the ``overflow`` policy uses to choose a request for the next message."""
         if self._overflow is not None:
             self._overflow.pending, self._overflow.ack_pending = order.backlog()
 
     def take_unpinned_requests(self) -> list[PullRequest]:
-        """Return, once, the requests that were met under a name that no client has any more."""
+        """Remove and return the requests with an outdated pin ID whose turn has come."""
         if self._pinned is None or not self._pinned.unpinned_requests:
             return []
         unpinned_requests, self._pinned.unpinned_requests = self._pinned.unpinned_requests, []
         return unpinned_requests
 
     def choose_pinned(self, head: PullRequest, now: Nanos) -> PinnedClient | None:
-        """Pin the client of ``head``, the next to be served, if none is pinned and it belongs to a group."""
+        """Pin the client that sent the request ``head``, if no client is pinned and the request specifies a group."""
         pinned = self._pinned
         if pinned is None or pinned.pin or not head.priority_options.group or not self._pins():
             return None
@@ -106,18 +108,18 @@ class PriorityGroups:
         return PinnedClient(self._pin.group, pinned.pin, now)
 
     def pinned_name(self) -> str | None:
-        """Return the name of the pinned client, "" where there is none, and None where the policy knows none."""
+        """Return the pin ID, an empty string if no client is pinned, or None if the policy does not pin clients."""
         return self._pinned.pin if self._pinned is not None and self._pins() else None
 
     def _pins(self) -> bool:
         return self._consumer.config.priority_policy is PriorityPolicy.PINNED_CLIENT
 
     def release(self) -> None:
-        """Serve no client alone any more."""
+        """Unpin the pinned client."""
         if self._pinned is not None:
             self._pinned.release()
 
     def state(self) -> PinnedClient:
-        """Return which client is pinned, as info shows it (CON-PRI-006)."""
+        """Return the state of the priority group for consumer info (CON-PRI-006)."""
         pin = self._pin
         return PinnedClient(self._consumer.config.priority_groups[0], pin.name, pin.since if pin.name else None)

@@ -1,19 +1,21 @@
-"""Which message goes to which pull request, which is put back, and which requests are sent away.
+"""The rules that assign messages to pull requests and that end requests.
 
-``plan`` decides for one look, and the consumer's host carries it out.  It reads the consumer and the stream, says and
-proposes nothing, and changes only the requests that wait, for they are served, and the pace of an original replay.
-``refjs.models.pull_model`` has the same rules as plain lists, and ``tests/properties/test_pull_plan.py`` compares them.
+``plan`` computes the decision for one delivery pass, and ``ConsumerHost`` carries it out. ``plan`` sends no messages
+and proposes no entries. The only state that it changes is the request queue and the pace of an original replay.
+``refjs.reference.pull`` states the same rules with plain lists, and ``tests/properties/test_pull_plan.py`` compares the
+two implementations.
 
-1. Under a pause nothing goes out (CON-PAU-002).
-2. What is due again goes before what is new, which waits for acks at ``max_ack_pending`` (``delivery_order``).
-3. A message goes to the request whose turn it is: round-robin, or by the priority policy (CON-PUL-012, CON-PRI).
-4. A request loses its turn where its inbox has no listener, or it names a client that is pinned no more (CON-PUL-013).
-5. A request for which the message is too large is sent away, and the next one is asked (CON-PUL-009).
-6. A message that is due again, and that no request may have, goes behind the others that are due (CON-DLV-010),
-7. but only once something has changed since the last look.
-8. Where nothing is left to send, requests that do not wait are sent away (CON-PUL-007), but not one with a time
-9. that got nothing yet, nor any while only open acks stand in the way (CON-PUL-008):
-10. these wait until a request is due or, under a pause, until anything has changed (CON-PUL-020).
+- A paused consumer delivers no messages (CON-PAU-002).
+- Redeliveries come before new messages. ``max_ack_pending`` blocks only new messages (see ``delivery_order``).
+- Requests are served round-robin, or in the order of the priority policy (CON-PUL-012, CON-PRI).
+- A request is dropped if its inbox has no subscriber (CON-PUL-013) or if its pin ID is outdated.
+- If a message exceeds a request's ``max_bytes``, that request ends and the next request is tried (CON-PUL-009).
+- If no request can take a redelivery, the message moves to the back of the redelivery queue (CON-DLV-010). The message
+  moves only if an event has occurred since the previous pass.
+- A ``no_wait`` request ends when no message is left to send (CON-PUL-007).
+- A ``no_wait`` request with ``expires`` keeps waiting until it has received its first message (CON-PUL-008).
+- A ``no_wait`` request also keeps waiting while ``max_ack_pending`` blocks delivery. That wait ends when any request
+  expires or needs a heartbeat. If the consumer is paused, other events end the wait too (CON-PUL-020).
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ _BATCH_MAX: Final = 1000
 
 @final
 class Waiting:
-    """The requests that wait for a consumer's messages, and by which rules they are served."""
+    """The waiting pull requests of a consumer, together with the priority policy that orders them."""
 
     def __init__(
         self,
@@ -50,16 +52,16 @@ class Waiting:
         self.queue = WaitQueue()
         self.pin = Pin()
         self.groups: PriorityGroups | None = None
-        """Says whose turn it is, where the consumer has priority groups."""
+        """The priority policy that selects the next request, or None if the consumer has no priority groups."""
         self.listens = listens
-        """Tells whether an inbox has a listener."""
+        """A function that returns whether an inbox has a subscriber."""
         self.ack_prefix_size = ack_prefix_size
-        """How many bytes an ack subject has before its numbers."""
+        """The length in bytes of the fixed prefix of the consumer's ack subjects."""
         self._consumer = consumer
         self._rng = rng
 
     def follow_policy(self) -> PriorityGroups | None:
-        """Serve by the priority policy that the consumer has now; return its groups, None where it has none."""
+        """Switch to the consumer's current priority policy, and return the policy's state, or None without a policy."""
         policy, groups = policy_of(self._consumer, self.pin), self.groups
         if policy is PriorityPolicy.NONE:
             if groups is not None:
@@ -71,7 +73,7 @@ class Waiting:
         return self.groups
 
     def take_due(self, now: Nanos) -> list[PullRequest]:
-        """Return the requests whose heartbeat or end is due; those whose time is over do not wait any more."""
+        """Return the requests that have expired or need a heartbeat, and remove the expired requests from the queue."""
         due: list[PullRequest] = []
         request = self.queue.take_due(now)
         while request is not None:
@@ -82,20 +84,20 @@ class Waiting:
         return due
 
     def unpin(self) -> None:
-        """Pin no client any more."""
+        """Unpin the pinned client."""
         if self.groups is not None:
             self.groups.release()
         self.pin.name = ""
 
     def drop_abandoned(self) -> None:
-        """Forget the requests whose inbox has no listener (CON-PUL-013)."""
+        """Drop the requests whose inbox has no subscriber (CON-PUL-013)."""
         for request in self.queue.all():
             if not self.listens(request.reply):
                 self.queue.drop(request)
 
 
 def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
-    """Decide what goes to the requests that wait, given the ``changes`` since the last look."""
+    """Decide which messages and statuses the waiting requests receive, given the events since the previous pass."""
     decision, queue = Decision(order), waiting.queue
     if len(queue):
         is_over = _serve(decision, order, waiting)
@@ -109,7 +111,7 @@ def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
 
 
 def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
-    """Give each request in turn a message; return whether no message is left, or no request that may have the next."""
+    """Assign messages to the requests in turn. Return False if the batch size limit stopped the assignment."""
     queue, groups = waiting.queue, waiting.groups
     heard: PullRequest | None = None
     while True:
@@ -135,7 +137,7 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
         decision.sizes.append(size)
         queue.serve(request, size)
         if request.bytes_left > 0 and not request.waiting:
-            decision.after.append((request.reply, status(b"409 Batch Completed", request)))  # (CON-PUL-005)
+            decision.after.append((request.reply, status(b"409 Batch Completed", request)))  # CON-PUL-005
         elif request.bytes_left == 0 and request.waiting:
             queue.drop(request)
 
@@ -143,7 +145,10 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
 def _whose_turn(
     decision: Decision, order: DeliveryOrder, waiting: Waiting, heard: PullRequest | None
 ) -> PullRequest | None:
-    """Return the request that is next; ``heard`` is known to have a listener (CON-PUL-013)."""
+    """Return the next request whose inbox has a subscriber (CON-PUL-013).
+
+    The request ``heard`` is already known to have a subscriber, so it is not checked again.
+    """
     queue, groups = waiting.queue, waiting.groups
     if groups is not None:
         groups.look(order)
@@ -160,7 +165,7 @@ def _whose_turn(
 
 
 def _assign_pin(decision: Decision, groups: PriorityGroups, request: PullRequest, now: Nanos) -> None:
-    """Pin the client of ``request`` where none is pinned, and let the next message say which one is (CON-PRI-003)."""
+    """Pin the client of ``request`` if no client is pinned, and record the pin ID for the message (CON-PRI-003)."""
     chosen = groups.choose_pinned(request, now)
     if chosen is not None:
         decision.before.append(chosen)
@@ -168,27 +173,27 @@ def _assign_pin(decision: Decision, groups: PriorityGroups, request: PullRequest
 
 
 def _goes_back(decision: Decision, order: DeliveryOrder, queue: WaitQueue, changes: Changes) -> bool:
-    """Tell whether the message that no request may have goes behind the others that are due (CON-DLV-010)."""
+    """Return whether a redelivery that no request can take moves to the back of its queue (CON-DLV-010)."""
     if decision.messages:
-        return not len(queue)  # else the next look, right after this delivery, finds it again
+        return not len(queue)  # If requests remain, the pass after this batch retries the message.
     return changes.are_any(order.consumer, order.store)
 
 
 def _size(message: StoredMessage, order: DeliveryOrder, waiting: Waiting) -> int:
-    """Return what a message counts against a request's ``max_bytes`` (CON-PUL-009)."""
+    """Return the number of bytes that a message counts against a request's ``max_bytes`` (CON-PUL-009)."""
     body = without_payload(message)[1] if order.consumer.config.headers_only else message.body
     return len(message.subject) + waiting.ack_prefix_size + order.ack_numbers_size() + len(body)
 
 
 def _may_wait_for_acks(order: DeliveryOrder, changes: Changes) -> bool:
-    """Tell whether only open acks stand in the way, and nothing has happened that ends the wait for them."""
+    """Return whether ``no_wait`` requests should keep waiting because ``max_ack_pending`` blocks delivery."""
     if changes.request_due or not order.is_full():
         return False
     return not (order.paused and changes.any_relevant(order.consumer, order.store))
 
 
 def _end_no_wait_requests(decision: Decision, order: DeliveryOrder, waiting: Waiting, changes: Changes) -> None:
-    """Answer the requests that do not wait for messages, or not any longer (CON-PUL-007, CON-PUL-008)."""
+    """Send a 404 status to the ``no_wait`` requests that have no reason to keep waiting (CON-PUL-007, CON-PUL-008)."""
     impatient = waiting.queue.no_wait()
     for_acks = bool(impatient) and _may_wait_for_acks(order, changes)
     for request in impatient:
@@ -199,20 +204,24 @@ def _end_no_wait_requests(decision: Decision, order: DeliveryOrder, waiting: Wai
 
 
 def _needs_room(consumer: Consumer, queue: WaitQueue) -> bool:
-    """Tell whether deserted requests matter now: to those that come, and to messages that only a request gives up."""
+    """Return whether requests without a subscriber must be dropped now.
+
+    Such requests can fill ``max_waiting`` and block new requests. They can also cause a message to be exhausted early,
+    because the consumer checks ``max_deliver`` only while a request is waiting.
+    """
     config = consumer.config
     return len(queue) >= config.max_waiting or (config.max_deliver > 1 and bool(consumer.deliveries))
 
 
 def without_payload(message: StoredMessage) -> tuple[int, bytes]:
-    """Return the header size and the body with which a message goes out where only headers do (CON-DLV-005)."""
+    """Return the header size and the body of a message as a ``headers_only`` consumer delivers it (CON-DLV-005)."""
     size = len(message.body) - message.header_size
     block = headers.with_headers(message.headers(), [(b"Nats-Msg-Size", b"%d" % size)])
     return len(block), block
 
 
 def status(text: bytes, request: PullRequest) -> bytes:
-    """Return a status that says how much of the request is left open (CON-PUL-004)."""
+    """Build a status message that reports the remaining messages and bytes of a pull request (CON-PUL-004)."""
     return headers.build(
         text,
         [

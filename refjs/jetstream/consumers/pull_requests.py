@@ -1,6 +1,6 @@
-"""Pull requests as they come and go: refused, taken, answered with 408 when their time is over (CON-PUL).
+"""The life cycle of pull requests: validation, queueing, heartbeats and expiry (CON-PUL).
 
-Which message each of them gets is decided in ``pull_plan``.
+The module ``pull_plan`` decides which message each request receives.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ _PRIORITY_MAX: Final = 9
 
 
 def refusal_of(demand: PullDemand, config: ConsumerConfig) -> bytes:
-    """Return the status of a refused request, or b"" (order: CON-PUL-003, CON-PRI-001)."""
+    """Return the status that rejects an invalid pull request, or empty bytes if the request is valid.
+
+    CON-PUL-003 and CON-PRI-001 define the order of the checks.
+    """
     if demand.error:
         return b"400 Bad Request - %b" % demand.error.encode()
     if 0 < config.max_batch < demand.batch:
@@ -43,7 +46,7 @@ def refusal_of(demand: PullDemand, config: ConsumerConfig) -> bytes:
 
 
 def _contradiction(demand: PullDemand, config: ConsumerConfig) -> str:
-    """Return why the priority policy of ``config`` does not let a request be so, or "" (CON-PRI-001)."""
+    """Return why a request conflicts with the consumer's priority policy, or an empty string (CON-PRI-001)."""
     policy = config.priority_policy
     if (demand.min_pending or demand.min_ack_pending) and policy is not PriorityPolicy.OVERFLOW:
         return "Not a Overflow Priority consumer"
@@ -60,7 +63,7 @@ def _contradiction(demand: PullDemand, config: ConsumerConfig) -> str:
 
 @final
 class PullRequests(DeliveryService):
-    """The pull requests of one consumer, from the server's side."""
+    """The delivery service of a pull consumer."""
 
     def __init__(self, engine: Engine, account: Account, stream: str, consumer: Consumer, changes: Changes) -> None:
         self._engine = engine
@@ -77,12 +80,15 @@ class PullRequests(DeliveryService):
         self._queue = self._waiting.queue
         self._pin = self._waiting.pin
         self._last_move: Nanos = 0
-        """When a request last joined the queue, or was served."""
+        """The last time that a request joined the queue or received a message."""
 
-    # -- taking requests ----------------------------------------------------------------------------------------
+    # -- accepting requests -------------------------------------------------------------------------------------
 
     def ask(self, reply: Subject, demand: PullDemand) -> bool:
-        """Take a request and return whether it may wait, or answer at once why not (order: CON-PUL-003)."""
+        """Queue a pull request, or reject it with a status (CON-PUL-003).
+
+        Return whether the request was queued and can wait for messages.
+        """
         refusal = refusal_of(demand, self._consumer.config)
         if refusal:
             self._post(reply, headers.build(refusal, []))
@@ -107,7 +113,7 @@ class PullRequests(DeliveryService):
             PullRequest(
                 reply,
                 demand.batch,
-                expires=max(now + demand.expires, 1) if demand.expires else 0,  # in the past, too: it is told so
+                expires=max(now + demand.expires, 1) if demand.expires else 0,  # A negative value expires at once.
                 no_wait=demand.no_wait,
                 bytes_left=demand.max_bytes or UNBOUNDED,
                 heartbeat=max(demand.idle_heartbeat, SHORTEST_WAIT_NS) if demand.idle_heartbeat > 0 else 0,
@@ -120,7 +126,11 @@ class PullRequests(DeliveryService):
         return demand.expires != 0 or not demand.no_wait
 
     def _no_wait_status(self, demand: PullDemand) -> bytes:
-        """Return why a request that does not wait gets nothing: none is there, or others want all (CON-PUL-007)."""
+        """Return the status that rejects a ``no_wait`` request, or empty bytes (CON-PUL-007).
+
+        The request is rejected if no message is available and it has no ``expires``. It is also rejected if earlier
+        requests are waiting for more messages than are available.
+        """
         there = self._consumer.num_pending + self._consumer.pending.count_due()
         if self._queue.wanted > there > 0:
             self._waiting.drop_abandoned()
@@ -149,7 +159,7 @@ class PullRequests(DeliveryService):
         return decision
 
     def _end_expired(self) -> list[PullRequest]:
-        """Answer the requests whose time is over with 408; return them, and those whose heartbeat is due."""
+        """Send status 408 to the expired requests. Return those requests and the requests that need a heartbeat."""
         due = self._waiting.take_due(self._engine.now)
         for request in due:
             self._changes.request_due = True
@@ -158,7 +168,7 @@ class PullRequests(DeliveryService):
         return due
 
     def _beat(self, due: list[PullRequest]) -> None:
-        """Tell the requests that still wait where the consumer stands (CON-PUL-010)."""
+        """Send an idle heartbeat to each request in ``due`` that is still waiting (CON-PUL-010)."""
         for request in due:
             if request.waiting:
                 self._queue.beat(request, self._engine.now)
@@ -184,12 +194,12 @@ class PullRequests(DeliveryService):
         return any(self._account.has_interest(request.reply) for request in self._queue.all())
 
     def unpin(self, group: str) -> None:
-        """Let another client be pinned (CON-PRI-004)."""
+        """Unpin the pinned client at an administrator's request (CON-PRI-004)."""
         if self._waiting.follow_policy() is not None:
             self._release(group, "admin")
 
     def _release(self, group: str, reason: str) -> None:
-        """Pin no client any more, and say why."""
+        """Unpin the pinned client, and publish an advisory with the reason."""
         self._waiting.unpin()
         self._advisories.unpinned(self._consumer.name, group, reason)
 

@@ -1,4 +1,4 @@
-"""Push delivery: messages go to the deliver subject while it has a subscriber (CON-PSH)."""
+"""Push delivery, which sends messages to the deliver subject while that subject has a subscriber (CON-PSH)."""
 
 from __future__ import annotations
 
@@ -20,41 +20,41 @@ _BATCH_MAX: Final = 256
 _BATCH_BYTES: Final = 1 << 20
 _TURN_MAX: Final = 1024
 _TURN_BYTES: Final = 4 << 20
-"""After so many messages, or bytes, others have a turn: a backlog may be of millions."""
+"""A push consumer yields to other work after this many messages or bytes, because its backlog can be very large."""
 _BITS: Final = 8
 
 
 @final
 class PushDelivery(DeliveryService):
-    """The one way out of a push consumer."""
+    """The delivery service of a push consumer."""
 
     def __init__(self, engine: Engine, account: Account, stream: str, consumer: Consumer, largest: int) -> None:
         self._engine = engine
         self._account = account
         self._consumer = consumer
         self._group = consumer.config.deliver_group.encode()
-        """The queue group that counts as interest: that of the time when serving began (CON-CFG-021)."""
+        """The queue group whose subscribers count as interest. The group is fixed when serving starts (CON-CFG-021)."""
         self._flow_control: FlowControl | None = None
         if consumer.config.flow_control:
             prefix = sent_form(FLOW, engine.options, account.name, stream, consumer.name)
             self._flow_control = FlowControl(prefix, engine.rng)
         self._last_sent: Nanos = engine.now
-        self._is_standalone = False
-        """Whether there was no subscriber when something was to be sent last."""
+        self._had_no_subscriber = False
+        """Whether the deliver subject had no subscriber during the previous delivery pass."""
         self._more = False
         self._sent = 0
         self._sent_bytes = 0
-        """How much went out in this turn."""
+        """The number of bytes that were sent in this turn."""
         self._largest = largest
-        """The bytes of the largest message: as many go out at once under a rate limit (CON-PSH-006)."""
+        """The maximum message size in bytes, which is also the burst size of the rate limit (CON-PSH-006)."""
         self._paid_at: Nanos = 0
-        """When the rate limit has made up for all that went out."""
+        """The time at which the token bucket of the rate limit will be full again."""
         self._next_at: Nanos = 0
-        """When it lets the next message go."""
+        """The earliest time at which the rate limit allows the next message."""
 
     @property
     def target(self) -> Subject:
-        """The deliver subject."""
+        """Return the consumer's deliver subject."""
         return self._consumer.config.deliver_subject.encode()
 
     def decide(self, order: DeliveryOrder) -> Decision:
@@ -62,10 +62,10 @@ class PushDelivery(DeliveryService):
         target = self.target
         self._more = False
         if not self.active():
-            self._is_standalone = True
+            self._had_no_subscriber = True
             return decision
-        if self._is_standalone:
-            self._is_standalone = False
+        if self._had_no_subscriber:
+            self._had_no_subscriber = False
             self._pass_beats()
         size, room = 0, None if self._flow_control is None else self._flow_control.credit()
         rate_limit = self._consumer.config.rate_limit_bps
@@ -88,7 +88,7 @@ class PushDelivery(DeliveryService):
         return decision
 
     def _may_go(self, size: int, rate_limit: int) -> bool:
-        """Spend ``size`` bytes of what the rate limit allows, or note when there will be as many."""
+        """Charge ``size`` bytes to the rate limit and return True, or record when they can be sent and return False."""
         now, at_once = self._engine.now, max(size, self._largest)
         paid_at = max(self._paid_at, now) + size * _BITS * SECOND // rate_limit
         self._next_at = paid_at - at_once * _BITS * SECOND // rate_limit
@@ -98,20 +98,20 @@ class PushDelivery(DeliveryService):
         return True
 
     def rests(self) -> bool:
-        is_copied = self._consumer.config.sourcing  # the copy of a large stream leaves every other turn to others
+        is_copied = self._consumer.config.sourcing  # A consumer for a mirror or source yields after every batch.
         return self._more and (is_copied or self._sent >= _TURN_MAX or self._sent_bytes >= _TURN_BYTES)
 
     def wake_up(self) -> None:
         self._sent = self._sent_bytes = 0
 
     def _pass_beats(self) -> None:
-        """Leave out the heartbeats that no client heard: the next one comes when it would have come (CON-PSH-003)."""
+        """Skip the heartbeats that were due while there was no subscriber, and keep their schedule (CON-PSH-003)."""
         interval = self._consumer.config.idle_heartbeat
         if interval:
             self._last_sent += (self._engine.now - self._last_sent) // interval * interval
 
     def _beat(self, target: Subject) -> None:
-        """Send a heartbeat where nothing was sent for as long as one may wait (CON-PSH-003)."""
+        """Send an idle heartbeat if nothing has been sent for one heartbeat interval (CON-PSH-003)."""
         interval = self._consumer.config.idle_heartbeat
         if not interval or self._engine.now - self._last_sent < interval:
             return
@@ -130,22 +130,26 @@ class PushDelivery(DeliveryService):
             self._ask_to_confirm()
 
     def finished(self) -> None:
-        """Ask for an answer where nothing may go out without one: it acknowledges (CON-PSH-007)."""
+        """Send a flow control request if ``max_ack_pending`` blocks delivery (CON-PSH-007).
+
+        This applies only to the ack policy ``flow_control``, under which the client's response acknowledges the
+        messages.
+        """
         config = self._consumer.config
         if config.ack_policy is AckPolicy.FLOW_CONTROL and len(self._consumer.pending) >= config.max_ack_pending:
             self._ask_to_confirm()
 
     def _ask_to_confirm(self) -> None:
-        """Ask the client for an answer, unless it is asked already."""
+        """Send a flow control request to the client, unless one is already outstanding."""
         if self._flow_control is not None and not self._flow_control.asked:
             block = headers.build(b"100 FlowControl Request", [])
             self._engine.router.post(self._account, self.target, self._flow_control.ask(), len(block), block)
 
     def give_back(self, decision: Decision, position: int) -> None:
-        """Nothing is owed: no request asked for a number of messages."""
+        """Do nothing, because a push consumer has no pull request whose batch count must be restored."""
 
     def confirmed(self, subject: Subject) -> bool:
-        """Take the client's answer to a flow-control request; return whether it was the one waited for."""
+        """Handle a flow control response, and return whether it matches the outstanding request."""
         return self._flow_control is not None and self._flow_control.confirmed(subject)
 
     def next_deadline(self) -> Nanos | None:
@@ -163,4 +167,4 @@ class PushDelivery(DeliveryService):
         return 0
 
     def close(self, reason: str) -> None:
-        """Nothing is sent: a push subscriber learns of the end by silence (STR-DEL-002)."""
+        """Do nothing, because push subscribers are not notified when their consumer stops (STR-DEL-002)."""

@@ -1,6 +1,7 @@
-"""The subjects on which clients answer a consumer: how they begin, and what an ack subject says of its delivery.
+"""Building and parsing of the reply subjects for acks and for flow control.
 
-Each has an old and a new form (CON-DLV-001, CON-DLV-002, CON-PSH-004).
+The old form of a reply subject contains the stream and consumer names. The new form also contains the domain and the
+account hash (CON-DLV-001, CON-DLV-002, CON-PSH-004).
 """
 
 from __future__ import annotations
@@ -20,15 +21,19 @@ _TOKENS: Final = 9
 _NUMBERS: Final = 5
 _TOKENS_V2_MIN: Final = 11
 _NUMBERS_AT: Final = 4
-"""From there on: the how many-th delivery, the stream's sequence, the consumer's, the time, what waits."""
+"""The index of the first numeric token in an ack subject of the old form.
+
+The numeric tokens are the delivery count, the stream sequence, the consumer sequence, the timestamp and the pending
+count.
+"""
 
 _LAST_TS: Final = (1 << 63) - 1
-"""The latest time that can be stored; an origin elsewhere may say anything."""
+"""The largest timestamp that can be stored. An ack subject from a remote server can contain any number."""
 
 
 @final
 class AckPosition:
-    """Which delivery an ack subject names."""
+    """The stream sequence and the consumer sequence in an ack subject."""
 
     __slots__ = ("consumer_seq", "seq")
 
@@ -39,7 +44,7 @@ class AckPosition:
 
 @final
 class Delivered:
-    """One delivery: which message, the how many-th of its consumer, stored when, and how many wait behind it."""
+    """The stream sequence, consumer sequence, timestamp and pending count in the ack subject of a delivery."""
 
     __slots__ = ("consumer_seq", "pending", "seq", "ts")
 
@@ -51,24 +56,27 @@ class Delivered:
 
 
 def old_form(kind: str, stream: str, consumer: str) -> Subject:
-    """Return how the subjects of ``kind`` begin that name stream and consumer only."""
+    """Return the prefix of a reply subject in the old form, which contains only the stream and consumer names."""
     return f"{kind}.{stream}.{consumer}.".encode()
 
 
 def new_form(kind: str, options: BrokerOptions, account: str, stream: str, consumer: str) -> Subject:
-    """Return how those begin that name the domain and the account before them."""
+    """Return the prefix of a reply subject in the new form, which also contains the domain and the account hash."""
     return f"{kind}.{options.domain or '_'}.{peer_id(account)}.{stream}.{consumer}.".encode()
 
 
 def sent_form(kind: str, options: BrokerOptions, account: str, stream: str, consumer: str) -> Subject:
-    """Return how those begin that clients are told to answer on; the server listens on both forms."""
+    """Return the prefix of the reply subjects that the server sends to clients. The server accepts both forms."""
     if options.new_reply_subjects:
         return new_form(kind, options, account, stream, consumer)
     return old_form(kind, stream, consumer)
 
 
 def in_old_form(subject: Subject) -> Subject:
-    """Return the old form of an ack subject of the new one, which may end in more tokens; empty: it is too short."""
+    """Convert an ack subject from the new form to the old form, and drop any extra tokens at the end.
+
+    Return empty bytes if the subject has too few tokens.
+    """
     tokens = subject.split(b".")
     if len(tokens) < _TOKENS_V2_MIN:
         return b""
@@ -76,12 +84,15 @@ def in_old_form(subject: Subject) -> Subject:
 
 
 def is_whole(subject: Subject) -> bool:
-    """Tell whether an ack subject of the old form has as many tokens as it must; else it has no receiver."""
+    """Return whether an ack subject of the old form has the right number of tokens.
+
+    An ack with the wrong number of tokens is treated as having no subscriber.
+    """
     return subject.count(b".") == _TOKENS - 1
 
 
 def parse_position(numbers: bytes) -> AckPosition | None:
-    """Return the delivery that an ack subject names by its ``numbers``, which stand behind the old form."""
+    """Parse the numeric tokens at the end of an ack subject. Return None if they are invalid."""
     tokens = numbers.split(b".")
     if len(tokens) != _NUMBERS:
         return None
@@ -90,18 +101,18 @@ def parse_position(numbers: bytes) -> AckPosition | None:
 
 
 def deliveries_of(subject: Subject) -> int:
-    """Return which delivery of its message an ack subject names; it has been read by ``parse_position``."""
+    """Return the delivery count in an ack subject that ``parse_position`` has already accepted."""
     return clients_number(subject.split(b".")[_NUMBERS_AT]) or 0
 
 
 def clients_number(digits: bytes) -> int | None:
-    """Return the number that a client wrote, cut to 64 bits, or None where it wrote none."""
+    """Parse a decimal number from a client and clamp it to 64 bits. Return None if the text is not a number."""
     number = read_u64(digits)
     return U64_MAX if number is None and digits.isdigit() else number
 
 
 def read_delivered(reply: Subject) -> Delivered | None:
-    """Return what ``reply`` says of the delivery, or None where it belongs to none."""
+    """Parse the reply subject of a delivered message. Return None if it is not a valid ack subject."""
     if not reply.startswith(_PREFIX):
         return None
     tokens = (reply if is_whole(reply) else in_old_form(reply)).split(b".")
