@@ -17,14 +17,14 @@ def odd(evidence):
     return evidence.nothing
 it = replace(SCENARIOS['raft_group'], checkers=(odd,))
 """
-GUIDE = (ROOT / "docs" / "simulator.md").read_text()
+GUIDE = (ROOT / "docs" / "simulator-scenarios.md").read_text()
 
 
 @pytest.fixture
 def mine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The file that the guide shows, in the folder where commands are typed."""
     monkeypatch.chdir(tmp_path)
-    found = re.search(r"```python\n(.*?)```", GUIDE.partition("## Your own scenario")[2], re.DOTALL)
+    found = re.search(r"```python\n(.*?)```", GUIDE.partition("## Define a scenario")[2], re.DOTALL)
     assert found is not None
     file = tmp_path / "mine.py"
     file.write_text(found[1])

@@ -1,0 +1,104 @@
+"""Check the examples on the pages about the simulator, the conformance suite and the model checker."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from refjs.cli.main import main
+from tests.tools.documented import accepts
+from tests.tools.tidy import ROOT
+
+DOCS: Final = ROOT / "docs"
+PAGES: Final = sorted(
+    page.name
+    for pattern in ("simulator*", "conformance*", "models*", "failing-seed")
+    for page in DOCS.glob(f"{pattern}.md")
+)
+
+
+def blocks(page: str, language: str) -> list[str]:
+    """Return the fenced code blocks of ``page`` that are written in ``language``."""
+    return re.findall(rf"```{language}\n(.*?)```", (DOCS / page).read_text(encoding="utf-8"), re.DOTALL)
+
+
+def run(words: list[str], folder: Path) -> str:
+    """Run Python with the arguments ``words`` in ``folder``, and return its standard output."""
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    environment = os.environ | {"PYTHONPATH": str(ROOT), "PATH": path, "COLUMNS": "250"}
+    done = subprocess.run(
+        [sys.executable, *words], cwd=folder, env=environment, capture_output=True, text=True, check=False
+    )
+    assert "Traceback" not in done.stderr
+    return done.stdout
+
+
+def check_transcript(transcript: str, folder: Path) -> None:
+    """Run the command in a console block and compare its output.  A line of three dots matches any number of lines."""
+    command, *shown = transcript.splitlines()
+    printed = run(["-m", *shlex.split(command.removeprefix("$ "))], folder)
+    pattern = "".join(r"(?:.*\n)*" if line == "..." else rf"{re.escape(line)} *\n" for line in shown)
+    assert re.fullmatch(pattern, printed), f"the page shows:\n{transcript}\nbut the command printed:\n{printed}"
+
+
+def test_every_command_is_accepted() -> None:
+    """Each ``refjs`` command in a code block uses only existing subcommands and options."""
+    text = "".join(block for page in PAGES for block in blocks(page, "(?:sh|console)"))
+    commands = re.findall(r"(?m)^(?:\$ )?(refjs [^#>\n]*)", text)
+    assert commands
+    assert [command for command in commands if not accepts(command)] == []
+
+
+def test_the_example_vector_passes(tmp_path: Path) -> None:
+    """The example on the page about the vector format passes on refjs."""
+    (vector,) = blocks("vector-format.md", "json")
+    (tmp_path / "mine.json").write_text(vector, encoding="utf-8")
+    assert main(["conform", "run", "in-process", "--file", str(tmp_path / "mine.json")]) == 0
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("plan", [plan for plan in blocks("simulator-plans.md", "yaml") if "scenario:" in plan])
+def test_the_example_plans_pass(plan: str, tmp_path: Path) -> None:
+    """Each complete plan in the guide runs without a violation."""
+    (tmp_path / "plan.yaml").write_text(plan, encoding="utf-8")
+    assert main(["sim", "run", "--plan", str(tmp_path / "plan.yaml")]) == 0
+
+
+@pytest.mark.long
+def test_the_python_example_runs(tmp_path: Path) -> None:
+    """The program that runs a simulation from Python prints the verdict ``ok``."""
+    assert run(["-c", blocks("simulator-scenarios.md", "python")[-1]], tmp_path).startswith("ok ")
+
+
+@pytest.mark.long
+def test_the_simulator_tutorial(tmp_path: Path) -> None:
+    """The commands in the simulator tutorial print the output that the page shows."""
+    (plan,) = blocks("simulator.md", "yaml")
+    (tmp_path / "plan.yaml").write_text(plan, encoding="utf-8")
+    for transcript in blocks("simulator.md", "console"):
+        check_transcript(transcript, tmp_path)
+
+
+@pytest.mark.long
+def test_the_conformance_tutorial(tmp_path: Path) -> None:
+    """The server with an injected bug produces the deviation that the page shows."""
+    (transcript,) = blocks("conformance.md", "console")
+    check_transcript(transcript, tmp_path)
+
+
+@pytest.mark.slow
+def test_the_failing_seed_guide(tmp_path: Path) -> None:
+    """The commands before the debugger session print the output that the page shows."""
+    *before_diff, diff, _debugger = blocks("failing-seed.md", "console")
+    for transcript in before_diff:
+        check_transcript(transcript, tmp_path)
+    small = (tmp_path / "small.yaml").read_text(encoding="utf-8")
+    (tmp_path / "two.yaml").write_text(small.replace("[n1, n2, n3]", "[n1, n2]"), encoding="utf-8")
+    check_transcript(diff, tmp_path)
