@@ -1,4 +1,4 @@
-// Runs vectors against a server, as docs/conformance.md describes them, with nothing but Node.js:
+// Runs vectors against a server, as docs/vector-format.md describes them, with nothing but Node.js:
 //   node runner.mjs nats://127.0.0.1:4222 [FILE or FOLDER ...]
 import { readFileSync, readdirSync, statSync } from "node:fs";
 import { createConnection } from "node:net";
