@@ -1,1 +1,1 @@
-"""Accounts and the subscriptions that live in them."""
+"""Accounts and their subscriptions."""

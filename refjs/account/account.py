@@ -1,4 +1,4 @@
-"""An account: subjects, and with them streams, are isolated from those of every other (PRO-ACC-001)."""
+"""An account, which isolates its subjects and streams from those of all other accounts (PRO-ACC-001)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _SHRINK_FACTOR: Final = 4
 
 @final
 class StreamLink:
-    """A stream that ``importer`` imports: messages on ``source`` here, which are called otherwise there."""
+    """A stream import, which forwards messages on the exporter's ``source`` subject to the ``importer`` account."""
 
     __slots__ = ("_name", "_rng", "_transform", "importer", "pattern", "source")
 
@@ -35,19 +35,19 @@ class StreamLink:
         self.importer = importer
         self.source = source
         self._transform = transform
-        self._rng = Rng(0)  # which no import draws from
+        self._rng = Rng(0)  # Import transforms never use random numbers.
         self._name = source if transform is None else transform.destination
         self.pattern = as_pattern(self._name)
-        """What the importer's subscriptions must have in common with it to receive something."""
+        """The pattern that an importer's subscription must overlap in order to receive imported messages."""
 
     def interest(self, wanted: Subject) -> Subject:
-        """Return what a subscription of the importer to ``wanted``, which ``pattern`` meets, is after here."""
+        """Translate the importer's subject ``wanted``, which must overlap ``pattern``, into the exporter's subject."""
         return interest_there(self.source, self._name, wanted)
 
     def receivers(self, subject: Subject) -> AccountReceivers | None:
-        """Return the route there of a message on ``subject``, which ``source`` matches; None where it has no receiver.
+        """Return the importing account's route for a message on ``subject``, or None if it has no receivers.
 
-        Services of the account there do not.
+        ``subject`` must match ``source``. The importing account's built-in services do not receive imported messages.
         """
         there = subject if self._transform is None else self._transform.rewrite(subject, self._rng)
         found = [s for s in self.importer.receivers(there) if s.sink is None or not s.local]
@@ -56,78 +56,82 @@ class StreamLink:
 
 @final
 class Account:
-    """The subscriptions of one account, and the routes found among them."""
+    """The subscriptions of one account, with a cache of the routes from subjects to subscribers."""
 
     def __init__(self, name: str, config: AccountConfig | None = None) -> None:
         self.name = name
         self.config = config if config is not None else AccountConfig(name)
         self.connections: dict[ConnId, None] = {}
-        """The connections to it, in order of coming."""
+        """The account's client connections, in order of arrival."""
         self.leafnodes: dict[ConnId, Client] = {}
-        """The leaf node connections that join it to accounts elsewhere."""
+        """The leaf node connections that link this account to accounts on other servers."""
         self._interest: Interest[Subscription] = Interest()
         self._all: dict[Subscription, None] = {}
         self._most = 0
-        """How many there were at most since ``_all`` was made: a dict keeps the room that it once needed."""
+        """The peak size of ``_all`` since it was last rebuilt. A dict does not shrink when entries are deleted."""
         self._routes: dict[Subject, Route] = {}
         self._routes_below: dict[Subject, Route] = {}
-        """Those of all subjects that differ in their last token only, as replies do, by what stands before it."""
+        """Routes shared by subjects that differ only in their last token, such as inboxes, keyed by prefix."""
         self._shared: dict[tuple[Subscription, ...], Route] = {}
         self._common: list[tuple[Subject, Route]] = []
-        """Prefixes below which everything goes one way, such as a consumer's acknowledgements; the latest ones."""
+        """Recently used prefixes under which all subjects share one route, such as a consumer's ack prefix."""
         self._last_subject: Subject | None = None
         self._last_route: Route | None = None
-        """Where the last message went: many in a row share their subject, as one object."""
+        """The route of the previous message. Consecutive messages often share the same subject object."""
         self._former_subject: Subject | None = None
         self._former_route: Route | None = None
-        """Where the last one went that had another subject: publishes and their answers take turns."""
+        """The route of the second most recent subject, cached because publishes and replies alternate."""
         self.observers: list[Observer] = []
-        """Told of every subscription that began (+1) or ended (-1); one behind a link counts by its weight."""
+        """Callbacks for each subscription that is added (+1) or removed (-1).
+
+        A remote subscription counts by its weight.
+        """
         self.mappings: Mappings | None = None
-        """Where what clients publish, and what comes from other accounts, goes instead (PRO-ACC-005)."""
+        """Subject mappings, applied to client publishes and to messages from other accounts (PRO-ACC-005)."""
         self.links: Interest[StreamLink] | None = None
-        """The accounts that import streams from here, by what."""
+        """The stream imports through which other accounts receive this account's messages, indexed by subject."""
         self.service_routes: Interest[ServiceRoute] | None = None
-        """The ways to services of other accounts, and back."""
+        """The routes that carry requests to imported services and carry replies back to the requesters."""
         self.shadows: dict[Subscription, None] = {}
-        """What importers want of here, and which services are imported: interest by which no subscription here
-        receives."""
+        """Shadow subscriptions, which advertise the interest of stream importers and service imports but receive no
+        messages.
+        """
         self.shadow_observers: list[Observer] = []
         self.tally = Tally()
-        """Of the clients that are gone, ``leaf_tally`` of the leaf node connections."""
+        """Traffic totals of closed client connections. ``leaf_tally`` covers closed leaf node connections."""
         self.leaf_tally = Tally()
         self.inserts = self.removes = 0
         self.matches = 0
         self.misses = 0
-        """How many of the ``matches`` found no route that was known already."""
+        """The number of route lookups (``matches``) that missed the route cache."""
 
     @property
     def tag(self) -> str:
-        """What people call it; its name where that is no key."""
+        """The account's human-readable name: its name tag if it has one, otherwise its name."""
         return self.config.name_tag or self.name
 
     @property
     def label(self) -> str:
-        """How log lines call it: by name, and by what people call it where the name is a key."""
+        """The account's name in log lines, followed by its name tag if it has one."""
         return f"{self.name}/{self.config.name_tag}" if self.config.name_tag else self.name
 
     def __len__(self) -> int:
         return len(self._interest)
 
     def subscriptions(self) -> list[Subscription]:
-        """Return every subscription, in order of its beginning."""
+        """Return all subscriptions in the order in which they were added."""
         return list(self._all)
 
     def holds(self, subscription: Subscription) -> bool:
-        """Tell whether ``subscription`` is one of the account's."""
+        """Return whether ``subscription`` belongs to this account."""
         return subscription in self._all
 
     def subscribe(self, subscription: Subscription) -> None:
-        """Add ``subscription``; its subject must be a valid pattern."""
+        """Add ``subscription``, whose subject must be a valid pattern."""
         self.subscribe_all([subscription])
 
     def subscribe_all(self, subscriptions: Sequence[Subscription]) -> None:
-        """Add all of ``subscriptions`` before any watcher is told of one."""
+        """Add all ``subscriptions``, and only then notify the observers."""
         for subscription in subscriptions:
             subject = subscription.subject
             self._interest.insert(subject, subscription)
@@ -141,14 +145,14 @@ class Account:
                 observer(subscription, subscription.weight)
 
     def unsubscribe(self, subscription: Subscription) -> None:
-        """Remove ``subscription``."""
+        """Remove ``subscription`` from the account."""
         self._interest.remove(subscription.subject, subscription)
         del self._all[subscription]
         self.removes += 1
         self._changed(subscription, -subscription.weight)
 
     def unsubscribe_all(self, subscriptions: Sequence[Subscription]) -> None:
-        """Remove all of ``subscriptions`` before any watcher is told of one, in time proportional to their number."""
+        """Remove all ``subscriptions`` in linear time, and only then notify the observers."""
         self._most = max(self._most, len(self._all))
         for subscription in subscriptions:
             subject = subscription.subject
@@ -166,25 +170,25 @@ class Account:
                 observer(subscription, -subscription.weight)
 
     def forget_all(self) -> None:
-        """Let go of every subscription, and tell no watcher: the server has ended."""
+        """Drop all subscriptions at server shutdown, without notifying the observers."""
         self._interest = Interest()
         self._all = {}
         self.forget_routes()
 
     def cast_shadow(self, shadow: Subscription) -> None:
-        """Tell the watchers that bring messages from elsewhere that ``shadow`` is wanted for other accounts."""
+        """Add a shadow subscription, and notify the observers that advertise interest to other servers."""
         self.shadows[shadow] = None
         for observer in self.shadow_observers:
             observer(shadow, shadow.weight)
 
     def lift_shadow(self, shadow: Subscription) -> None:
-        """Undo ``cast_shadow``."""
+        """Remove a shadow subscription that ``cast_shadow`` added."""
         del self.shadows[shadow]
         for observer in self.shadow_observers:
             observer(shadow, -shadow.weight)
 
     def set_weight(self, subscription: Subscription, weight: int) -> None:
-        """Let ``subscription``, one of the account's, stand for ``weight`` from now on."""
+        """Set the number of subscribers that ``subscription`` represents, and notify the observers."""
         delta = weight - subscription.weight
         if not delta:
             return
@@ -200,7 +204,7 @@ class Account:
             observer(subscription, delta)
 
     def route(self, subject: Subject) -> Route:
-        """Return the receivers of what is published on ``subject``; the cost does not depend on how many subscribe."""
+        """Return the receivers of a message on ``subject``. The cost is independent of the number of subscriptions."""
         self.matches += 1
         last = self._last_route
         if last is not None and subject is self._last_subject:
@@ -214,7 +218,7 @@ class Account:
         return route
 
     def _remembered(self, subject: Subject) -> Route | None:
-        """Return the route of ``subject`` where it was found before, or that of others that begin alike."""
+        """Return the cached route for ``subject`` or for its prefix, or None on a cache miss."""
         for prefix, common in self._common:
             if subject.startswith(prefix) and not subject.endswith(DOT) and subject.find(b"..") < 0:
                 return common
@@ -224,7 +228,7 @@ class Account:
         return route
 
     def _find(self, subject: Subject) -> Route:
-        """Find the route of ``subject`` and remember it, for all that begin alike where that decides."""
+        """Compute and cache the route for ``subject``, keyed by prefix if the prefix alone determines the route."""
         if self.links is not None or self.service_routes is not None:
             return self._find_open(subject)
         subscriptions, decided = self._interest.find(subject)
@@ -243,8 +247,8 @@ class Account:
         return route
 
     def _forget_routes_of(self, pattern: Subject) -> None:
-        """Forget every route that a subscription to ``pattern`` can have changed."""
-        if not self._routes and not self._routes_below:  # as while a server starts
+        """Invalidate every cached route that a subscription to ``pattern`` could affect."""
+        if not self._routes and not self._routes_below:  # The cache is typically empty during server startup.
             return
         if has_wildcards(pattern):
             self._routes, self._routes_below = {}, {}
@@ -253,7 +257,7 @@ class Account:
             self._routes_below.pop(_stem(pattern), None)
 
     def _find_open(self, subject: Subject) -> Route:
-        """Find the route of ``subject`` where other accounts may have a part in it."""
+        """Compute and cache the route for ``subject`` in an account that exchanges messages with other accounts."""
         if len(self._routes) >= _ROUTES_MAX:
             self._routes.clear()
         route = Route(self.receivers(subject))
@@ -265,11 +269,11 @@ class Account:
         return route
 
     def receivers(self, subject: Subject) -> list[Subscription]:
-        """Return the account's own subscriptions that receive what is published on ``subject``."""
+        """Return this account's subscriptions that receive a message on ``subject``."""
         return [s for s in self._interest.match(subject) if s.receives(subject)]
 
     def _route_to(self, subscriptions: tuple[Subscription, ...]) -> Route:
-        """Return the route to ``subscriptions``: the same for all subjects on which the same ones receive."""
+        """Return the route to ``subscriptions``. Subjects with the same receivers share one route object."""
         route = self._shared.get(subscriptions)
         if route is None:
             if len(self._shared) >= _ROUTES_MAX:
@@ -279,24 +283,24 @@ class Account:
         return route
 
     def forget_routes(self) -> None:
-        """Forget every route: what subscriptions let through, or what other accounts share, changed."""
+        """Clear the route cache, for example after a change to permissions, imports or exports."""
         self._routes, self._routes_below = {}, {}
         self._shared.clear()
         self._forget_common()
 
     def _forget_common(self) -> None:
-        """Look up the next message, whatever its subject is."""
+        """Clear the caches of recent subjects and recent prefixes."""
         self._common = []
         self._last_subject = self._last_route = None
         self._former_subject = self._former_route = None
 
     def fanouts(self) -> list[int]:
-        """Return how many receive on each subject whose route is known."""
+        """Return the number of receivers of each cached route."""
         routes = [*self._routes.values(), *self._routes_below.values()]
         return [len(route.plain) + sum(len(group) for group in route.groups) for route in routes]
 
     def has_interest(self, subject: Subject) -> bool:
-        """Tell whether what is published on ``subject`` has a receiver."""
+        """Return whether a message on ``subject`` has at least one receiver."""
         route = self.route(subject)
         return bool(route.plain or route.groups) or (
             route.cross_account is not None and route.cross_account.has_interest(subject)

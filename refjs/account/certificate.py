@@ -1,4 +1,4 @@
-"""Which user a client's certificate names (PRO-AUT-005)."""
+"""Mapping of client certificates to user names (PRO-AUT-005)."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ _CHARACTER: Final = re.compile(r"\\([0-9A-Fa-f]{2})|\\?(.)", re.DOTALL)
 
 
 def candidates(tls: TlsState) -> list[str]:
-    """Return the names to look for, in order: e-mail addresses, DNS names, URIs, the subject as it is written."""
+    """Return the candidate user names in lookup order: email addresses, DNS names, URIs, then the subject name."""
     subject = [tls.subject] if tls.subject else []
     return [*tls.emails, *tls.dns_names, *tls.uris, *subject]
 
 
 def same_name(one: str, other: str) -> bool:
-    """Tell whether two distinguished names (RFC 4514) have the same parts, in whatever order and spelling."""
+    """Return whether two distinguished names (RFC 4514) are equal, ignoring component order and formatting."""
     found = _parts(one)
     return found is not None and found == _parts(other)
 
 
 def _parts(name: str) -> list[list[tuple[str, str]]] | None:
-    """Return the parts of a distinguished name, sorted, each with its attributes; None where it is none."""
+    """Return the sorted components of a distinguished name as attribute lists, or None if the name is malformed."""
     parts = _split(name, ",")
     if len(parts) > 1 and not parts[-1].strip():
-        parts.pop()  # a comma at the end
+        parts.pop()  # Ignore a trailing comma.
     found = [[each.partition("=") for each in _split(part, "+")] for part in parts]
     if any(not middle or not key.strip() for part in found for key, middle, _ in part):
         return None
@@ -34,7 +34,7 @@ def _parts(name: str) -> list[list[tuple[str, str]]] | None:
 
 
 def _split(text: str, separator: str) -> list[str]:
-    """Split at each ``separator`` that is not escaped."""
+    """Split ``text`` at each unescaped ``separator``."""
     parts, is_escaped = [""], False
     for character in text:
         if character == separator and not is_escaped:
@@ -46,7 +46,7 @@ def _split(text: str, separator: str) -> list[str]:
 
 
 def _plain(value: str) -> str:
-    """Return a value without the blanks around it, and without escapes: of characters, or of their bytes in UTF-8."""
+    """Strip the spaces around an attribute value, and decode its character escapes and UTF-8 hex escapes."""
     value = value.lstrip(" ")
     while value.endswith(" ") and not value.endswith("\\ "):
         value = value[:-1]

@@ -1,6 +1,6 @@
-"""What is counted of connections that are gone, so that sums over those that are there stay complete (EVT-MON-012).
+"""Traffic totals of closed connections, which keep account and server statistics complete (EVT-MON-012).
 
-A message costs its connection two additions, and nothing else.
+Open connections keep their own counters, so counting a message costs only two additions.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import final
 
 @final
 class Tally:
-    """Messages and their bytes, headers among them, taken from clients and given to them; and ends worth counting."""
+    """Counts of messages and bytes (including headers) in each direction, and of abnormal disconnects."""
 
     __slots__ = (
         "connections",
@@ -24,12 +24,12 @@ class Tally:
 
     def __init__(self) -> None:
         self.connections = 0
-        """How many there ever were; counted for the server only."""
+        """The total number of connections since startup. Only the server-wide tally maintains this count."""
         self.in_msgs = 0
         self.in_bytes = 0
         self.out_msgs = 0
         self.out_bytes = 0
         self.slow_consumers = 0
-        """How many were cut off because they did not read (PRO-LIV-002)."""
+        """The number of connections closed as slow consumers (PRO-LIV-002)."""
         self.stale = 0
-        """How many were cut off because they did not answer (PRO-LIV-001)."""
+        """The number of connections closed because they did not respond to PINGs (PRO-LIV-001)."""

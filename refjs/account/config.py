@@ -1,7 +1,7 @@
-"""What a configuration says of accounts and users: plain records, filled by the edge, obeyed by the core.
+"""Configuration records for accounts and users, which the I/O layer fills in and the core enforces.
 
-Subjects are text as configured; durations in ns, sizes in bytes; a limit of ``NO_LIMIT`` bounds nothing.  The records
-are the same whether they come from a file (CFG-TOP-005) or from signed claims (PRO-AUT-004).
+Subjects are stored as configured, durations are in nanoseconds, and sizes are in bytes. A limit of ``NO_LIMIT`` means
+unlimited. Configuration files (CFG-TOP-005) and JWTs (PRO-AUT-004) produce the same records.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from refjs.types.units import MINUTE, SECOND, Nanos
 
 NO_LIMIT: Final = -1
 GLOBAL: Final = "$G"
-"""Where connections live that no configuration puts elsewhere (PRO-ACC-008)."""
+"""The default account for connections that are not assigned to another account (PRO-ACC-008)."""
 SYSTEM: Final = "$SYS"
-"""The account of the server's own events and requests, unless another is named so (PRO-ACC-007)."""
+"""The default name of the system account, which carries the server's events and requests (PRO-ACC-007)."""
 
 
 @unique
 class ConnectionType(StrEnum):
-    """The ways to connect that a user may be restricted to (PRO-AUT-009)."""
+    """The connection types to which a user can be restricted (PRO-AUT-009)."""
 
     STANDARD = "STANDARD"
     WEBSOCKET = "WEBSOCKET"
@@ -39,9 +39,10 @@ class ConnectionType(StrEnum):
 @final
 @dataclass(frozen=True, slots=True)
 class SubjectRule:
-    """Which subjects are allowed (``None``: all of them) and which denied, which wins (PRO-PRM-001).
+    """An allow list and a deny list of subjects, where the deny list takes precedence (PRO-PRM-001).
 
-    In a rule about subscribing an entry may be ``"subject queue"`` (PRO-PRM-005).
+    If ``allow`` is None, all subjects are allowed. An entry in a subscribe rule may have the form ``"subject queue"``
+    (PRO-PRM-005).
     """
 
     allow: tuple[str, ...] | None = None
@@ -51,7 +52,7 @@ class SubjectRule:
 @final
 @dataclass(frozen=True, slots=True)
 class ResponseRule:
-    """How often, and for how long, the reply subject of a delivered message may be published to (PRO-PRM-006)."""
+    """How many times, and for how long, a client may publish to a received message's reply subject (PRO-PRM-006)."""
 
     max_msgs: int = 1
     expires: Nanos = 2 * MINUTE
@@ -60,14 +61,14 @@ class ResponseRule:
 @final
 @dataclass(frozen=True, slots=True)
 class Permissions:
-    """What a user may publish and subscribe to."""
+    """A user's publish and subscribe permissions."""
 
     publish: SubjectRule = field(default_factory=SubjectRule)
     subscribe: SubjectRule = field(default_factory=SubjectRule)
     responses: ResponseRule | None = None
 
     def without(self, *, publish: tuple[str, ...], subscribe: tuple[str, ...] = ()) -> Permissions:
-        """Return the same permissions, with these subjects denied as well."""
+        """Return a copy of the permissions that also denies the given subjects."""
         return replace(
             self,
             publish=replace(self.publish, deny=self.publish.deny + publish),
@@ -81,25 +82,25 @@ class Permissions:
 @final
 @dataclass(frozen=True, slots=True)
 class UserConfig:
-    """A user: by ``name`` and ``password`` (plain or bcrypt), or by ``nkey`` (a public key, ``U...``)."""
+    """A user, identified either by name and password (plain text or bcrypt) or by a public nkey."""
 
     name: str = ""
     password: str = ""
     nkey: str = ""
     permissions: Permissions | None = None
     connection_types: frozenset[ConnectionType] = frozenset()
-    """Empty: any."""
+    """The connection types that the user may use. An empty set allows all types."""
 
 
 CALLOUT_REQUESTS: Final = "$SYS.REQ.USER.AUTH"
-"""Where the service is asked; what it hears there has the credentials of others."""
+"""The subject of auth callout requests. These requests contain the credentials of connecting clients."""
 CALLOUT_ANSWERS: Final = "$SYS._INBOX.>"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class CalloutConfig:
-    """The service that decides about users (PRO-AUT-006)."""
+    """The configuration of the auth callout service (PRO-AUT-006)."""
 
     issuer: str
     account: str
@@ -108,12 +109,12 @@ class CalloutConfig:
     allowed_accounts: tuple[str, ...] = ()
 
 
-# -- what accounts share ---------------------------------------------------------------------------------------------
+# -- imports, exports and mappings -----------------------------------------------------------------------------------
 
 
 @unique
 class ResponseType(StrEnum):
-    """How many messages answer one request to an exported service (PRO-ACC-003)."""
+    """Whether an exported service sends one response per request or several (PRO-ACC-003)."""
 
     SINGLETON = "Singleton"
     STREAM = "Stream"
@@ -123,7 +124,11 @@ class ResponseType(StrEnum):
 @final
 @dataclass(frozen=True, slots=True)
 class LatencyConfig:
-    """Where the latency of an exported service is told, for how many of a hundred requests (0: as headers ask)."""
+    """The latency tracking settings of an exported service.
+
+    Results are published on ``subject``. ``sampling`` is the percentage of requests to track, or 0 if the request
+    headers decide.
+    """
 
     subject: str
     sampling: int = 100
@@ -132,19 +137,19 @@ class LatencyConfig:
 @final
 @dataclass(frozen=True, slots=True)
 class StreamExport:
-    """Messages that other accounts may receive; ``accounts`` of ``None`` means all."""
+    """A subject whose messages other accounts may import. If ``accounts`` is None, the export is public."""
 
     subject: str
     accounts: tuple[str, ...] | None = None
     account_token_position: int = 0
     token_required: bool = False
-    """Whether an importer needs an activation token (only from claims)."""
+    """Whether an importer needs an activation token. Only an account JWT can set this field."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class ServiceExport:
-    """Requests that other accounts may send here; ``accounts`` of ``None`` means all."""
+    """A subject to which other accounts may send requests. If ``accounts`` is None, the export is public."""
 
     subject: str
     accounts: tuple[str, ...] | None = None
@@ -159,7 +164,10 @@ class ServiceExport:
 @final
 @dataclass(frozen=True, slots=True)
 class StreamImport:
-    """Messages of ``account`` on ``subject``, received here as ``to`` or below ``prefix`` (at most one is set)."""
+    """An import of the messages that ``account`` publishes on ``subject``.
+
+    The messages are delivered on the subject ``to`` or under ``prefix``. At most one of these two fields is set.
+    """
 
     account: str
     subject: str
@@ -172,20 +180,20 @@ class StreamImport:
 @final
 @dataclass(frozen=True, slots=True)
 class ServiceImport:
-    """Requests published here on ``to`` (empty: ``subject``) go to ``account`` on ``subject``."""
+    """An import that forwards local requests on ``to`` (by default ``subject``) to ``subject`` in ``account``."""
 
     account: str
     subject: str
     to: str = ""
     share: bool = False
-    """Whether the service learns more of the requester than the account (PRO-ACC-003)."""
+    """Whether the service receives the requester's details in addition to its account name (PRO-ACC-003)."""
     token: str = ""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class MapTarget:
-    """One destination of a mapping, for ``weight`` of a hundred messages, in ``cluster`` alone where one is named."""
+    """A mapping destination that receives ``weight`` percent of messages, optionally only in one ``cluster``."""
 
     subject: str
     weight: int = 100
@@ -195,7 +203,7 @@ class MapTarget:
 @final
 @dataclass(frozen=True, slots=True)
 class MappingConfig:
-    """What is published on ``source`` goes to one of ``targets`` (PRO-ACC-005)."""
+    """A subject mapping, which redirects each message on ``source`` to one of ``targets`` (PRO-ACC-005)."""
 
     source: str
     targets: tuple[MapTarget, ...]
@@ -207,7 +215,7 @@ class MappingConfig:
 @final
 @dataclass(frozen=True, slots=True)
 class AccountLimits:
-    """What all connections of an account together, or each of them, may take (PRO-ACC-006)."""
+    """An account's limits, which apply either to each connection or to all connections together (PRO-ACC-006)."""
 
     max_connections: int = NO_LIMIT
     max_subscriptions: int = NO_LIMIT
@@ -218,7 +226,7 @@ class AccountLimits:
 @final
 @dataclass(frozen=True, slots=True)
 class JetStreamLimits:
-    """What an account may keep (CFG-JS-003); in bytes where not a count."""
+    """An account's JetStream resource limits, with all sizes in bytes (CFG-JS-003)."""
 
     max_memory: int = NO_LIMIT
     max_storage: int = NO_LIMIT
@@ -233,7 +241,7 @@ class JetStreamLimits:
 @final
 @dataclass(frozen=True, slots=True)
 class AccountConfig:
-    """One account."""
+    """The configuration of one account."""
 
     name: str
     nkey: str = ""
@@ -245,54 +253,54 @@ class AccountConfig:
     mappings: tuple[MappingConfig, ...] = ()
     limits: AccountLimits = field(default_factory=AccountLimits)
     jetstream: JetStreamLimits | None = None
-    """``None``: no JetStream (CFG-JS-004)."""
+    """The account's JetStream limits, or None if JetStream is disabled for the account (CFG-JS-004)."""
     jetstream_tiers: tuple[tuple[str, JetStreamLimits], ...] = ()
-    """Limits by tier (``"R1"``, ``"R3"``), which only claims can carry."""
+    """JetStream limits per replication tier (``"R1"``, ``"R3"``). Only an account JWT can set this field."""
     default_permissions: Permissions | None = None
     trace_dest: str = ""
-    """Where traces go of messages whose ``traceparent`` asks for one (PRO-TRC-001)."""
+    """The subject that receives traces of messages whose ``traceparent`` header requests tracing (PRO-TRC-001)."""
     trace_sampling: int = 100
-    """Of how many of a hundred such messages."""
+    """The percentage of messages with a sampled ``traceparent`` header that the server traces."""
     name_tag: str = ""
-    """What people call an account whose name is a key (only from claims)."""
+    """The human-readable name of an account that is identified by a public key. Only an account JWT sets the tag."""
     tags: tuple[str, ...] = ()
     issuer: str = ""
-    """The operator's key that vouches for the account (only from claims)."""
+    """The operator key that signed the account JWT, if the account has a JWT."""
     token: str = ""
-    """The claims themselves, as they came."""
+    """The encoded account JWT, exactly as received."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class TrustConfig:
-    """The operators that vouch for accounts, where claims say what those are (operator mode, CFG-TOP-008)."""
+    """The settings for operator mode, in which trusted operators sign account JWTs (CFG-TOP-008)."""
 
     operators: tuple[str, ...] = ()
-    """Tokens of operators."""
+    """The JWTs of the trusted operators."""
     trusted_keys: tuple[str, ...] = ()
-    """Public keys of operators, in the place of tokens."""
+    """The public keys of trusted operators, as an alternative to operator JWTs."""
     pinned_accounts: frozenset[str] = frozenset()
-    """Accounts (``A...``) that alone are let in; empty: every one."""
+    """The public keys of the only accounts that may connect. An empty set allows all accounts."""
     default_sentinel: str = ""
-    """The token that stands for that of clients which show none."""
+    """The user JWT that the server uses for clients that present no JWT."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class SecurityConfig:
-    """Which users may connect, and into which account; with nothing set, all are in ``$G`` (PRO-ACC-008)."""
+    """The users that may connect and their accounts. By default, every client joins ``$G`` (PRO-ACC-008)."""
 
     accounts: tuple[AccountConfig, ...] = ()
     users: tuple[UserConfig, ...] = ()
-    """The users of ``$G``; a lone user and password of ``authorization`` is one of these."""
+    """The users of the ``$G`` account, including a single user set directly in the ``authorization`` block."""
     token: str = ""
     timeout: Nanos = 2 * SECOND
-    """Within which CONNECT must come where authentication is needed (PRO-CON-010)."""
+    """The time within which a client must send CONNECT if authentication is required (PRO-CON-010)."""
     default_permissions: Permissions | None = None
     no_auth_user: str = ""
     system_account: str = SYSTEM
     callout: CalloutConfig | None = None
     verify_and_map: bool = False
-    """Whether the client's certificate names the user (PRO-AUT-005)."""
+    """Whether the server identifies the user by the client certificate (PRO-AUT-005)."""
     trust: TrustConfig | None = None
-    """Operator mode, in which claims tell of accounts and users, and not this record."""
+    """The operator mode settings. In operator mode, accounts and users come from JWTs instead of this record."""

@@ -1,4 +1,4 @@
-"""How a client or a server is connected: by which listener, and behind which TLS session."""
+"""The transport details of a connection: its listener, TLS session and cookies."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from refjs.lazy_dataclass import dataclass
 
 @unique
 class ConnectionKind(Enum):
-    """The listeners of a server, and the links that it makes itself; names as monitoring shows them (EVT-MON-003)."""
+    """The types of inbound and outbound connections, named as in monitoring output (EVT-MON-003)."""
 
     CLIENT = "Client"
     WEBSOCKET = "WebSocket"
     LEAF = "Leafnode"
-    """A leaf that connected to us."""
+    """An inbound connection from a leaf node."""
     LEAF_WEBSOCKET = "Leafnode websocket"
-    """A leaf that connected to us by WebSocket."""
+    """An inbound WebSocket connection from a leaf node."""
     LEAF_REMOTE = "Leafnode remote"
-    """A hub that we connected to."""
+    """An outbound leaf node connection to a hub."""
 
 
 TYPES: Final = {
@@ -30,37 +30,39 @@ TYPES: Final = {
     ConnectionKind.LEAF_WEBSOCKET: ConnectionType.LEAFNODE_WS,
     ConnectionKind.LEAF_REMOTE: ConnectionType.LEAFNODE,
 }
-"""What users that are restricted to some listeners call them (PRO-AUT-009)."""
+"""The name of each connection kind in a user's list of allowed connection types (PRO-AUT-009)."""
 
 LEAF_KINDS: Final = frozenset((ConnectionKind.LEAF, ConnectionKind.LEAF_WEBSOCKET, ConnectionKind.LEAF_REMOTE))
-"""The kinds of connections to other servers that speak the leaf protocol."""
+"""The connection kinds that use the leaf node protocol."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class TlsState:
-    """A TLS session; the names are those of the verified certificate (PRO-AUT-005), empty where there is none."""
+    """A TLS session. The name fields are empty unless the peer has a verified certificate (PRO-AUT-005)."""
 
     version: str
-    """``1.2`` or ``1.3``."""
+    """The TLS version, either ``1.2`` or ``1.3``."""
     cipher: str
     subject: str = ""
-    """The distinguished name as nats-server shows it: RFC 4514, the usual attributes first."""
+    """The distinguished name in nats-server's format, which is RFC 4514 with the standard attributes first."""
     subject_forms: tuple[str, ...] = ()
-    """The same for comparison: whole, without attributes that nats-server ignores, and without domain components."""
+    """Three forms of the distinguished name for matching: complete, without the attributes that nats-server ignores,
+    and without domain components.
+    """
     emails: tuple[str, ...] = ()
     dns_names: tuple[str, ...] = ()
     uris: tuple[str, ...] = ()
     certificates: tuple[bytes, ...] = ()
-    """The peer's chain, DER."""
+    """The peer's certificate chain in DER format."""
     key_pin: str = ""
-    """The SHA-256 of the public key of the first of them, in hexadecimal."""
+    """The hex-encoded SHA-256 hash of the public key in the peer's first certificate."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Cookies:
-    """The credentials that a browser sent with its request, each empty where it did not (CFG-WS-004)."""
+    """The credentials in the cookies of a WebSocket request. A missing cookie is an empty string (CFG-WS-004)."""
 
     user: str = ""
     password: str = ""
@@ -69,5 +71,8 @@ class Cookies:
 
 
 def is_kind_claimed(kind: ConnectionKind, claimed: tuple[str, ...]) -> bool:
-    """Tell whether ``kind`` is among those that a token names (none: all are), in any case (PRO-AUT-009)."""
+    """Return whether a JWT's allowed connection types include ``kind`` (PRO-AUT-009).
+
+    The comparison is case-insensitive. An empty list allows all connection types.
+    """
     return not claimed or TYPES[kind].value in [each.upper() for each in claimed]

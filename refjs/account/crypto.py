@@ -1,4 +1,4 @@
-"""The seam to cryptography, which comes in from the edge: the core knows no algorithm (PRO-AUT-002, PRO-AUT-003)."""
+"""The interface through which the I/O layer supplies cryptography to the core (PRO-AUT-002, PRO-AUT-003)."""
 
 from __future__ import annotations
 
@@ -6,21 +6,21 @@ from typing import Protocol, final
 
 
 class Crypto(Protocol):
-    """What the core asks of cryptography; a question about bytes that make no sense is answered with no."""
+    """The cryptographic operations that the core needs. Each check returns False for malformed input."""
 
     def password_matches(self, digest: bytes, password: bytes) -> bool:
-        """Tell whether ``digest``, a bcrypt hash, is one of ``password`` (PRO-AUT-002)."""
+        """Return whether ``password`` matches the bcrypt hash ``digest`` (PRO-AUT-002)."""
 
     def signature_matches(self, key: bytes, message: bytes, signature: bytes) -> bool:
-        """Tell whether ``signature`` is the Ed25519 one of ``message`` by the raw public ``key`` (PRO-AUT-003)."""
+        """Return whether the Ed25519 ``signature`` of ``message`` matches the raw public ``key`` (PRO-AUT-003)."""
 
     def random(self, size: int) -> bytes:
-        """Return ``size`` bytes that cannot be predicted; none where there are no such bytes."""
+        """Return ``size`` cryptographically secure random bytes, or empty bytes if no secure source is available."""
 
 
 @final
 class NoCrypto(Crypto):
-    """Refuses everything: for brokers that need no cryptography."""
+    """A stub that fails every check, for brokers that need no cryptography."""
 
     def password_matches(self, digest: bytes, password: bytes) -> bool:
         return False

@@ -1,7 +1,7 @@
-"""What operator mode and auth callout ask of the world outside: claims that are kept, keys of ours, time zones.
+"""The external services that operator mode and auth callout need: JWT storage, server keys and time zones.
 
-Each is a seam: the edge puts files and cryptography behind it, and a broker that needs none of it gets what knows
-nothing.
+The I/O layer implements these interfaces with files and cryptography. A broker that uses neither feature gets stub
+implementations.
 """
 
 from __future__ import annotations
@@ -16,33 +16,33 @@ NOT_SUPPORTED: Final = "operation not supported"
 
 
 class ClaimStore(Protocol):
-    """Where the tokens of accounts are kept (CFG-TOP-008), by account (``A...``)."""
+    """A store of account JWTs, keyed by the account's public key (CFG-TOP-008)."""
 
     writable: bool
-    """Whether requests may change what is kept, and see all of it (EVT-REQ-006)."""
+    """Whether system requests may update and list the stored JWTs (EVT-REQ-006)."""
 
     complete: bool
-    """Whether it answers for every account there is, which others may ask it (EVT-REQ-006)."""
+    """Whether the store holds all accounts and can therefore serve lookups from other servers (EVT-REQ-006)."""
 
     deletes: bool
-    """Whether requests may delete."""
+    """Whether system requests may delete stored JWTs."""
 
     def load(self, account: str) -> str:
-        """Return the token of an account; empty where there is none."""
+        """Return the JWT of an account, or an empty string if the account is unknown."""
 
     def save(self, account: str, token: str) -> str:
-        """Keep the token of an account; return why that cannot be, empty where it is done."""
+        """Store the JWT of an account. Return an error message, or an empty string on success."""
 
     def delete(self, account: str) -> str:
-        """Forget an account; return why that cannot be, empty where it is done."""
+        """Delete the JWT of an account. Return an error message, or an empty string on success."""
 
     def accounts(self) -> list[str]:
-        """Return the accounts whose tokens are kept, in some order that does not change by itself."""
+        """Return the accounts that have a stored JWT, in a stable order."""
 
 
 @final
 class MemoryClaims(ClaimStore):
-    """The resolver ``MEMORY``: what the configuration preloads, and nothing else."""
+    """The ``MEMORY`` resolver, which holds only the JWTs that the configuration preloads."""
 
     writable = False
     complete = False
@@ -52,7 +52,7 @@ class MemoryClaims(ClaimStore):
         self._tokens = dict(preload)
 
     def replace(self, preload: tuple[tuple[str, str], ...]) -> None:
-        """Know other tokens, and these alone."""
+        """Replace all stored JWTs with ``preload``."""
         self._tokens = dict(preload)
 
     def load(self, account: str) -> str:
@@ -69,27 +69,27 @@ class MemoryClaims(ClaimStore):
 
 
 class Identity(Protocol):
-    """The keys of this server: one that signs, and one for sealed boxes (PRO-AUT-006)."""
+    """The server's signing key and encryption key (PRO-AUT-006)."""
 
     public: str
-    """The public key that signs (``N...``)."""
+    """The server's public signing key, which starts with ``N``."""
 
     xkey: str
-    """The public key of sealed boxes (``X...``); empty: there is none."""
+    """The server's public encryption key, which starts with ``X``, or an empty string if there is no such key."""
 
     def sign(self, message: bytes) -> bytes:
-        """Return our Ed25519 signature of ``message``."""
+        """Return the server's Ed25519 signature of ``message``."""
 
     def seal(self, message: bytes, xkey: str) -> bytes:
-        """Return ``message`` in a box that only the owner of ``xkey`` opens."""
+        """Encrypt ``message`` so that only the owner of ``xkey`` can decrypt it."""
 
     def unseal(self, box: bytes, xkey: str) -> bytes | None:
-        """Return what the owner of ``xkey`` put in ``box``; None where it is no such box."""
+        """Decrypt a message from the owner of ``xkey``. Return None if decryption fails."""
 
 
 @final
 class NoIdentity(Identity):
-    """Signs nothing."""
+    """A stub identity that has no keys and cannot sign or encrypt."""
 
     public = ""
     xkey = ""
@@ -105,15 +105,15 @@ class NoIdentity(Identity):
 
 
 class TimeZones(Protocol):
-    """The time zones of the IANA."""
+    """The IANA time zone database."""
 
     def offset(self, zone: str, now: Nanos) -> int | None:
-        """Return by how many seconds the clocks of ``zone`` are ahead of UTC at ``now``; None for an unknown zone."""
+        """Return the UTC offset of ``zone`` in seconds at time ``now``, or None if the zone is unknown."""
 
 
 @final
 class OnlyUtc(TimeZones):
-    """Knows UTC."""
+    """A time zone database that contains only UTC."""
 
     def offset(self, zone: str, now: Nanos) -> int | None:
         return 0 if zone in ("", "UTC") else None
@@ -122,7 +122,7 @@ class OnlyUtc(TimeZones):
 @final
 @dataclass(frozen=True, slots=True)
 class ExternalServices:
-    """All of it."""
+    """The set of external services that a broker uses."""
 
     claims: ClaimStore = field(default_factory=MemoryClaims)
     identity: Identity = field(default_factory=NoIdentity)

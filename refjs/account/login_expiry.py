@@ -1,4 +1,4 @@
-"""How long a user may stay: until the claims end, or the time of the day that they name (PRO-AUT-004)."""
+"""The expiry of a login, which ends when the user JWT expires or its allowed time range ends (PRO-AUT-004)."""
 
 from __future__ import annotations
 
@@ -12,12 +12,15 @@ _DAY: Final = 24 * HOUR
 
 
 def is_outside(limits: UserLimits, zones: TimeZones, now: Nanos) -> bool:
-    """Tell whether ``now`` is at none of the times of the day that are claimed."""
+    """Return whether ``now`` is outside all the time-of-day ranges that the user JWT allows."""
     return bool(limits.times) and not _time_left(limits, zones, now)
 
 
 def end_of_leave(user: UserClaims, limits: UserLimits, zones: TimeZones, now: Nanos) -> Nanos | None:
-    """Return when a user that comes ``now`` must go, None for never; one at the wrong time must go at once."""
+    """Return when a user who connects at ``now`` must be disconnected, or None if the login never expires.
+
+    A login outside the allowed time ranges expires immediately.
+    """
     ends = [end_of_claims(user.claims.expires, now)] if user.claims.expires else []
     if limits.times:
         ends.append(now + _time_left(limits, zones, now))
@@ -25,12 +28,12 @@ def end_of_leave(user: UserClaims, limits: UserLimits, zones: TimeZones, now: Na
 
 
 def end_of_claims(expires: int, now: Nanos) -> Nanos:
-    """Return when claims end that run out at ``expires``: so many whole seconds after ``now`` [observed 2.15.1]."""
+    """Return when a JWT with the given expiry times out, a whole number of seconds after ``now`` [observed 2.15.1]."""
     return now + (expires - now // SECOND) * SECOND
 
 
 def _time_left(limits: UserLimits, zones: TimeZones, now: Nanos) -> Nanos:
-    """Return how long the longest of the claimed times that is now will last; 0 where none is, or the zone unknown."""
+    """Return the longest time left in any active time range, or 0 if no range is active or the zone is unknown."""
     offset = zones.offset(limits.times_location, now)
     if offset is None:
         return 0
@@ -39,7 +42,7 @@ def _time_left(limits: UserLimits, zones: TimeZones, now: Nanos) -> Nanos:
 
 
 def _left(span: TimeRange, time: Nanos) -> Nanos:
-    """Return how much of ``span`` is left at ``time`` of the day; 0 where it is not in it."""
+    """Return the time left in ``span`` at the given time of day, or 0 if that time is outside the range."""
     start, end = span.start * SECOND, span.end * SECOND
     if start <= end:
         return end - time if start <= time < end else 0

@@ -1,7 +1,8 @@
-"""The mappings of an account: what is published on one subject goes to another (PRO-ACC-005, CFG-TOP-007).
+"""Subject mappings, which redirect an account's messages to other subjects (PRO-ACC-005, CFG-TOP-007).
 
-A mapping has weighted destinations, in hundredths of the messages; what is left over stays on its subject.
-Destinations named for this server's cluster stand in place of those named for none.
+Each destination of a mapping receives a configured percentage of the messages. If the percentages total less than 100,
+the remaining messages keep their original subject. Destinations configured for this server's cluster override
+destinations that name no cluster.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _BUCKETS: Final = ("$KV.>", "$OBJ.>")
 
 @final
 class Mapping:
-    """One source with its destinations, each for the messages whose draw is below its bound."""
+    """A source subject with weighted destinations, one of which is chosen at random for each message."""
 
     __slots__ = ("_bounds", "position", "source")
 
@@ -39,7 +40,7 @@ class Mapping:
                 self._bounds.append((total, transform))
 
     def rewrite(self, subject: Subject, rng: Rng) -> Subject:
-        """Return where a message on ``subject``, which the source matches, goes."""
+        """Return the destination for a message on ``subject``, which must match the mapping's source."""
         bounds = self._bounds
         if not bounds:
             return subject
@@ -52,7 +53,7 @@ class Mapping:
 
 @final
 class Mappings:
-    """All mappings of an account; of several that match, the first as configured applies."""
+    """All subject mappings of an account. If several mappings match, the first in configuration order applies."""
 
     __slots__ = ("_found",)
 
@@ -62,7 +63,7 @@ class Mappings:
             self._found.insert(mapping.source, mapping)
 
     def apply(self, subject: Subject, rng: Rng) -> Subject:
-        """Return what ``subject`` becomes for one message; itself where no mapping applies."""
+        """Return the mapped subject for one message, or the original subject if no mapping applies."""
         found = self._found.match(subject)
         if not found:
             return subject
@@ -75,9 +76,10 @@ def _position(mapping: Mapping) -> int:
 
 
 def make_mappings(configs: Sequence[MappingConfig], cluster: str) -> Mappings | None:
-    """Return the mappings without faults for a server of ``cluster``; None where there are none.
+    """Build the valid subject mappings for a server in ``cluster``. Return None if there are no valid mappings.
 
-    A file with faults is refused before it comes here; claims are not, and what is wrong in them does nothing.
+    A configuration file with an invalid mapping is rejected earlier. An account JWT can still contain invalid mappings,
+    which this function ignores.
     """
     made: list[Mapping] = []
     for position, config in enumerate(configs):
@@ -95,21 +97,21 @@ def make_mappings(configs: Sequence[MappingConfig], cluster: str) -> Mappings | 
 
 
 def domain_mappings(domain: str) -> tuple[MappingConfig, ...]:
-    """Return how a server of ``domain`` takes JetStream requests that name it for its own (STR-API-019)."""
+    """Return the mappings that route JetStream requests addressed to ``domain`` to the local API (STR-API-019)."""
     plain = [(f"$JS.{domain}.API.{words}", f"$JS.API.{words}") for words in _API]
     buckets = [(f"$JS.{domain}.API.{words}", words) for words in _BUCKETS]
     return tuple([MappingConfig(source, (MapTarget(to),)) for source, to in plain + buckets])
 
 
 def default_domain_mapping(domain: str) -> MappingConfig:
-    """Return how all JetStream requests of an account go to ``domain`` (CFG-TOP-008)."""
+    """Return the mapping that redirects all of an account's JetStream requests to ``domain`` (CFG-TOP-008)."""
     return MappingConfig("$JS.API.>", (MapTarget(f"$JS.{domain}.API.>"),))
 
 
 def find_mapping_fault(config: MappingConfig) -> str:
-    """Return nats-server's text of what is wrong with a mapping, empty where nothing is (CFG-TOP-007).
+    """Return nats-server's error message for an invalid mapping, or an empty string if it is valid (CFG-TOP-007).
 
-    A destination must not be empty, which nats-server accepts and then does not survive.
+    This function also rejects an empty destination, which nats-server accepts and later crashes on.
     """
     source = config.source.encode()
     if not is_valid_config_subject(source):

@@ -1,4 +1,4 @@
-"""Internet addresses and networks: where a user may connect from (PRO-AUT-004)."""
+"""IP address checks that restrict the networks from which a user may connect (PRO-AUT-004)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from ipaddress import ip_address, ip_network
 
 
 def is_network(text: str) -> bool:
-    """Tell whether ``text`` is a network in CIDR form, an address and the size of its prefix."""
+    """Return whether ``text`` is a network in CIDR notation, including the prefix length."""
     try:
         ip_network(text, strict=False)
     except ValueError:
@@ -15,7 +15,7 @@ def is_network(text: str) -> bool:
 
 
 def is_inside(host: str, networks: tuple[str, ...]) -> bool:
-    """Tell whether the address ``host`` is in one of ``networks``, which are valid; what is no address is in none."""
+    """Return whether ``host`` is an IP address in one of ``networks``, which must all be valid."""
     try:
         address = ip_address(host)
     except ValueError:

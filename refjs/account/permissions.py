@@ -1,6 +1,6 @@
-"""What a user may publish and subscribe to: configured permissions, compiled to be asked on every message (PRO-PRM).
+"""Publish and subscribe permissions, compiled so that they can be checked on every message (PRO-PRM).
 
-A user without permissions has no ``CompiledPermissions`` at all, and is asked nothing.
+An unrestricted user has no ``CompiledPermissions`` object, so the server skips all permission checks for that user.
 """
 
 from __future__ import annotations
@@ -15,15 +15,16 @@ from refjs.types.units import Nanos, Subject
 
 _KNOWN_MAX: Final = 1 << 12
 _REPLIES_MAX: Final = 1 << 12
-"""How many reply subjects are remembered before those that are no longer good are thrown out."""
+"""The number of tracked reply subjects at which expired reply subjects are purged."""
 _ONE_RESPONSE: Final = ResponseRule()
 
 
 @final
 class _Patterns:
-    """A list of subjects, each for any queue (an empty one stands for that) or for those that match a pattern.
+    """A permission list in which each entry is a subject with an optional queue group pattern.
 
-    Where no entry ``names_queues``, one that does so nevertheless is left out, as nats-server leaves it out.
+    An entry without a queue pattern applies to every queue group. If ``names_queues`` is false, entries with a queue
+    pattern are ignored, as in nats-server.
     """
 
     def __init__(self, entries: tuple[str, ...], *, names_queues: bool) -> None:
@@ -32,7 +33,7 @@ class _Patterns:
         self._queues: Interest[bytes] | None = None
 
     def _index(self) -> Interest[bytes]:
-        """Return the queues by subject, made when they are first asked for: a reload may bring thousands of lists."""
+        """Return the queue patterns by subject. The index is lazy because a reload can create thousands of lists."""
         queues = self._queues
         if queues is None:
             queues = self._queues = Interest()
@@ -43,11 +44,14 @@ class _Patterns:
         return queues
 
     def hold(self, subject: Subject) -> bool:
-        """Tell whether ``subject``, its wildcards taken as they stand, matches an entry, whatever its queue."""
+        """Return whether ``subject`` matches any entry, ignoring queues and treating its wildcards as literals."""
         return self._index().has_interest(subject)
 
     def allow(self, subject: Subject, queue: bytes) -> bool:
-        """Tell whether an entry allows; where any names a queue for ``subject``, it must be one of those."""
+        """Return whether the list allows a subscription.
+
+        If any entries for ``subject`` name queue groups, a queue subscription must match one of those entries.
+        """
         found = self._index().match(subject)
         named = [pattern for pattern in found if pattern]
         if queue and named:
@@ -55,13 +59,16 @@ class _Patterns:
         return len(found) > len(named)
 
     def deny(self, subject: Subject, queue: bytes) -> bool:
-        """Tell whether an entry without a queue denies, or one whose queue matches."""
+        """Return whether ``subject`` matches a deny entry that has either no queue or a matching queue pattern."""
         return any(not pattern or (queue and matches(pattern, queue)) for pattern in self._index().match(subject))
 
 
 @final
 class SubjectLists:
-    """What permissions allow (None: everything) and deny; connections with the same ones may share it."""
+    """Compiled allow and deny lists, which connections with identical permissions can share.
+
+    An allow list of None allows all subjects.
+    """
 
     def __init__(self, permissions: Permissions) -> None:
         publish, subscribe = permissions.publish, permissions.subscribe
@@ -73,7 +80,7 @@ class SubjectLists:
 
 @final
 class _Reply:
-    """A reply subject that may be published to: since when, and how often that was asked."""
+    """A reply subject that the client may publish to, with its arrival time and its number of uses."""
 
     __slots__ = ("asked", "since")
 
@@ -84,15 +91,15 @@ class _Reply:
 
 @final
 class CompiledPermissions:
-    """The compiled permissions of one connection; ``clock`` tells the time of the turn."""
+    """The compiled permissions of one connection. ``clock`` returns the time of the current broker turn."""
 
     def __init__(self, permissions: Permissions, clock: Callable[[], Nanos], lists: SubjectLists | None = None) -> None:
-        """Compile ``permissions``, unless their ``lists`` are there already."""
+        """Compile ``permissions``, reusing the precompiled ``lists`` if they are given."""
         self._lists = lists if lists is not None else SubjectLists(permissions)
         self.filters = bool(permissions.subscribe.deny)
-        """Whether what is delivered to a wildcard must be looked at (PRO-PRM-004)."""
+        """Whether messages for wildcard subscriptions must be checked against the deny list (PRO-PRM-004)."""
         self.is_new = False
-        """Whether the connection may have subscriptions from before, which are not allowed (PRO-AUT-008)."""
+        """Whether the connection may still have older subscriptions that these permissions forbid (PRO-AUT-008)."""
         self._responses = permissions.responses if permissions.responses is not None else _ONE_RESPONSE
         self._clock = clock
         self._known: dict[Subject, bool] = {}
@@ -102,7 +109,7 @@ class CompiledPermissions:
     # -- publishing -----------------------------------------------------------------------------------------------
 
     def may_publish(self, subject: Subject) -> bool:
-        """Tell whether a message may be published on ``subject``; one that is allowed as a response is counted."""
+        """Return whether the client may publish on ``subject``. A permitted reply counts toward its reply limit."""
         known = self._known.get(subject)
         if known is None:
             allow = self._lists.publish_allow
@@ -126,9 +133,10 @@ class CompiledPermissions:
         return rule.expires <= 0 or self._clock() - reply.since <= rule.expires
 
     def note_reply(self, reply: Subject) -> None:
-        """Let the receiver of a message respond to ``reply``.
+        """Allow the client to publish a response to the reply subject of a message that it received.
 
-        What may be published to anyway is not noted; but to ask that counts, as nats-server has it [observed 2.15.1].
+        The reply subject is not recorded if the client may already publish to it. As in nats-server, that check counts
+        as one use of a recorded reply subject [observed 2.15.1].
         """
         if not self.may_publish(reply):
             if len(self._replies) >= self._replies_most:
@@ -137,25 +145,28 @@ class CompiledPermissions:
             self._replies[reply] = _Reply(self._clock())
 
     def forget_replies(self) -> None:
-        """Let nothing be responded to that was received so far."""
+        """Revoke the client's permission to reply to the messages that it has received so far."""
         self._replies.clear()
 
     # -- subscribing ----------------------------------------------------------------------------------------------
 
     def may_subscribe(self, subject: Subject, queue: bytes) -> bool:
-        """Tell whether a subscription is allowed: its wildcards are taken as they stand (PRO-PRM-003, PRO-PRM-005)."""
+        """Return whether a subscription is allowed, treating its wildcards as literals (PRO-PRM-003, PRO-PRM-005)."""
         allow = self._lists.subscribe_allow
         if allow is not None and not allow.allow(subject, queue):
             return False
         return not self._lists.subscribe_deny.deny(subject, queue)
 
     def may_receive(self, subject: Subject, queue: bytes) -> bool:
-        """Tell whether a message on ``subject`` reaches a subscription with wildcards (PRO-PRM-004)."""
+        """Return whether a message on ``subject`` may be delivered to a wildcard subscription (PRO-PRM-004)."""
         return not self._lists.subscribe_deny.deny(subject, queue)
 
 
 def _allowed(rule: SubjectRule, *, nothing: bool, names_queues: bool) -> _Patterns | None:
-    """Return what is allowed, None for everything; without a list that is ``nothing`` or everything."""
+    """Return the compiled allow list, or None if all subjects are allowed.
+
+    If the rule has no allow list and ``nothing`` is true, no subject is allowed.
+    """
     if rule.allow:
         return _Patterns(rule.allow, names_queues=names_queues)
     return _Patterns((), names_queues=names_queues) if nothing else None

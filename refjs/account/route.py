@@ -1,8 +1,9 @@
-"""The receivers of what is published on one subject of an account: its own subscriptions, and what it shares.
+"""Routes, which list the receivers of a subject both inside an account and in other accounts.
 
-Messages leave an account in two ways only.  As an exported stream they reach subscriptions of accounts that import it,
-each account a ``AccountReceivers``.  As requests for an imported service they go through a ``ServiceRoute`` into the
-account that exports it, and the answers come back through another (PRO-ACC-002, PRO-ACC-003).
+A message can leave its account in only two ways (PRO-ACC-002, PRO-ACC-003). A stream export delivers the message to
+subscriptions in the importing accounts, each of which is represented by an ``AccountReceivers``. A service import
+forwards a request through a ``ServiceRoute`` to the exporting account. The reply returns through a second
+``ServiceRoute``.
 """
 
 from __future__ import annotations
@@ -17,23 +18,23 @@ from refjs.types.units import Subject
 
 
 class ServiceRoute(ABC):
-    """A way for messages on some subjects into another account."""
+    """A route that forwards messages on certain subjects to another account."""
 
     answers: bool = False
-    """Whether what comes through are answers, which another server may have routed here."""
+    """Whether this route carries service replies, which may arrive from another server."""
 
     @abstractmethod
     def carry(self, message: Message) -> bool:
-        """Take a message published in the account; return whether it arrived."""
+        """Forward a message to the other account, and return whether the message had a receiver."""
 
     @abstractmethod
     def is_open(self, target: Subject) -> bool:
-        """Tell whether the other account has a receiver for what is published on ``target``."""
+        """Return whether the other account has a receiver for a message on ``target``."""
 
 
 @final
 class AccountReceivers:
-    """The receivers of one account, which calls the message ``subject``; ``name`` is the account's."""
+    """The receivers of a message in the account ``name``, where the message is delivered on ``subject``."""
 
     __slots__ = ("name", "route", "subject")
 
@@ -45,29 +46,29 @@ class AccountReceivers:
 
 @final
 class CrossAccountRoute:
-    """What lies outside of an account on a route.
+    """The part of a route that leads to other accounts.
 
-    A queue group has members of all accounts: where another account has members too, the group is taken out of every
-    account, its own as well, and each of ``groups`` holds its parts (PRO-ACC-011).
+    A queue group can span accounts. Such a group is removed from each account's route, including the publisher's, and
+    is stored in ``groups`` as a list of per-account parts (PRO-ACC-011).
     """
 
     __slots__ = ("accounts", "groups", "home", "service_routes")
 
     def __init__(self, home: str, accounts: Sequence[AccountReceivers], service_routes: Sequence[ServiceRoute]) -> None:
         self.home = home
-        """The name of the account itself."""
+        """The name of the account in which the message was published."""
         self.accounts = list(accounts)
         self.service_routes = service_routes
         self.groups: list[list[AccountReceivers]] = []
 
     def has_interest(self, target: Subject) -> bool:
-        """Tell whether what is published on ``target`` has a receiver there."""
+        """Return whether a message on ``target`` has a receiver in another account."""
         return bool(self.accounts or self.groups) or any(
             service_route.is_open(target) for service_route in self.service_routes
         )
 
     def unite(self, own: AccountReceivers) -> None:
-        """Take the queue groups that ``own`` and the accounts have in common out of them."""
+        """Move the queue groups that span several accounts from the per-account routes to ``groups``."""
         parts: dict[bytes, list[AccountReceivers]] = {}
         for receivers in [own, *self.accounts]:
             for group in receivers.route.groups:
@@ -82,7 +83,7 @@ class CrossAccountRoute:
 
 @final
 class Route:
-    """The receivers of what is published on one subject: every plain subscription, one member of each group."""
+    """The receivers of one subject: every plain subscription and one member of each queue group."""
 
     __slots__ = ("cross_account", "crosses", "groups", "plain", "spreads")
 
@@ -94,13 +95,13 @@ class Route:
                 groups.setdefault(subscription.queue, []).append(subscription)
         self.groups = list(groups.values())
         self.crosses = any(s.link is not None for s in subscriptions)
-        """Whether some of them are behind a leaf node connection."""
+        """Whether any receiver is reached through a leaf node connection."""
         self.spreads = self.crosses or bool(groups) or any(s.peer for s in subscriptions)
-        """Whether a member of a group must be chosen, or another server or account told."""
+        """Whether delivery must choose a queue group member or forward the message to another server or account."""
         self.cross_account: CrossAccountRoute | None = None
 
     def groups_of(self, account: str, target: Subject) -> list[list[Subscription]]:
-        """Return all groups of ``account``, whose route for ``target`` this is, also where others have members too."""
+        """Return all queue groups of ``account`` for ``target``, including groups shared with other accounts."""
         if self.cross_account is None:
             return self.groups
         united = [receivers for parts in self.cross_account.groups for receivers in parts]
@@ -108,13 +109,15 @@ class Route:
         return self.groups + [group for route in own for group in route.groups]
 
     def size(self) -> int:
-        """Return for how many subscriptions all receivers of the account itself stand."""
+        """Return the total number of subscriptions that the receivers in this account represent."""
         return sum(s.weight for s in self.plain) + sum(s.weight for group in self.groups for s in group)
 
     def listens(self, target: Subject, group: bytes) -> bool:
-        """Tell whether there is a subscription to just ``target``, in the queue ``group`` (empty: in none).
+        """Return whether a subscription to exactly ``target`` exists in the queue group ``group``.
 
-        Wildcards that match it do not count (CON-PSH-002), but in other accounts, which know it by another name.
+        An empty ``group`` selects plain subscriptions. Wildcard subscriptions in this account do not count
+        (CON-PSH-002). Wildcard subscriptions in importing accounts do count, because those accounts may use a different
+        subject.
         """
         own = self.plain if not group else next((each for each in self.groups if each[0].queue == group), [])
         if any(subscription.subject == target for subscription in own):
@@ -130,7 +133,7 @@ class Route:
     def open_up(
         self, own: AccountReceivers, accounts: Sequence[AccountReceivers], service_routes: Sequence[ServiceRoute]
     ) -> None:
-        """Add what lies outside of the account whose route this is, where there is something."""
+        """Extend the route with the receivers in other accounts, if there are any."""
         if accounts or service_routes:
             self.cross_account = CrossAccountRoute(own.name, accounts, service_routes)
             self.cross_account.unite(own)

@@ -1,4 +1,4 @@
-"""Which exports and imports there may be, and in whose words the rest is refused (PRO-ACC-002, CFG-TOP-006)."""
+"""Validation of exports and imports, with nats-server's error messages (PRO-ACC-002, CFG-TOP-006)."""
 
 from __future__ import annotations
 
@@ -22,37 +22,36 @@ from refjs.types.units import Subject
 NOT_AUTHORIZED: Final = "import not authorized"
 
 
-# -- what an import makes of subjects ----------------------------------------------------------------------------------
+# -- subject transforms of imports -------------------------------------------------------------------------------------
 
 
 def stream_transform(item: StreamImport) -> Transform | str | None:
-    """Return how the importer calls the messages, None where it calls them the same, or what is wrong."""
+    """Return a stream import's subject transform, None if the subject is unchanged, or an error message."""
     subject, to = item.subject.encode(), stream_name(item)
     return None if to == subject else parse_stream_import(subject, to)
 
 
 def stream_name(item: StreamImport) -> Subject:
-    """Return what the importer calls the stream."""
+    """Return the subject on which the importing account receives the stream's messages."""
     return imported_as(item.subject.encode(), item.to.encode(), item.prefix.encode())
 
 
 def service_transform(item: ServiceImport) -> Transform | str | None:
-    """Return how a request of the importer reaches the service, None where it needs no change, or what is wrong."""
+    """Return a service import's subject transform, None if the subject is unchanged, or an error message."""
     subject, to = item.subject.encode(), service_name(item)
     return None if to == subject else parse_service_import(to, subject)
 
 
 def service_name(item: ServiceImport) -> Subject:
-    """Return where the importer sends its requests."""
+    """Return the subject to which the importing account sends its requests."""
     return (item.to or item.subject).encode()
 
 
-# -- which accounts an export is meant for
-# ---------------------------------------------------------------------------------------
+# -- matching imports to exports ---------------------------------------------------------------------------------------
 
 
 def find_stream_export(exporter: AccountConfig, importer: str, item: StreamImport) -> StreamExport | None:
-    """Return the export of ``exporter`` by which ``importer`` may have ``item``, None where there is none."""
+    """Return the stream export that authorizes ``importer`` to import ``item``, or None if there is no such export."""
     subject = item.subject.encode()
     if not is_valid_pattern(subject):
         return None
@@ -64,7 +63,7 @@ def find_stream_export(exporter: AccountConfig, importer: str, item: StreamImpor
 
 
 def find_service_export(exporter: AccountConfig, importer: str, item: ServiceImport) -> ServiceExport | None:
-    """Return the export of ``exporter`` by which ``importer`` may have ``item``, None where there is none."""
+    """Return the service export that authorizes ``importer`` to import ``item``, or None if there is no such export."""
     subject = as_pattern(item.subject.encode())
     exact = [export for export in exporter.service_exports if export.subject == item.subject]
     for export in exact[-1:] or exporter.service_exports:
@@ -85,11 +84,11 @@ def _allows(export: StreamExport | ServiceExport, subject: Subject, importer: st
     return export.accounts is None or not export.accounts or importer in export.accounts
 
 
-# -- faults ------------------------------------------------------------------------------------------------------------
+# -- validation --------------------------------------------------------------------------------------------------------
 
 
 def find_sharing_faults(configs: Sequence[AccountConfig]) -> list[str]:
-    """Return nats-server's texts of what is wrong with exports and imports of the accounts, all there are."""
+    """Return nats-server's error messages for all invalid exports and imports in the given accounts."""
     accounts = {config.name: config for config in configs}
     unknown = [fault for config in configs for fault in _unknown_accounts(config, accounts)]
     if unknown:
@@ -129,7 +128,7 @@ def _export_faults(config: AccountConfig) -> list[str]:
 
 
 def has_token_at(export: StreamExport | ServiceExport) -> bool:
-    """Tell whether the token that is to name the importer is there to be filled in."""
+    """Return whether the export's subject has a ``*`` wildcard at its ``account_token_position``."""
     tokens = export.subject.encode().split(b".")
     position = export.account_token_position
     return 0 < position <= len(tokens) and tokens[position - 1] == ANY_TOKEN
@@ -196,7 +195,7 @@ def _service_import_fault(
 
 
 def _streams_cycle(first: StreamImport, accounts: Mapping[str, AccountConfig]) -> bool:
-    """Tell whether a message that comes by ``first`` may be one that came by it before."""
+    """Return whether a message could pass through the stream import ``first`` more than once."""
     seen: list[StreamImport] = []
     found = [first]
     while found:
@@ -214,12 +213,12 @@ def _streams_cycle(first: StreamImport, accounts: Mapping[str, AccountConfig]) -
 
 
 def closes_cycle(name: str, item: ServiceImport, made: Mapping[str, list[ServiceImport]]) -> bool:
-    """Tell whether a request that the account ``name`` sends by ``item`` may come back by the imports made so far."""
+    """Return whether adding the service import ``item`` to account ``name`` would create an import cycle."""
     return _leads_back(item.account, as_pattern(service_name(item)), {name}, made)
 
 
 def _leads_back(name: str, wanted: Subject, seen: set[str], made: Mapping[str, list[ServiceImport]]) -> bool:
-    """Follow requests on ``wanted`` from account to account, in nats-server's way [observed 2.15.1]."""
+    """Follow requests on ``wanted`` through the imports to detect a cycle, as nats-server does [observed 2.15.1]."""
     for item in made.get(name, ()):
         if collides(wanted, as_pattern(item.subject.encode())):
             if item.account in seen:

@@ -1,4 +1,4 @@
-"""A subscription of a client, a service of this server, another server, or a leaf node."""
+"""A subscription that belongs to a client, a built-in service, a cluster peer or a leaf node."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from refjs.types.message import Client, Message
 from refjs.types.units import Subject
 
 Receiver: TypeAlias = Callable[[Message], bool]
-"""A service inside the server: takes a message; returns whether that counts as received (PRO-DLV-009)."""
+"""A built-in service's callback, which takes a message and returns whether it counts as received (PRO-DLV-009)."""
 
 
 class AccountLink(ABC):
-    """A leaf node connection, which joins an account here to one of another server (LEAF-MSG-001)."""
+    """A leaf node connection, which links a local account to an account on another server (LEAF-MSG-001)."""
 
     @abstractmethod
     def takes(self, subject: Subject, origin: AccountLink | None) -> bool:
-        """Tell whether a message on ``subject`` that came over ``origin`` (None: from here) may cross."""
+        """Return whether a message may be sent over this link. ``origin`` is the link it arrived on, or None."""
 
     @abstractmethod
     def carry(self, message: Message, queues: list[bytes]) -> None:
-        """Send a message to the plain subscriptions behind the link, and to one member of each of ``queues``."""
+        """Send a message to the remote server's plain subscriptions and to one member of each group in ``queues``."""
 
 
 @final
 class Subscription:
-    """One subscription; exactly one of ``client``, ``sink`` (a service), ``peer`` (a server) and ``link`` receives."""
+    """A subscription with exactly one receiver: a ``client``, a service (``sink``), a ``peer`` server or a ``link``."""
 
     __slots__ = (
         "client",
@@ -48,7 +48,7 @@ class Subscription:
         "weight",
     )
 
-    def __init__(  # noqa: PLR0913 - the record's fields
+    def __init__(  # noqa: PLR0913 - one argument per field
         self,
         subject: Subject,
         queue: bytes = b"",
@@ -69,22 +69,29 @@ class Subscription:
         self.peer = peer
         self.link = link
         self.weight = 1
-        """How many subscriptions it stands for: one behind a link may be a whole group (LEAF-OPS-002)."""
+        """The number of subscribers represented.
+
+        A leaf node subscription can represent a whole queue group (LEAF-OPS-002).
+        """
         self.local = local
-        """Whether other servers are not told of it."""
+        """Whether the subscription is hidden from other servers."""
         self.rights: CompiledPermissions | None = None
-        """Whose denials hold back what wildcards would let in (PRO-PRM-004); those of a reload until its review."""
+        """The permissions that filter deliveries to a wildcard subscription (PRO-PRM-004).
+
+        After a reload, every subscription holds the new permissions until it has been rechecked.
+        """
         self.defers = defers
-        """Whether this service may defer what follows from a message (``engine.router``)."""
+        """Whether this service may defer the processing of a message (see ``engine.router``)."""
         self.max_msgs = 0
-        """After how many deliveries it ends (PRO-DLV-004); 0: never."""
+        """The number of deliveries after which the subscription is removed, or 0 for no limit (PRO-DLV-004)."""
         self.delivered = 0
         self.head_subject = b""
         self.head = b""
-        """How a frame of a message on ``head_subject``, the last one delivered, begins (``encode.head``)."""
+        """The cached start of the message frame for ``head_subject``, the last subject delivered (see ``encode.head``).
+        """
 
     def receives(self, subject: Subject) -> bool:
-        """Tell whether a message on ``subject`` is let through (PRO-PRM-004, PRO-AUT-008)."""
+        """Return whether the permissions allow delivery of a message on ``subject`` (PRO-PRM-004, PRO-AUT-008)."""
         rights = self.rights
         if rights is None:
             return True

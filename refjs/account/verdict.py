@@ -1,4 +1,4 @@
-"""What an authenticator decides about a connection."""
+"""The possible results of authenticating a connection."""
 
 from __future__ import annotations
 
@@ -17,46 +17,47 @@ VIOLATION: Final = "Authorization Violation"
 @final
 @dataclass(frozen=True, slots=True)
 class Admitted:
-    """The connection belongs to ``account`` from now on, with these rights and limits."""
+    """A successful login, which assigns the connection to ``account`` with the given permissions and limits."""
 
     account: str
     user: str = ""
-    """The name that monitoring shows: of a user, a public key, empty where neither was asked for."""
+    """The user name or public key shown in monitoring output. The name is empty if no login was required."""
     permissions: Permissions | None = None
     max_payload: int = NO_LIMIT
     max_subscriptions: int = NO_LIMIT
     expires: Nanos | None = None
-    """When the connection is closed (PRO-AUT-004)."""
+    """The time at which the login expires and the server closes the connection (PRO-AUT-004)."""
     claims: UserClaims | None = None
-    """What the user showed, in operator mode."""
+    """The claims in the user JWT that the client presented in operator mode."""
     by_callout: bool = False
-    """Whether a service decided so, and no configured user stands behind the connection (PRO-AUT-006)."""
+    """Whether the auth callout service, rather than a configured user entry, authorized the login (PRO-AUT-006)."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class LoginRefused:
-    """The connection gets ``-ERR 'text'`` and is closed; ``reason`` is for the operator (PRO-CON-011).
+    """A failed login, after which the server sends ``-ERR 'text'`` and closes the connection (PRO-CON-011).
 
-    An empty ``reason`` is the ordinary one: which user was not let in.
+    ``reason`` is written to the server log. If ``reason`` is empty, the server logs the default authentication error,
+    which names the rejected user.
     """
 
     text: str = VIOLATION
     reason: str = ""
     warning: str = ""
-    """What the operator is told besides."""
+    """An additional warning for the server log."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Undecided:
-    """A service is asked; what the client sends meanwhile waits (PRO-AUT-006)."""
+    """A login that awaits the auth callout service. The client's operations are buffered meanwhile (PRO-AUT-006)."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Hashed:
-    """``granted`` where ``password`` has the bcrypt hash ``digest``, else refused; to find out takes its time."""
+    """A login that awaits a slow bcrypt check. The result is ``granted`` if ``password`` matches ``digest``."""
 
     digest: bytes
     password: bytes

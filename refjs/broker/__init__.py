@@ -1,4 +1,4 @@
-"""One server as a state machine: events in, effects out; docs/embedding.md says what its embedder has to do."""
+"""A NATS server as a state machine that takes events and returns effects (see docs/embedding.md)."""
 
 from refjs.broker import effects, events
 from refjs.broker.broker import Broker

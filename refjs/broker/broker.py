@@ -1,7 +1,8 @@
-"""One server as a state machine: events in, effects out, ``now`` an argument (docs/decisions/0007).
+"""A NATS server as a state machine that takes events and the current time and returns effects (docs/decisions/0007).
 
-The broker composes; what things mean is decided in the packages it is made of.  ``step`` is one turn: the event is
-handled, whatever follows from it is done, and everything each connection gets leaves as one write.
+The broker only connects the components, and the protocol rules are implemented in the other packages. Each call to
+``step`` is one turn. In a turn, the broker handles one event, completes all resulting work, and combines each
+connection's output into a single write.
 """
 
 from __future__ import annotations
@@ -73,9 +74,9 @@ if TYPE_CHECKING:
 
 @final
 class Broker:
-    """One server: its connections, its accounts, its JetStream."""
+    """A single server, consisting of its connections, its accounts and JetStream."""
 
-    def __init__(  # noqa: PLR0913 - every seam
+    def __init__(  # noqa: PLR0913 - one argument per injected dependency
         self,
         options: BrokerOptions,
         *,
@@ -89,11 +90,11 @@ class Broker:
         outside: ExternalServices | None = None,
         process: ProcessInfo | None = None,
     ) -> None:
-        """Start a broker on what ``disk`` holds; a member of a cluster brings its own ``logs`` and ``cluster_view``.
+        """Start a broker from the data on ``disk``. A cluster member supplies its own ``logs`` and ``cluster_view``.
 
-        Raises ``ClaimsError`` where those who are to be trusted, or the system account, cannot be (PRO-AUT-004).
+        Raise ``ClaimsError`` if the trusted operators or the system account cannot be loaded (PRO-AUT-004).
         """
-        options = replace(options)  # reloads change this copy alone
+        options = replace(options)  # Copy the options so that reloads do not modify the caller's object.
         self.options = options
         rng = Rng(seed)
         if logs is None:
@@ -122,22 +123,24 @@ class Broker:
         self.events = SystemEvents(self.source, info)
         self.requests = SystemRequests(self.source, info, self.events)
         if self.identities.claimed is not None:
-            from refjs.broker.monitoring.claim_requests import ClaimRequests  # noqa: PLC0415 - for operator mode alone
+            from refjs.broker.monitoring.claim_requests import ClaimRequests  # noqa: PLC0415 - operator mode only
 
             ClaimRequests(self.engine, info, self.identities.claimed)
         self._sync_timer = Timer(self._sync)
         self._sync_ticket = 0
         self._awaited_ticket = 0
-        """Of the sync after which the logs can give space back; others may have begun before it."""
+        """The ticket of the fsync after which the logs can reclaim disk space.
+
+        Earlier fsyncs may still be in progress.
+        """
         self._effects: list[Effect] = []
-        if (
-            options.jetstream and options.sync_interval and self.engine.cluster_view.is_standalone
-        ):  # groups ask for syncs
+        # In a cluster, the Raft groups request their own fsyncs.
+        if options.jetstream and options.sync_interval and self.engine.cluster_view.is_standalone:
             self.engine.timers.set(self._sync_timer, now + options.sync_interval)
         self._has_started = True
 
     def _hooks(self) -> Hooks:
-        """Return what the engine calls; the lambdas name what is made after it."""
+        """Return the engine's callbacks. The lambdas refer to components that are created after the engine."""
         return Hooks(
             write_logs=self._write_logs,
             lose_disk=self._lose_disk,
@@ -149,31 +152,31 @@ class Broker:
 
     @property
     def max_payload(self) -> int:
-        """The largest payload a client may send, in bytes."""
+        """The maximum payload size that a client may send, in bytes."""
         return size_bound(self.options.max_payload)
 
     # -- turns --------------------------------------------------------------------------------------------------
 
     def step(self, event: Event, now: Nanos) -> list[Effect]:
-        """Handle ``event`` at ``now``, which never falls, and return what is to be done about it."""
+        """Handle ``event`` at time ``now`` and return the resulting effects. ``now`` must never decrease."""
         self.take(event, now)
         self.run_until_idle()
         return self.flush()
 
     def begin(self, now: Nanos) -> None:
-        """Begin a turn in which nothing happens to the broker itself; what is due rings at its end."""
+        """Begin a turn that has no event for the broker. Timers that are due fire at the end of the turn."""
         self.engine.now = max(self.engine.now, now)
 
     def take(self, event: Event, now: Nanos) -> None:
-        """Begin a turn: do what ``event`` asks, and not yet what follows from it."""
+        """Begin a turn by handling ``event``, without yet running the follow-up work."""
         self.engine.now = max(self.engine.now, now)
-        if isinstance(event, Received):  # compiled, a match would ask more slowly
+        if isinstance(event, Received):  # Under mypyc, isinstance is faster than a match statement.
             self.clients.receive(event.conn, event.operations)
             self.engine.router.speaker = None
         elif isinstance(event, DiskSynced):
-            if event.ticket == self._awaited_ticket:  # so that what waited for the disk goes on
+            if event.ticket == self._awaited_ticket:  # Resume the work that was waiting for this fsync.
                 self.engine.logs.synced()
-        elif not isinstance(event, DeadlineReached):  # what is due rings at the end of every turn
+        elif not isinstance(event, DeadlineReached):  # Due timers fire at the end of every turn anyway.
             self._take_rare(event)
 
     def _take_rare(self, event: RareEvent) -> None:
@@ -215,12 +218,12 @@ class Broker:
                 assert_never(event)
 
     def _decide(self, conn: ConnId, verdict: Admitted | LoginRefused) -> None:
-        """Let who was asked about a client or a leaf tell its verdict."""
+        """Apply an auth callout result to the client or leaf node connection that is waiting for it."""
         self.clients.decide(conn, verdict)
         self.leafnodes.decide(conn, verdict)
 
     def _change(self, event: SecurityChanged | LimitsChanged | JetStreamSwitched) -> None:
-        """Put another configuration in force."""
+        """Apply a configuration change."""
         match event:
             case SecurityChanged():
                 self._change_security(event.security)
@@ -239,7 +242,7 @@ class Broker:
             claimed.look_again()
             self.sharing.go_on()
         elif known is not None and security.trust is None and security.callout == self.options.security.callout:
-            from refjs.broker.clients.security_reload import SecurityReload  # noqa: PLC0415 - most are never reloaded
+            from refjs.broker.clients.security_reload import SecurityReload  # noqa: PLC0415 - needed only on reload
 
             self.sharing.wait()
             SecurityReload(self.engine, self.clients.logins, self.clients.reviews, known).apply(security)
@@ -267,12 +270,12 @@ class Broker:
             self.clients.limits_changed()
 
     def _new_jetstream(self) -> JetStream:
-        from refjs.jetstream.api.jetstream import JetStream  # noqa: PLC0415 - half of the core, which not all serve
+        from refjs.jetstream.api.jetstream import JetStream  # noqa: PLC0415 - large and optional
 
         return JetStream(self.engine)
 
     def _switch_jetstream(self, event: JetStreamSwitched) -> None:
-        """Serve JetStream from now on, or no more; what is on disk stays as it is (CFG-RLD-007)."""
+        """Enable or disable JetStream at run time, leaving the stored data untouched (CFG-RLD-007)."""
         if self.jetstream is not None:
             self.accounts.unwatch(self.jetstream)
             self._write_logs()
@@ -307,7 +310,7 @@ class Broker:
             self.leafnodes.announce(announcement.leafnode_urls)
 
     def run_until_idle(self) -> None:
-        """Do what follows, and ring what is due, until nothing is left to do."""
+        """Run all pending work and fire due timers until the broker is idle."""
         engine = self.engine
         self._work()
         if engine.now >= engine.timers.quiet_until:
@@ -315,7 +318,7 @@ class Broker:
             self._work()
 
     def _work(self) -> None:
-        """Deliver what was posted, and let everything work that was woken, until nothing is left to do."""
+        """Deliver queued internal messages and run the woken workers until no work remains."""
         engine = self.engine
         if engine.router.posts or engine.router.deferred is not None:
             engine.router.deliver_posts()
@@ -327,7 +330,7 @@ class Broker:
                 engine.router.deliver_posts()
 
     def flush(self) -> list[Effect]:
-        """End the turn: return its effects, among them one write for each connection that gets something."""
+        """End the turn and return its effects, including one write for each connection that has pending output."""
         self._write_logs()
         if self.engine.logs.gathers and self.engine.logs.take_sync():
             self._ask_for_sync()
@@ -349,10 +352,10 @@ class Broker:
         return effects
 
     def _write_all(self, effects: list[Effect]) -> None:
-        """Write to every connection that gets something, and then close those that are to end."""
+        """Write all pending output, and then close the connections that are marked for closing."""
         router = self.engine.router
         ended: list[Effect] = []
-        for connection in router.dirty:  # which grows: the end of a connection is told to others
+        for connection in router.dirty:  # This list can grow, because a disconnect event may go to other clients.
             if connection.closing and not connection.ended:
                 connection.ended = True
                 self._close(connection, ended)
@@ -383,18 +386,18 @@ class Broker:
         self.clients.close(connection.id, reason)
 
     def label(self, conn: ConnId) -> str:
-        """Return how log lines call a connection, empty for one that is not known."""
+        """Return the name of a connection in log lines, or an empty string if the connection is unknown."""
         connection = self.engine.router.connections.get(conn) or self.clients.closed.find(conn)
         return connection.label if connection is not None else ""
 
     def next_deadline(self) -> Nanos | None:
-        """Return when ``DeadlineReached`` is due, or None where nothing is."""
+        """Return the time at which the next ``DeadlineReached`` event is due, or None if no timer is set."""
         return self.engine.timers.next_deadline()
 
     def _sync(self, now: Nanos) -> None:
-        """Ask for a sync, as often as the policy says; acks do not wait for it (STR-SEQ-004)."""
+        """Request a periodic fsync. Publish acknowledgements do not wait for this fsync (STR-SEQ-004)."""
         if self.jetstream is not None and self.jetstream.fault:
-            return  # the disk is lost
+            return  # The disk has failed.
         self._ask_for_sync()
         self.engine.timers.set(self._sync_timer, now + self.options.sync_interval)
 
@@ -403,9 +406,9 @@ class Broker:
         self._effects.append(SyncDisk(self._sync_ticket))
 
     def _write_logs(self) -> None:
-        """Write what the turn has changed; where that fails, do not say that it was kept, and serve JetStream no more.
+        """Write this turn's changes to disk. If the write fails, drop the acknowledgements and disable JetStream.
 
-        What is on disk stays as it is, and is served again after a restart.
+        Data that is already on disk is left untouched and becomes available again after a restart.
         """
         if not self.engine.logs.gathers:
             return
@@ -415,7 +418,7 @@ class Broker:
             self._lose_disk(error)
 
     def _lose_disk(self, error: DiskError) -> None:
-        """Serve JetStream no more; everything else goes on, but for a server that only starts."""
+        """Disable JetStream after a disk error, but keep serving core NATS. During startup, raise the error."""
         if not self._has_started:
             raise error
         self.engine.log(Level.ERROR, f"JetStream cannot write, and is disabled until a restart: {error}")
@@ -424,24 +427,24 @@ class Broker:
         if self.jetstream is not None:
             self.jetstream.shut_down(str(error))
 
-    # -- looking ------------------------------------------------------------------------------------------------
+    # -- inspection ---------------------------------------------------------------------------------------------
 
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
-        """Return a monitoring page as HTTP shows it at ``now``; None where there is none (EVT-MON-001)."""
-        from refjs.broker.monitoring.page_options import UrlOptions  # noqa: PLC0415 - most are never asked for
-        from refjs.broker.monitoring.pages import by_http  # noqa: PLC0415 - as above
+        """Return the HTTP monitoring page ``name`` at time ``now``, or None if no such page exists (EVT-MON-001)."""
+        from refjs.broker.monitoring.page_options import UrlOptions  # noqa: PLC0415 - rarely needed
+        from refjs.broker.monitoring.pages import by_http  # noqa: PLC0415 - rarely needed
 
         self.engine.now = max(self.engine.now, now)
         return by_http(self.source, name, UrlOptions(query))
 
     def check_invariants(self) -> None:
-        """Assert every invariant of everything that is kept here."""
+        """Assert all invariants of the broker's JetStream state."""
         if self.jetstream is not None:
             self.jetstream.check_invariants()
 
 
 def _local_logs(options: BrokerOptions, disk: Disk | None, keys: Keyring | None) -> LocalLogs:
-    """Return the logs of a server that is alone."""
+    """Return the logs for a standalone server."""
     return LocalLogs(
         disk if disk is not None else MemoryDisk(),
         options.server_name,

@@ -1,6 +1,7 @@
-"""What an embedder tells a ``Broker`` about connections, time and the disk (docs/embedding.md).
+"""The connection, timer and disk events that an embedder passes to a ``Broker`` (docs/embedding.md).
 
-Those behind configuration files, TLS and leaf nodes belong to ``refjs serve``: ``refjs.engine.events`` has them all.
+The events for configuration files, TLS and leaf nodes are specific to ``refjs serve``. ``refjs.engine.events`` defines
+the complete set of events.
 """
 
 from refjs.engine.events import (

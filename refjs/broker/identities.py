@@ -1,6 +1,6 @@
-"""How a server knows the users of its clients: by its configuration, or by signed claims (PRO-AUT-001)."""
+"""Selection of the authentication method, which uses either configured users or signed JWTs (PRO-AUT-001)."""
 
-# ruff: noqa: PLC0415 - claims and callouts are loaded where they decide
+# ruff: noqa: PLC0415 - the JWT and auth callout modules are imported only when needed
 
 from __future__ import annotations
 
@@ -20,16 +20,17 @@ if TYPE_CHECKING:
 
 @final
 class Identities:
-    """The authenticator of a server, whom it may ask, and in operator mode the accounts that it looks after."""
+    """The server's authenticator, with its auth callout client and any operator-mode accounts."""
 
     def __init__(self, engine: Engine, outside: ExternalServices, jetstream: JetStream | None) -> None:
-        """Set up what the configuration asks for; raise ``ClaimsError`` where that cannot be."""
+        """Set up the configured authentication method. Raise ``ClaimsError`` if the configuration is unusable."""
         security = engine.options.security
         self.claimed: ClaimedAccounts | None = None
         self.authenticator: Authenticator
         self.known: StaticUsers | None = None
-        """Who is configured; None in operator mode."""
-        token = engine.secrets.token(TOKEN_SIZE)  # drawn by all, so that what is drawn later does not depend on this
+        """The configured users, or None in operator mode."""
+        # Always generate the token, so that later random values do not depend on the authentication method.
+        token = engine.secrets.token(TOKEN_SIZE)
         if security.trust is None:
             self.authenticator = self.known = StaticUsers(security, engine.crypto)
             if security.callout is not None:

@@ -1,4 +1,4 @@
-"""Subjects with a token that stands for an account, such as ``{{account-hash()}}`` in a configuration (PRO-ACC-017)."""
+"""Expansion of account hash placeholders, such as ``{{account-hash()}}``, in configured subjects (PRO-ACC-017)."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import Final
 from refjs.types.rng import ALPHABET
 
 OWN: Final = "account-hash"
-"""The account whose configuration has the subject."""
+"""The placeholder for the account whose configuration contains the subject."""
 EXPORTER: Final = "account-hash-import"
-"""The account that an import comes from."""
+"""The placeholder for the exporting account of an import."""
 REMOTE: Final = "account-hash-leaf-remote"
-"""The account on the other side of a leaf node link."""
+"""The placeholder for the remote account of a leaf node link."""
 
 _HASHED: Final = 8
 _CALL: Final = re.compile(
@@ -22,20 +22,20 @@ _CALL: Final = re.compile(
 
 
 class AccountHashError(ValueError):
-    """A function that cannot be had there, or has arguments; the text is nats-server's."""
+    """A placeholder has arguments or is not available in this context. The message matches nats-server's."""
 
 
 def short_hash(text: str) -> str:
-    """Return eight letters that stand for ``text``, the same that nats-server takes."""
-    from hashlib import sha256  # noqa: PLC0415 - brings OpenSSL, which a server without such subjects does not need
+    """Return the same eight-character hash of ``text`` that nats-server computes."""
+    from hashlib import sha256  # noqa: PLC0415 - loads OpenSSL, which is unnecessary without account hashes
 
     return "".join([chr(ALPHABET[byte % len(ALPHABET)]) for byte in sha256(text.encode()).digest()[:_HASHED]])
 
 
 def with_hashes(subject: str, accounts: Mapping[str, str]) -> str:
-    """Return ``subject`` with the hash of an account for each function; raise ``AccountHashError``.
+    """Replace each placeholder in ``subject`` with an account hash. Raise ``AccountHashError`` on invalid use.
 
-    ``accounts`` has the account that each function stands for, of those that may be used there.
+    ``accounts`` maps each placeholder that is allowed in this context to its account name.
     """
     return _CALL.sub(lambda found: _hash_for(found, accounts), subject) if "{{" in subject else subject
 

@@ -1,6 +1,7 @@
-"""The functions of a transform's destination: how they are written, and what is wrong with them (STR-TRF-002).
+"""Parsing and validation of the mapping functions in a subject transform's destination (STR-TRF-002).
 
-A token ``{{name(arguments)}}`` is read into a ``Call``, and resolved against the source into a ``Part``, or refused.
+A token of the form ``{{name(arguments)}}`` is parsed into a ``Call``. Resolving the ``Call`` against the source subject
+produces either a ``Part`` or an error.
 """
 
 from __future__ import annotations
@@ -32,14 +33,14 @@ _INT64_MIN: Final = -(1 << 63)
 _UINT32: Final = (1 << 32) - 1
 _DIGITS_MAX: Final = 19
 
-_INDEX_AND_HOW: Final = 2  # arguments
+_INDEX_AND_HOW: Final = 2  # The argument count of the two-argument functions.
 
 _INTEGER: Final = re.compile(rb"[+-]?[0-9]+")
 _COMMA: Final = re.compile(rb",[\t\n\f\r ]*")
 
 
 def parse_integer(text: bytes) -> int | None:
-    """Return the 64-bit integer that ``text`` writes in decimal, with or without a sign; None where it is none."""
+    """Parse an optionally signed decimal 64-bit integer. Return None if ``text`` is not such an integer."""
     if _INTEGER.fullmatch(text) is None:
         return None
     digits = text.lstrip(b"+-").lstrip(b"0")
@@ -51,7 +52,7 @@ def parse_integer(text: bytes) -> int | None:
 
 @final
 class Fault:
-    """Why a token of a destination is refused."""
+    """The reason why a destination token is invalid."""
 
     __slots__ = ("detail", "reason")
 
@@ -60,7 +61,7 @@ class Fault:
         self.detail = detail
 
     def text(self, token: bytes) -> str:
-        """Return nats-server's text of the fault in ``token`` (STR-TRF-005)."""
+        """Return nats-server's error message for the invalid ``token`` (STR-TRF-005)."""
         text = f"{self.reason} in {token.decode('utf-8', 'replace')}"
         return f"{text}: {self.detail}" if self.detail else text
 
@@ -73,7 +74,7 @@ OUT_OF_RANGE: Final = Fault("wildcard index out of range")
 
 @final
 class WildcardPositions:
-    """Where the wildcards of a source stand: token positions by wildcard index, of which the first is 1."""
+    """The token positions of the wildcards in a source subject. Wildcard indexes start at 1."""
 
     __slots__ = ("_of_index", "_wild")
 
@@ -83,11 +84,11 @@ class WildcardPositions:
 
     @property
     def wild(self) -> bool:
-        """Whether the source has any wildcard, ``>`` among them."""
+        """Whether the source subject contains a ``*`` or ``>`` wildcard."""
         return self._wild
 
     def find(self, index: int) -> int | Fault:
-        """Return the position of a wildcard, or why there is none; an index below 1 means the first token."""
+        """Return the token position of a wildcard, or an error. An index below 1 selects the first token."""
         if not self._wild:
             return OUT_OF_RANGE
         if index > len(self._of_index):
@@ -96,7 +97,7 @@ class WildcardPositions:
 
 
 Reader: TypeAlias = Callable[[list[bytes], WildcardPositions], "Part | Fault"]
-"""Makes a function's arguments its part, or tells what is wrong with them."""
+"""A callable that converts a mapping function's arguments to a ``Part`` or returns an error."""
 
 
 def _read_wildcard(arguments: list[bytes], positions: WildcardPositions) -> Part | Fault:
@@ -124,7 +125,7 @@ def _read_partition(arguments: list[bytes], positions: WildcardPositions) -> Par
 
 def _read_random(arguments: list[bytes], _positions: WildcardPositions) -> Part | Fault:
     if len(arguments) > 1:
-        return TOO_FEW  # sic: there are too many [observed 2.15.1]
+        return TOO_FEW  # nats-server reports too few arguments when there are too many [observed 2.15.1].
     bound = parse_integer(arguments[0].strip(b" "))
     if bound is None or bound > _INT32_MAX:
         return BAD_ARGUMENT
@@ -143,7 +144,7 @@ def _read_split(arguments: list[bytes], positions: WildcardPositions) -> Part | 
 
 @final
 class _CutReader:
-    """Reads the functions that differ only in where they cut."""
+    """The argument parser for the mapping functions that differ only in where they cut a token."""
 
     def __init__(self, cutter: Cutter) -> None:
         self._cutter = cutter
@@ -165,14 +166,14 @@ def _position(argument: bytes, positions: WildcardPositions) -> int | Fault:
 
 @final
 class _Function:
-    """How a function is written, and how its arguments are read."""
+    """The syntax and the argument parser of one mapping function."""
 
     def __init__(self, spelling: bytes, reader: Reader) -> None:
         self.pattern = re.compile(rb"\{\{[\t\n\f\r ]*" + spelling + rb"[\t\n\f\r ]*\((.*)\)[\t\n\f\r ]*\}\}")
         self.reader = reader
 
 
-# In this order: where one token holds two calls, the first row that is found in it wins [observed 2.15.1].
+# The order matters. If a token contains two calls, the first matching entry in this table wins [observed 2.15.1].
 _FUNCTIONS: Final = (
     _Function(b"[wW]ildcard", _read_wildcard),
     _Function(b"[pP]artition", _read_partition),
@@ -189,7 +190,7 @@ _FUNCTIONS: Final = (
 
 @final
 class Call:
-    """A function with its arguments, as a token of a destination writes it."""
+    """A call to a mapping function, parsed from a destination token."""
 
     __slots__ = ("_arguments", "_function")
 
@@ -198,17 +199,17 @@ class Call:
         self._arguments = arguments
 
     def resolve(self, positions: WildcardPositions) -> Part | Fault:
-        """Return the part that computes the call for a source, or what is wrong with its arguments."""
+        """Return the ``Part`` that evaluates this call for a source subject, or an error for invalid arguments."""
         return self._function.reader(self._arguments, positions)
 
 
 def is_call(token: bytes) -> bool:
-    """Tell whether ``token`` has the form of a function, be there such a function or not."""
+    """Return whether ``token`` has the syntax of a function call, whether or not the function exists."""
     return token.startswith(b"{{") and token.endswith(b"}}") and token != b"{{}}"
 
 
 def find_call(token: bytes) -> Call | None:
-    """Return the call that ``token`` writes, or None where no function is named so."""
+    """Parse the function call in ``token``. Return None if the token names no known function."""
     for function in _FUNCTIONS:
         found = function.pattern.search(token)
         if found is not None:

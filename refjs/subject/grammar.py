@@ -1,10 +1,11 @@
-"""What a subject is, what a pattern is, and when the one matches the other: the definitions.
+"""The reference definitions of subjects, wildcard patterns and subject matching.
 
-Everything here is the obvious reading of the rules, on bytes.  ``subject.interest`` and ``subject.index`` answer the
-same questions faster; their tests hold them to these definitions.
+These functions are direct implementations of the subject rules and operate on bytes. ``subject.interest`` and
+``subject.index`` are faster implementations that are tested against these definitions.
 
-A subject is a list of tokens joined by dots.  The token ``*`` stands for exactly one token, a last token ``>`` for
-one or more (PRO-SUB-001); ``a*`` and ``>x`` are ordinary tokens.  No byte but the dot has a meaning (PRO-SUB-004).
+A subject is a list of tokens joined by dots. The token ``*`` matches exactly one token, and a final ``>`` matches one
+or more tokens (PRO-SUB-001). Tokens such as ``a*`` and ``>x`` are not wildcards. The dot is the only byte with a
+special meaning (PRO-SUB-004).
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ DOT: Final = b"."
 ANY_TOKEN: Final = b"*"
 ANY_REST: Final = b">"
 
-# The same as numbers: to look for a byte in bytes is far faster than to look for bytes.
+# The wildcards as integers, because searching bytes for an integer is much faster than searching for a substring.
 _STAR: Final = 42
 _ANGLE: Final = 62
 
@@ -30,12 +31,12 @@ _BLANKS: Final = (b" ", b"\t", b"\r", b"\n", b"\f")
 
 
 def tokens(subject: Subject) -> list[bytes]:
-    """Return the tokens of ``subject``; they are empty where dots have nothing between them."""
+    """Split ``subject`` into tokens. Consecutive dots produce an empty token."""
     return subject.split(DOT)
 
 
 def has_wildcards(subject: Subject) -> bool:
-    """Tell whether a token of ``subject`` is ``*`` or its last token is ``>`` (PRO-SUB-001)."""
+    """Return whether ``subject`` contains a ``*`` token or ends with a ``>`` token (PRO-SUB-001)."""
     if _STAR not in subject and _ANGLE not in subject:
         return False
     parts = subject.split(DOT)
@@ -43,18 +44,18 @@ def has_wildcards(subject: Subject) -> bool:
 
 
 def is_valid_pattern(subject: Subject) -> bool:
-    """Tell whether one may subscribe to ``subject``: no empty token, ``>`` nowhere but last (PRO-SUB-002)."""
+    """Return whether ``subject`` is a valid subscription, with no empty token and ``>`` only last (PRO-SUB-002)."""
     parts = subject.split(DOT)
     return b"" not in parts and ANY_REST not in parts[:-1]
 
 
 def is_concrete(subject: Subject) -> bool:
-    """Tell whether ``subject`` has no empty token; ``*`` and ``>`` are tokens like others here (PRO-SUB-003)."""
+    """Return whether ``subject`` has no empty token, treating ``*`` and ``>`` as ordinary tokens (PRO-SUB-003)."""
     return subject != b"" and not subject.startswith(DOT) and not subject.endswith(DOT) and subject.find(b"..") < 0
 
 
 def is_valid_literal(subject: Subject) -> bool:
-    """Tell whether ``subject`` names exactly one subject: no empty token, no wildcard token (PRO-SUB-003)."""
+    """Return whether ``subject`` is a valid literal, with no empty tokens and no wildcards (PRO-SUB-003)."""
     if _STAR not in subject and _ANGLE not in subject:
         return is_concrete(subject)
     parts = subject.split(DOT)
@@ -62,19 +63,20 @@ def is_valid_literal(subject: Subject) -> bool:
 
 
 def is_valid_config_subject(subject: Subject) -> bool:
-    """Tell whether a JetStream configuration may name ``subject``: a pattern without a blank (PRO-SUB-004)."""
+    """Return whether ``subject`` is a valid pattern without whitespace, as JetStream requires (PRO-SUB-004)."""
     return is_valid_pattern(subject) and not any(blank in subject for blank in _BLANKS)
 
 
 def is_publishable(subject: Subject) -> bool:
-    """Tell whether a message can be on ``subject``, which a header names: a header may have blanks, a subject not."""
+    """Return whether a subject taken from a header is a valid literal that contains no whitespace."""
     return is_valid_literal(subject) and not any(blank in subject for blank in _BLANKS)
 
 
 def is_answered_by_server(subject: Subject) -> bool:
-    """Tell whether a message on ``subject`` would be a request, an ack or a reply to a server (CON-CFG-020).
+    """Return whether a server would treat a message on ``subject`` as a request, ack or reply (CON-CFG-020).
 
-    Where a server sends on behalf of a user, as to ``deliver_subject``, that would be done in the server's name.
+    If a user could direct server output to such a subject, for example through ``deliver_subject``, the message would
+    carry the server's authority.
     """
     parts = subject.split(DOT)
     if parts[0] != _JETSTREAM:
@@ -83,9 +85,10 @@ def is_answered_by_server(subject: Subject) -> bool:
 
 
 def matches(pattern: Subject, literal: Subject) -> bool:
-    """Tell whether ``pattern`` matches ``literal`` (PRO-SUB-001).
+    """Return whether ``pattern`` matches ``literal`` (PRO-SUB-001).
 
-    Tokens ``*`` and ``>`` of ``literal`` are ordinary ones here; with an empty token it matches nothing (PRO-SUB-003).
+    In ``literal``, the tokens ``*`` and ``>`` are treated as ordinary tokens. A literal with an empty token matches no
+    pattern (PRO-SUB-003).
     """
     wanted, given = pattern.split(DOT), literal.split(DOT)
     if b"" in given:
@@ -100,7 +103,7 @@ def matches(pattern: Subject, literal: Subject) -> bool:
 
 
 def collides(first: Subject, second: Subject) -> bool:
-    """Tell whether some literal subject matches both patterns (PRO-SUB-009)."""
+    """Return whether at least one literal subject matches both patterns (PRO-SUB-009)."""
     left, right = first.split(DOT), second.split(DOT)
     if not _lengths_meet(left, right):
         return False
@@ -113,7 +116,7 @@ def collides(first: Subject, second: Subject) -> bool:
 
 
 def is_subset(inner: Subject, outer: Subject) -> bool:
-    """Tell whether every literal subject that matches ``inner`` matches ``outer``."""
+    """Return whether every literal subject that matches ``inner`` also matches ``outer``."""
     narrow, wide = inner.split(DOT), outer.split(DOT)
     for index, token in enumerate(wide):
         if index == len(narrow):
@@ -126,7 +129,7 @@ def is_subset(inner: Subject, outer: Subject) -> bool:
 
 
 def _lengths_meet(left: list[bytes], right: list[bytes]) -> bool:
-    """Tell whether two patterns can match subjects of the same number of tokens."""
+    """Return whether two patterns can match subjects with the same number of tokens."""
     if left[-1] == ANY_REST:
         return right[-1] == ANY_REST or len(right) >= len(left)
     if right[-1] == ANY_REST:

@@ -1,7 +1,8 @@
-"""The transforms of imports: reversible ones, in which every wildcard finds its place (PRO-ACC-002).
+"""Subject transforms for imports, which must be reversible and so must use every wildcard (PRO-ACC-002).
 
-The importer sees what the exporter calls ``subject`` as ``to``.  Either side may write its wildcards as ``*``, which
-count from left to right, or name those of the other side as ``$1`` or ``{{wildcard(1)}}``.
+An import maps the exporter's ``subject`` to the importer's subject ``to``. Either side may write its wildcards as
+``*``, which are numbered from left to right. Either side may also refer to the other side's wildcards as ``$1`` or
+``{{wildcard(1)}}``.
 """
 
 from __future__ import annotations
@@ -15,20 +16,20 @@ from refjs.subject.transform import INVALID_DESTINATION, INVALID_SUBJECT, Transf
 from refjs.types.units import Subject
 
 _DIGITS_MAX: Final = 19
-"""So many digits of an index suffice to know that there is no such wildcard."""
+"""The number of digits read from a wildcard index. An index of this length is always out of range."""
 
 _REFERENCE: Final = re.compile(rb"\$([0-9]+)|\{\{[\t\n\f\r ]*[wW]ildcard[\t\n\f\r ]*\( *([0-9]+) *\)[\t\n\f\r ]*\}\}")
 
 
 def as_pattern(subject: Subject) -> Subject:
-    """Return ``subject`` with ``*`` in place of what names a wildcard of the other side."""
+    """Return ``subject`` with each wildcard reference, such as ``$1``, replaced by ``*``."""
     return b".".join([ANY_TOKEN if _reference(token) else token for token in subject.split(b".")])
 
 
 def parse_stream_import(subject: Subject, to: Subject) -> Transform | str:
-    """Return how messages on ``subject`` are called ``to`` by the importer, or what is wrong with that.
+    """Return the transform from the exporter's ``subject`` to the importer's subject ``to``, or an error message.
 
-    A subject without wildcards may be called anything.
+    A subject without wildcards may be mapped to any subject.
     """
     if not has_wildcards(subject):
         return Transform(subject, to, [Literal(to)])
@@ -44,14 +45,15 @@ def parse_stream_import(subject: Subject, to: Subject) -> Transform | str:
         elif not isinstance(part, Literal | Rest):
             reason = "the only mapping function allowed for import transforms is {{Wildcard()}} in "
             return INVALID_DESTINATION + reason + token.decode("utf-8", "replace")
-    if used < subject.split(b".").count(ANY_TOKEN):  # that one is used twice instead of another, is not seen
+    # This count misses a wildcard that is used twice in place of another.
+    if used < subject.split(b".").count(ANY_TOKEN):
         reason = "not using all of the token wildcard(s) in "
         return INVALID_DESTINATION + reason + to.decode("utf-8", "replace")
     return transform
 
 
 def parse_service_import(to: Subject, subject: Subject) -> Transform | str:
-    """Return how a request that the importer sends on ``to`` reaches ``subject``, or what is wrong with that."""
+    """Return the transform from the importer's subject ``to`` to the service's ``subject``, or an error message."""
     if as_pattern(subject) != subject:
         return parse_stream_import(as_pattern(to), subject)
     pattern = as_pattern(to)
@@ -64,7 +66,7 @@ def parse_service_import(to: Subject, subject: Subject) -> Transform | str:
 
 
 def _inverted(subject: Subject, to: Subject) -> Subject:
-    """Return ``subject`` with each wildcard naming the one of ``to`` that stands for it."""
+    """Return ``subject`` with each wildcard replaced by a reference to the corresponding wildcard in ``to``."""
     named: dict[int, int] = {}
     index = 0
     for token in to.split(b"."):
@@ -80,7 +82,7 @@ def _inverted(subject: Subject, to: Subject) -> Subject:
 
 
 def _numbered(subject: Subject) -> Subject:
-    """Return ``subject`` with ``$1``, ``$2``... in place of its ``*``."""
+    """Return ``subject`` with its ``*`` wildcards replaced by ``$1``, ``$2`` and so on."""
     index = 0
     tokens: list[bytes] = []
     for token in subject.split(b"."):
@@ -90,7 +92,7 @@ def _numbered(subject: Subject) -> Subject:
 
 
 def _reference(token: bytes) -> int:
-    """Return the index of the wildcard that ``token`` names, 0 where it names none."""
+    """Return the index of the wildcard that ``token`` refers to, or 0 if the token is not a wildcard reference."""
     found = _REFERENCE.fullmatch(token)
     if found is None:
         return 0
@@ -99,21 +101,21 @@ def _reference(token: bytes) -> int:
 
 
 def prefixed(prefix: Subject, subject: Subject) -> Subject:
-    """Return what the importer calls ``subject`` below ``prefix``."""
+    """Return ``subject`` with an import's ``prefix`` prepended."""
     return prefix + subject if prefix.endswith(b".") else prefix + b"." + subject
 
 
 def imported_as(subject: Subject, to: Subject, prefix: Subject) -> Subject:
-    """Return what the importer of a stream calls it, with wildcards as ``*`` (CFG-TOP-006)."""
+    """Return the subject on which an importer receives a stream, given the import's options (CFG-TOP-006)."""
     if prefix:
         return prefixed(prefix, subject)
     return to or subject
 
 
 def interest_there(subject: Subject, to: Subject, wanted: Subject) -> Subject:
-    """Return which part of ``subject``, imported as ``to``, a subscription to ``wanted`` is after.
+    """Translate an importer's subscription to ``wanted`` into the matching part of the exporter's ``subject``.
 
-    ``wanted`` and ``to`` have a subject in common; the answer is in the exporter's words.
+    ``to`` is the importer's name for ``subject``. The patterns ``wanted`` and ``to`` must overlap.
     """
     met = _meet(as_pattern(to).split(b"."), wanted.split(b"."))
     positions = to.split(b".")
@@ -136,7 +138,7 @@ def interest_there(subject: Subject, to: Subject, wanted: Subject) -> Subject:
 
 
 def _meet(one: list[bytes], other: list[bytes]) -> list[bytes]:
-    """Return the pattern of what two patterns, which do meet, have in common."""
+    """Return the intersection of two overlapping subject patterns."""
     tokens: list[bytes] = []
     for position, token in enumerate(one):
         if token == ANY_REST:

@@ -1,8 +1,9 @@
-"""Values by literal subject, found one by one or by pattern: the subjects a stream holds.
+"""An index of the literal subjects in a stream, which supports exact and wildcard lookups.
 
-A dict answers for one subject.  A trie over the tokens answers for a pattern: it goes down the pattern's literal
-tokens directly and spreads out only at wildcards, so that the cost follows what is found, not what is stored.  The
-last token of a subject stands in its parent's ``leaves``; a million subjects ``orders.<id>`` are one node.
+Exact lookups use a dict, and wildcard lookups use a trie of subject tokens. A wildcard lookup follows literal tokens
+directly and branches only at wildcards, so its cost depends on the number of matches rather than on the size of the
+index. The last token of a subject is stored in its parent node's ``leaves``, so a million subjects of the form
+``orders.<id>`` share one node.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ V = TypeVar("V")
 
 @final
 class _Node:
-    """What follows one prefix of tokens: whole subjects by their last token, and longer ones by their next."""
+    """A trie node. ``leaves`` holds the subjects that end after one more token, and ``branches`` holds longer ones."""
 
     __slots__ = ("branches", "leaves")
 
@@ -29,15 +30,15 @@ class _Node:
 
 @final
 class SubjectTree(Generic[V]):
-    """A map from literal subjects to values; iteration follows the trie, each node in the order of insertion."""
+    """A map from literal subjects to values. Iteration follows the trie and visits children in insertion order."""
 
     __slots__ = ("_root", "odd", "values")
 
     def __init__(self) -> None:
         self.values: dict[Subject, V] = {}
-        """To be read only."""
+        """The value of each subject. Callers must not modify this dict."""
         self.odd = 0
-        """How many subjects have an empty token: these match no pattern elsewhere."""
+        """The number of subjects that contain an empty token. Outside this index, such subjects match no pattern."""
         self._root = _Node()
 
     def __len__(self) -> int:
@@ -47,11 +48,11 @@ class SubjectTree(Generic[V]):
         return subject in self.values
 
     def get(self, subject: Subject) -> V | None:
-        """Return the value of ``subject``, None where it has none."""
+        """Return the value for ``subject``, or None if the subject is not in the tree."""
         return self.values.get(subject)
 
     def set(self, subject: Subject, value: V) -> None:
-        """Give the literal ``subject`` the value."""
+        """Set the value for the literal ``subject``."""
         if subject not in self.values:
             parts = subject.split(DOT)
             node = self._root
@@ -66,7 +67,7 @@ class SubjectTree(Generic[V]):
         self.values[subject] = value
 
     def delete(self, subject: Subject) -> None:
-        """Take ``subject`` away; ``KeyError`` where it is not there."""
+        """Remove ``subject``. Raise ``KeyError`` if the subject is not in the tree."""
         del self.values[subject]
         parts = subject.split(DOT)
         self.odd -= b"" in parts
@@ -80,7 +81,7 @@ class SubjectTree(Generic[V]):
             del path[depth - 1].branches[parts[depth - 1]]
 
     def take_apart(self, count: int) -> int:
-        """Free about ``count`` subjects of a tree that is not used any more; return how many were left to be freed."""
+        """Free about ``count`` subjects of a discarded tree, and return the unused part of ``count``."""
         path = [self._root]
         while count > 0 and path:
             node = path[-1]
@@ -99,7 +100,7 @@ class SubjectTree(Generic[V]):
         return count
 
     def is_covered_by(self, pattern: Subject) -> bool:
-        """Tell whether all subjects match ``pattern``, where that is told without a look at each: it ends in ``>``."""
+        """Return whether a quick check proves that all subjects match ``pattern``, which must end in ``>``."""
         parts = pattern.split(DOT)
         if parts[-1] != ANY_REST or self.odd:
             return False
@@ -111,16 +112,17 @@ class SubjectTree(Generic[V]):
         return True
 
     def items_matching(self, pattern: Subject) -> Iterator[tuple[Subject, V]]:
-        """Yield the subjects that ``pattern`` matches, with their values; the tree must not change meanwhile."""
+        """Yield each subject that matches ``pattern`` with its value. The tree must not change during iteration."""
         values = self.values
         for subject in self.subjects_matching(pattern):
             yield subject, values[subject]
 
     def subjects_matching(self, pattern: Subject) -> Iterator[Subject]:
-        """Yield the subjects that ``pattern`` matches; the tree must not change meanwhile."""
+        """Yield each subject that matches ``pattern``. The tree must not change during iteration."""
         parts = pattern.split(DOT)
         last = len(parts) - 1
-        ahead: list[tuple[_Node, int]] = [(self._root, 0)]  # nodes to visit, each with the token it is asked about
+        # The nodes to visit, each with the index of the pattern token to match.
+        ahead: list[tuple[_Node, int]] = [(self._root, 0)]
         while ahead:
             node, depth = ahead.pop()
             token = parts[depth] if depth <= last else ANY_REST

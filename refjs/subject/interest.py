@@ -1,13 +1,14 @@
-"""The subscriptions to a subject: the index that every publish asks.
+"""The subscription index that the server consults for every published message.
 
-A trie over the tokens of the patterns, with a cache of answers in front of it: asking again about the same subject
-costs one lookup, with ten patterns or a hundred thousand.  The trie is walked level by level, never by recursion, so
-that a subject of a thousand tokens is harmless.
+The index is a trie of pattern tokens with a result cache in front of it. A cached match costs one dict lookup,
+regardless of the number of patterns. The trie is traversed level by level without recursion, so a subject with a
+thousand tokens cannot overflow the stack.
 
-The cache holds two generations of answers.  When the young one has grown to ``_CACHED_MAX`` references, it becomes the
-old one, and what was old is forgotten: subjects that are asked about often stay, a flood of subjects that are used
-once (inboxes) passes through.  A change under a literal pattern forgets the answer for this subject alone, a change
-under a wildcard all of them; hence an inbox that comes and goes leaves the other answers in place.
+The result cache has two generations. When the young generation reaches ``_CACHED_MAX`` references, it replaces the old
+generation. Frequently used subjects therefore stay cached, while single-use subjects such as inboxes are evicted.
+
+Adding or removing a literal subscription invalidates only that subject's cache entry, so short-lived inboxes do not
+disturb the cache. Adding or removing a wildcard subscription clears the whole cache.
 """
 
 from __future__ import annotations
@@ -19,12 +20,12 @@ from refjs.types.units import Subject
 
 T = TypeVar("T")
 
-_CACHED_MAX: Final = 1 << 14  # references put into one generation: answers, and the items in them
+_CACHED_MAX: Final = 1 << 14  # The capacity of one cache generation, counting results and their items.
 
 
 @final
 class _Node(Generic[T]):
-    """What follows one prefix of tokens; ``items`` belong to the pattern that ends here."""
+    """A trie node for one token prefix. ``items`` holds the items of the pattern that ends at this node."""
 
     __slots__ = ("any_rest", "any_token", "items", "literals", "pattern")
 
@@ -36,7 +37,7 @@ class _Node(Generic[T]):
         self.pattern: Subject = b""
 
     def child(self, token: bytes) -> _Node[T] | None:
-        """Return the node that ``token``, read as part of a pattern, leads to."""
+        """Return the child node for the pattern token ``token``, or None if there is no such child."""
         found = self.literals.get(token)
         if found is not None:
             return found
@@ -45,7 +46,7 @@ class _Node(Generic[T]):
         return self.any_rest if token == ANY_REST else None
 
     def reach(self, token: bytes) -> _Node[T]:
-        """Return the node that ``token`` leads to, a new one where it led nowhere."""
+        """Return the child node for ``token``, creating the child if necessary."""
         found = self.literals.get(token)
         if found is not None:
             return found
@@ -62,7 +63,7 @@ class _Node(Generic[T]):
         return node
 
     def cut(self, token: bytes) -> None:
-        """Forget the node that ``token`` leads to."""
+        """Remove the child node for ``token``."""
         if token == ANY_TOKEN:
             self.any_token = None
         elif token == ANY_REST:
@@ -71,20 +72,20 @@ class _Node(Generic[T]):
             del self.literals[token]
 
     def is_bare(self) -> bool:
-        """Tell whether nothing is here and nothing follows."""
+        """Return whether this node has no items and no children."""
         return not self.items and not self.literals and self.any_token is None and self.any_rest is None
 
     def forks(self) -> bool:
-        """Tell whether something would be left here without one of the nodes that follow."""
+        """Return whether this node would still be needed after one of its children is removed."""
         following = len(self.literals) + (self.any_token is not None) + (self.any_rest is not None)
         return following > 1 or len(self.items) > 0
 
     def is_end(self) -> bool:
-        """Tell whether no token decides anything from here on."""
+        """Return whether this node has no literal or ``*`` child, so that later tokens cannot affect a match."""
         return not self.literals and self.any_token is None
 
     def followers(self) -> list[_Node[T]]:
-        """Return the nodes one token further: literals in the order they came, then ``*``, then ``>``."""
+        """Return the child nodes: literal tokens in insertion order, then ``*``, then ``>``."""
         nodes = list(self.literals.values())
         if self.any_token is not None:
             nodes.append(self.any_token)
@@ -95,10 +96,10 @@ class _Node(Generic[T]):
 
 @final
 class Interest(Generic[T]):
-    """A set of pairs (pattern, item), asked which items have a pattern that matches a subject.
+    """A set of (pattern, item) pairs that can be queried for the items whose pattern matches a subject.
 
-    Patterns are valid (``grammar.is_valid_pattern``), items are hashable.  Every order is decided by the history of
-    insertions and removals alone.
+    Patterns must be valid according to ``grammar.is_valid_pattern``, and items must be hashable. The order of results
+    depends only on the sequence of insertions and removals.
     """
 
     __slots__ = ("_cached", "_ends", "_old", "_root", "_size", "_young")
@@ -106,7 +107,8 @@ class Interest(Generic[T]):
     def __init__(self) -> None:
         self._root: _Node[T] = _Node()
         self._ends: dict[Subject, _Node[T]] = {}
-        """Where each pattern ends: what servers subscribe to, all of a cluster do."""
+        """The final trie node of each pattern, cached because all servers in a cluster subscribe to the same patterns.
+        """
         self._size = 0
         self._young: dict[Subject, tuple[T, ...]] = {}
         self._old: dict[Subject, tuple[T, ...]] = {}
@@ -116,7 +118,7 @@ class Interest(Generic[T]):
         return self._size
 
     def insert(self, pattern: Subject, item: T) -> None:
-        """Add ``item`` under ``pattern``; a pair that is there already stays as it is."""
+        """Add ``item`` under ``pattern``. Adding an existing pair has no effect."""
         node = self._ends.get(pattern)
         if node is None:
             node = self._root
@@ -130,7 +132,7 @@ class Interest(Generic[T]):
         self._forget(pattern)
 
     def remove(self, pattern: Subject, item: T) -> bool:
-        """Take ``item`` away from under ``pattern``; tell whether it was there."""
+        """Remove ``item`` from ``pattern``, and return whether the pair was present."""
         node = self._ends.get(pattern)
         if node is None or item not in node.items:
             return False
@@ -144,7 +146,7 @@ class Interest(Generic[T]):
         return True
 
     def _cut(self, pattern: Subject) -> None:
-        """Forget the node where ``pattern`` ends, and with it all that only led to it."""
+        """Remove the final node of ``pattern`` and all ancestors that lead only to that node."""
         parts = pattern.split(DOT)
         node = last_fork = self._root
         branch = parts[0]
@@ -152,12 +154,12 @@ class Interest(Generic[T]):
             if node.forks():
                 last_fork, branch = node, token
             found = node.child(token)
-            assert found is not None, "every pattern has its way"
+            assert found is not None, "every stored pattern must have a path in the trie"
             node = found
         last_fork.cut(branch)
 
     def match(self, literal: Subject) -> tuple[T, ...]:
-        """Return the items whose pattern matches ``literal``; an item under two such patterns stands there twice."""
+        """Return the items whose pattern matches ``literal``. An item appears once for each matching pattern."""
         found = self._young.get(literal)
         if found is None:
             found = self._old.get(literal)
@@ -167,11 +169,11 @@ class Interest(Generic[T]):
         return found
 
     def has_interest(self, literal: Subject) -> bool:
-        """Tell whether some pattern matches ``literal``."""
+        """Return whether any pattern matches ``literal``."""
         return len(self.match(literal)) > 0
 
     def patterns_colliding(self, pattern: Subject) -> list[Subject]:
-        """Return the patterns held here that some literal subject matches together with ``pattern`` (PRO-SUB-009)."""
+        """Return the stored patterns that overlap ``pattern`` on at least one literal subject (PRO-SUB-009)."""
         found: list[Subject] = []
         level: list[_Node[T]] = [self._root]
         for token in pattern.split(DOT):
@@ -195,11 +197,11 @@ class Interest(Generic[T]):
         return found
 
     def find(self, literal: Subject) -> tuple[tuple[T, ...], int]:
-        """Answer like ``match``, and remember nothing, for callers that remember themselves.
+        """Match ``literal`` without using the cache, for callers that keep their own cache.
 
-        Items under ``>`` on the way come first, then those of the patterns that end with ``literal``.  The number says
-        how much of ``literal`` decided: every valid literal that goes on after so many bytes, the last of them a dot,
-        has the same answer; 0 where only this one has.
+        Return the matching items and a prefix length. Items under ``>`` patterns come first, followed by the items of
+        patterns that end at the last token of ``literal``. The prefix ends with a dot, and every valid literal with
+        that prefix has the same matches. A prefix length of 0 means that the result applies only to ``literal``.
         """
         if not is_concrete(literal):
             return (), 0
@@ -226,7 +228,7 @@ class Interest(Generic[T]):
         return tuple(found), 0
 
     def ends_alike(self, literal: Subject) -> bool:
-        """Tell whether ``find`` answers the same whatever the last token of ``literal`` is: no pattern names one."""
+        """Return whether ``find`` gives the same result regardless of the last token of ``literal``."""
         level: list[_Node[T]] = [self._root]
         for token in literal.split(DOT)[:-1]:
             following = [node.literals[token] for node in level if token in node.literals]
@@ -234,7 +236,7 @@ class Interest(Generic[T]):
         return not any(node.literals for node in level)
 
     def _remember(self, literal: Subject, answer: tuple[T, ...]) -> None:
-        """Put ``answer`` among the young ones, which become the old ones when they are many."""
+        """Cache a match result in the young generation, and rotate the generations if the young one is full."""
         if self._cached >= _CACHED_MAX:
             self._old = self._young
             self._young = {}
@@ -243,8 +245,8 @@ class Interest(Generic[T]):
         self._cached += 1 + len(answer)
 
     def _forget(self, pattern: Subject) -> None:
-        """Drop the answers that a change under ``pattern`` made wrong."""
-        if not self._young and not self._old:  # no publish has asked yet, as while a server starts
+        """Invalidate the cached results that a change to ``pattern`` could affect."""
+        if not self._young and not self._old:  # The cache is typically empty during server startup.
             return
         if has_wildcards(pattern):
             self._young = {}
@@ -256,7 +258,7 @@ class Interest(Generic[T]):
 
 
 def _patterns_below(level: list[_Node[T]]) -> list[Subject]:
-    """Return the patterns that go on for at least one token after a node of ``level``."""
+    """Return the patterns that extend at least one token beyond a node in ``level``."""
     found: list[Subject] = []
     while level:
         following: list[_Node[T]] = []

@@ -1,6 +1,6 @@
-"""What a transform's destination is made of: one part for each token of it (STR-TRF-002).
+"""The parts of a subject transform's destination, with one part for each destination token (STR-TRF-002).
 
-A part knows the positions of the tokens it needs; ``render`` is all that is left to do for each message.
+Each part precomputes the positions of the source tokens that it needs, so only ``render`` runs for each message.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _FNV_PRIME: Final = 0x01000193
 
 
 def fnv1a(data: bytes) -> int:
-    """Return the 32-bit FNV-1a hash of ``data``, by which partitions are chosen (STR-TRF-002)."""
+    """Return the 32-bit FNV-1a hash of ``data``, which is used to choose a partition (STR-TRF-002)."""
     value = _FNV_OFFSET
     for byte in data:
         value = (value ^ byte) * _FNV_PRIME & _UINT32
@@ -25,18 +25,18 @@ def fnv1a(data: bytes) -> int:
 
 
 class Part(ABC):
-    """One token of a destination."""
+    """One token of a transform's destination."""
 
     __slots__ = ()
 
     @abstractmethod
     def render(self, tokens: Sequence[bytes], rng: Rng) -> bytes:
-        """Return what stands at this place of the transformed subject, for the ``tokens`` of the original."""
+        """Return this part of the transformed subject, given the ``tokens`` of the original subject."""
 
 
 @final
 class Literal(Part):
-    """A token that is itself."""
+    """A destination token that is copied unchanged."""
 
     __slots__ = ("text",)
 
@@ -49,7 +49,7 @@ class Literal(Part):
 
 @final
 class Wildcard(Part):
-    """``{{wildcard(i)}}`` and ``$i``: the token that the i-th wildcard of the source stands for."""
+    """``{{wildcard(i)}}`` or ``$i``, which yields the token matched by the i-th wildcard of the source."""
 
     __slots__ = ("position",)
 
@@ -62,7 +62,7 @@ class Wildcard(Part):
 
 @final
 class Rest(Part):
-    """A final ``>``: all tokens from ``start`` on."""
+    """A final ``>``, which yields all source tokens from position ``start`` onward."""
 
     __slots__ = ("start",)
 
@@ -75,7 +75,7 @@ class Rest(Part):
 
 @final
 class Partition(Part):
-    """``{{partition(n, i, ...)}}``: in which of n partitions the chosen tokens fall; without any, the whole subject."""
+    """``{{partition(n, i, ...)}}``, which hashes the chosen tokens, or the whole subject, into n partitions."""
 
     __slots__ = ("count", "positions")
 
@@ -92,7 +92,7 @@ class Partition(Part):
 
 @final
 class Random(Part):
-    """``{{random(n)}}``: a number below n."""
+    """``{{random(n)}}``, which yields a random number below n."""
 
     __slots__ = ("bound",)
 
@@ -105,7 +105,7 @@ class Random(Part):
 
 @final
 class Split(Part):
-    """``{{split(i, d)}}``: the pieces of a token between delimiters, each a token; none is empty (STR-TRF-006)."""
+    """``{{split(i, d)}}``, which splits a token at the delimiter d and drops empty pieces (STR-TRF-006)."""
 
     __slots__ = ("delimiter", "position")
 
@@ -120,12 +120,12 @@ class Split(Part):
 
 
 Cutter: TypeAlias = Callable[[bytes, int], bytes]
-"""Cuts a token at a position that lies strictly inside it."""
+"""A function that cuts a token at a position strictly inside the token."""
 
 
 @final
 class Cut(Part):
-    """The functions with an index and a size in bytes: a size not inside the token leaves it as it is (STR-TRF-003)."""
+    """A mapping function that cuts a token at a byte count. An out-of-range count has no effect (STR-TRF-003)."""
 
     __slots__ = ("cutter", "position", "size")
 
@@ -144,32 +144,32 @@ def _characters(token: bytes) -> list[bytes]:
 
 
 def left(token: bytes, size: int) -> bytes:
-    """Return the first ``size`` bytes."""
+    """Return the first ``size`` bytes of ``token``."""
     return token[:size]
 
 
 def right(token: bytes, size: int) -> bytes:
-    """Return the last ``size`` bytes."""
+    """Return the last ``size`` bytes of ``token``."""
     return token[len(token) - size :]
 
 
 def split_from_left(token: bytes, size: int) -> bytes:
-    """Return two tokens, the first of ``size`` bytes."""
+    """Split ``token`` into two tokens, the first of which is ``size`` bytes long."""
     return token[:size] + b"." + token[size:]
 
 
 def split_from_right(token: bytes, size: int) -> bytes:
-    """Return two tokens, the last of ``size`` bytes."""
+    """Split ``token`` into two tokens, the second of which is ``size`` bytes long."""
     return split_from_left(token, len(token) - size)
 
 
 def slice_from_left(token: bytes, size: int) -> bytes:
-    """Return tokens of ``size`` bytes; the last has what is left."""
+    """Slice ``token`` into tokens of ``size`` bytes, with any remainder in the last token."""
     return b".".join([token[start : start + size] for start in range(0, len(token), size)])
 
 
 def slice_from_right(token: bytes, size: int) -> bytes:
-    """Return tokens of ``size`` bytes; the first has what is left."""
+    """Slice ``token`` into tokens of ``size`` bytes, with any remainder in the first token."""
     first = len(token) % size
     slices = slice_from_left(token[first:], size)
     return token[:first] + b"." + slices if first else slices

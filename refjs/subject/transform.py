@@ -1,8 +1,8 @@
-"""Subject transforms: a source pattern and the destination that its subjects become (STR-TRF, PRO-ACC-005, ADR-30).
+"""Subject transforms, which rewrite subjects from a source pattern to a destination (STR-TRF, PRO-ACC-005, ADR-30).
 
-Mappings of accounts, imports, and the transforms of streams are all made of these.  A destination is a list of tokens;
-``$1`` and ``{{wildcard(1)}}`` stand for what the source's first ``*`` matched, other functions compute from it, and a
-final ``>`` carries over what the source's ``>`` matched.
+Account mappings, imports and stream transforms all use this module. In a destination, ``$1`` and ``{{wildcard(1)}}``
+insert the token matched by the source's first ``*``. The other mapping functions compute new tokens from the matched
+tokens. A final ``>`` inserts the tokens matched by the source's ``>``.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _BLANKS: Final = (b"\t", b"\n", b"\f", b"\r", b" ")
 
 @final
 class Transform:
-    """A transform that was found valid: make one with ``parse_transform``."""
+    """A validated subject transform. Use ``parse_transform`` to create an instance."""
 
     __slots__ = ("destination", "parts", "source")
 
@@ -35,21 +35,21 @@ class Transform:
         self.parts = list(parts)
 
     def matches(self, subject: Subject) -> bool:
-        """Tell whether ``subject`` is one that the source matches."""
+        """Return whether ``subject`` matches the transform's source pattern."""
         return matches(self.source, subject)
 
     def apply(self, subject: Subject, rng: Rng) -> Subject | None:
-        """Return what ``subject`` becomes, or None where the source does not match it."""
+        """Return the transformed subject, or None if ``subject`` does not match the source pattern."""
         return self.rewrite(subject, rng) if matches(self.source, subject) else None
 
     def rewrite(self, subject: Subject, rng: Rng) -> Subject:
-        """Return what ``subject``, which the source must match, becomes; it may have empty tokens (STR-TRF-006)."""
+        """Transform a subject that matches the source pattern. The result may contain empty tokens (STR-TRF-006)."""
         tokens = subject.split(b".")
         return b".".join([part.render(tokens, rng) for part in self.parts])
 
 
 def parse_transform(source: Subject, destination: Subject) -> Transform | str:
-    """Return the transform, or nats-server's text of what is wrong with it (STR-TRF-004, STR-TRF-005)."""
+    """Parse a transform, or return nats-server's error message if it is invalid (STR-TRF-004, STR-TRF-005)."""
     parts = destination.split(b".")
     if wrong := _wrong_form(parts):
         return INVALID_DESTINATION + wrong
@@ -69,7 +69,7 @@ def parse_transform(source: Subject, destination: Subject) -> Transform | str:
 
 
 def _wrong_form(parts: list[bytes]) -> str:
-    """Tell what is wrong with a destination whatever the source is; empty: nothing."""
+    """Return the syntax error in a destination, or an empty string if the destination is well-formed."""
     for position, token in enumerate(parts):
         if not token:
             return _MISPLACED.reason
@@ -86,7 +86,7 @@ def _wrong_form(parts: list[bytes]) -> str:
 def _resolve(token: bytes, positions: WildcardPositions) -> Part | Fault:
     if is_call(token):
         call = find_call(token)
-        assert call is not None, "a form that is right names a function"
+        assert call is not None, "a well-formed call must name a known function"
         return call.resolve(positions)
     index = parse_integer(token[1:]) if token.startswith(b"$") else None
     if index is None:

@@ -1,1 +1,1 @@
-"""The client protocol, bytes to operations and back, sans-IO."""
+"""Sans-IO parsers and encoders for the NATS client and leaf node protocols."""

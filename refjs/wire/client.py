@@ -1,7 +1,7 @@
-"""The other end of the wire: what servers send, parsed, and what clients send, encoded; sans-IO.
+"""The sans-IO client side of the NATS protocol, which parses server output and encodes client operations.
 
-Simulated clients, the conformance runner, the differential tests and the benchmark speak through this module.  It
-trusts no more than a client must: bytes that are not the protocol raise ``ProtocolError``.
+The simulated clients, the conformance runner, the differential tests and the benchmarks all use this module. The parser
+raises ``ProtocolError`` if the server sends bytes that violate the protocol.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ _CRLF_SIZE: Final = 2
 
 
 class ProtocolError(ValueError):
-    """The server sent what no NATS server sends; the text shows the line."""
+    """The server violated the NATS protocol. The error message quotes the offending line."""
 
 
 @final
 class MsgReceived:
-    """``MSG`` or ``HMSG``: ``body`` is the header block, of ``header_size`` bytes (0: none), then the payload."""
+    """A received ``MSG`` or ``HMSG``. ``body`` holds ``header_size`` bytes of headers followed by the payload."""
 
     __slots__ = ("body", "header_size", "reply", "sid", "subject")
 
@@ -36,18 +36,18 @@ class MsgReceived:
 
     @property
     def headers(self) -> bytes:
-        """The header block, empty where there is none."""
+        """The message's header block, which is empty if the message has no headers."""
         return self.body[: self.header_size]
 
     @property
     def payload(self) -> bytes:
-        """What follows the headers."""
+        """The message's payload, without the headers."""
         return self.body[self.header_size :]
 
 
 @final
 class InfoReceived:
-    """``INFO``: the server's JSON record."""
+    """A received ``INFO``, which holds the server's JSON record."""
 
     __slots__ = ("json",)
 
@@ -57,28 +57,28 @@ class InfoReceived:
 
 @final
 class PingReceived:
-    """``PING``: to be answered with ``PONG``."""
+    """A received ``PING``, to which the client must reply with ``PONG``."""
 
     __slots__ = ()
 
 
 @final
 class PongReceived:
-    """``PONG``: the answer to the oldest unanswered ``PING``."""
+    """A received ``PONG``, which is the reply to the oldest outstanding ``PING``."""
 
     __slots__ = ()
 
 
 @final
 class OkReceived:
-    """``+OK``: a verbose server took an operation."""
+    """A received ``+OK``, which acknowledges an operation in verbose mode."""
 
     __slots__ = ()
 
 
 @final
 class ErrReceived:
-    """``-ERR``: ``text`` is what stands between the quotes."""
+    """A received ``-ERR``. ``text`` is the error message without its quotes."""
 
     __slots__ = ("text",)
 
@@ -91,16 +91,16 @@ ServerEvent: TypeAlias = MsgReceived | InfoReceived | PingReceived | PongReceive
 
 @final
 class ClientParser:
-    """Turns what a server sends into events; any split of the bytes gives the same ones."""
+    """Parses server output into events. The events do not depend on how the input is split into chunks."""
 
     __slots__ = ("_rest", "_wanted")
 
     def __init__(self) -> None:
         self._rest = bytearray()
-        self._wanted = 0  # so many bytes must be there before looking again: an unfinished message
+        self._wanted = 0  # The number of buffered bytes needed to complete the current message.
 
     def feed(self, data: bytes) -> list[ServerEvent]:
-        """Return the events that ``data`` completes, in order; raise ``ProtocolError`` on what is no protocol."""
+        """Return the events that ``data`` completes, in order. Raise ``ProtocolError`` on invalid input."""
         if self._rest or self._wanted:
             self._rest += data
             if len(self._rest) < self._wanted:
@@ -116,7 +116,7 @@ class ClientParser:
                 break
             start = line_end + _CRLF_SIZE
             line = data[position:line_end]
-            if line[:4] == b"MSG " or line[:5] == b"HMSG ":  # compiled, ``startswith`` takes several times as long
+            if line[:4] == b"MSG " or line[:5] == b"HMSG ":  # Under mypyc, ``startswith`` is several times slower.
                 fields = line.split(b" ")
                 size = _size(fields[-1], line)
                 stop = start + size
@@ -125,7 +125,7 @@ class ClientParser:
                     break
                 events.append(_message(fields, data[start:stop], line))
                 if data[stop : stop + _CRLF_SIZE] != b"\r\n":
-                    raise ProtocolError(f"no CRLF after the payload of {line!r}")
+                    raise ProtocolError(f"the server sent no CRLF after the payload of {line!r}")
                 position = stop + _CRLF_SIZE
             else:
                 events.append(_event(line))
@@ -135,19 +135,19 @@ class ClientParser:
 
 
 def connect(options: bytes) -> bytes:
-    """Return ``CONNECT`` with a JSON object of options."""
+    """Encode ``CONNECT`` with a JSON object of options."""
     return b"CONNECT %b\r\n" % options
 
 
 def pub(subject: Subject, payload: bytes, reply: Subject = b"") -> bytes:
-    """Return ``PUB``; an empty ``reply`` means none."""
+    """Encode ``PUB``. An empty ``reply`` omits the reply subject."""
     if reply:
         return b"PUB %b %b %d\r\n%b\r\n" % (subject, reply, len(payload), payload)
     return b"PUB %b %d\r\n%b\r\n" % (subject, len(payload), payload)
 
 
 def hpub(subject: Subject, headers: bytes, payload: bytes, reply: Subject = b"") -> bytes:
-    """Return ``HPUB`` with the header block ``headers`` (``wire.headers.build``)."""
+    """Encode ``HPUB`` with a header block, such as one built by ``wire.headers.build``."""
     total = len(headers) + len(payload)
     if reply:
         return b"HPUB %b %b %d %d\r\n%b%b\r\n" % (subject, reply, len(headers), total, headers, payload)
@@ -155,32 +155,32 @@ def hpub(subject: Subject, headers: bytes, payload: bytes, reply: Subject = b"")
 
 
 def sub(subject: Subject, sid: bytes, queue: bytes = b"") -> bytes:
-    """Return ``SUB``; an empty ``queue`` is a plain subscription."""
+    """Encode ``SUB``. An empty ``queue`` creates a plain subscription."""
     if queue:
         return b"SUB %b %b %b\r\n" % (subject, queue, sid)
     return b"SUB %b %b\r\n" % (subject, sid)
 
 
 def unsub(sid: bytes, max_msgs: int = 0) -> bytes:
-    """Return ``UNSUB``, after ``max_msgs`` messages where given, else at once."""
+    """Encode ``UNSUB``, which takes effect after ``max_msgs`` messages, or immediately if ``max_msgs`` is 0."""
     if max_msgs:
         return b"UNSUB %b %d\r\n" % (sid, max_msgs)
     return b"UNSUB %b\r\n" % sid
 
 
 def _message(fields: list[bytes], body: bytes, line: bytes) -> MsgReceived:
-    """Return the message of a control line ``MSG subject sid [reply] n`` or ``HMSG subject sid [reply] h n``."""
+    """Build a message from the control line ``MSG subject sid [reply] n`` or ``HMSG subject sid [reply] h n``."""
     header_size = 0
     if fields[0] == b"HMSG":
         header_size = _size(fields[-2], line)
         del fields[-2]
     if len(fields) not in (4, 5) or header_size > len(body):
-        raise ProtocolError(f"not a message: {line!r}")
+        raise ProtocolError(f"the server sent a malformed MSG or HMSG line: {line!r}")
     return MsgReceived(fields[1], fields[2], fields[3] if len(fields) > 4 else b"", header_size, body)  # noqa: PLR2004
 
 
 def _event(line: bytes) -> ServerEvent:
-    """Return the event of a line that has no payload."""
+    """Parse a protocol line that has no payload."""
     if line == b"PING":
         return PingReceived()
     if line == b"PONG":
@@ -191,11 +191,11 @@ def _event(line: bytes) -> ServerEvent:
         return InfoReceived(line[5:].strip(b" "))
     if line.startswith(b"-ERR '") and line.endswith(b"'"):
         return ErrReceived(line[6:-1].decode("utf-8", "surrogateescape"))
-    raise ProtocolError(f"not an operation of a server: {line!r}")
+    raise ProtocolError(f"the server sent an unknown protocol operation: {line!r}")
 
 
 def _size(digits: bytes, line: bytes) -> int:
     size = read_u64(digits)
     if size is None:
-        raise ProtocolError(f"not a size: {line!r}")
+        raise ProtocolError(f"the server sent an invalid message size: {line!r}")
     return size

@@ -1,8 +1,8 @@
-"""The two JSON records of the handshake: CONNECT from the client, INFO from the server (PRO-INF, PRO-CON).
+"""Parsing of the JSON options in a client's CONNECT (PRO-INF, PRO-CON).
 
-JSON is read as nats-server reads it [observed 2.15.1]: keys in any case, the last of equal keys wins, ``null`` leaves
-a value as it was, unknown keys are ignored whatever they hold, a known key of the wrong type is an error, bytes that
-are not UTF-8 are replaced.
+The JSON is parsed in the same way as in nats-server [observed 2.15.1]. Keys are case-insensitive, and the last
+duplicate key wins. A ``null`` value leaves an option unchanged. Unknown keys are ignored, but a known key with the
+wrong type is an error. Bytes that are not valid UTF-8 become replacement characters.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _INT64: Final = 1 << 63
 
 @final
 class ConnectOptions:
-    """What a client asked for; the defaults are those of an absent CONNECT (PRO-CON-002, PRO-CON-003)."""
+    """A client's CONNECT options. The defaults apply until the client sends CONNECT (PRO-CON-002, PRO-CON-003)."""
 
     __slots__ = (
         "account",
@@ -64,10 +64,11 @@ class ConnectOptions:
 
 
 def parse_connect(text: bytes, previous: ConnectOptions | None = None) -> ConnectOptions | None:
-    """Return the options ``text`` asks for over ``previous`` ones; None closes the connection silently.
+    """Parse CONNECT options on top of the ``previous`` options.
 
-    None means that ``text`` is not JSON, not an object, or holds a wrong type (PRO-CON-005).  A later CONNECT changes
-    only what it names (PRO-CON-009).
+    Return None if ``text`` is not a JSON object or a field has the wrong type (PRO-CON-005). In that case, the server
+    closes the connection without an error message. A repeated CONNECT changes only the options that it includes
+    (PRO-CON-009).
     """
     given = _read_object(text)
     if given is None:
@@ -99,12 +100,12 @@ def parse_connect(text: bytes, previous: ConnectOptions | None = None) -> Connec
 
 
 def is_json_object(text: bytes) -> bool:
-    """Tell whether ``text`` is a JSON object, or ``null``, which counts as an empty one."""
+    """Return whether ``text`` is a JSON object or ``null``, which counts as an empty object."""
     return _read_object(text) is not None
 
 
 def _read_object(text: bytes) -> _Json | None:
-    """Return the object with its keys in lower case, None where ``text`` is not one."""
+    """Parse a JSON object and lowercase its keys. Return None if ``text`` is not a JSON object."""
     try:
         value: object = _DECODER.decode(text.decode("utf-8", "replace"))
     except (ValueError, RecursionError):
@@ -115,7 +116,7 @@ def _read_object(text: bytes) -> _Json | None:
 
 
 def _members(pairs: list[tuple[str, object]]) -> _Json:
-    """Return ``pairs`` as a dict; a ``null`` does not overwrite an earlier value of the same key."""
+    """Convert ``pairs`` to a dict in which a ``null`` does not overwrite an earlier value for the same key."""
     members: _Json = {}
     for key, value in pairs:
         folded = key.lower()
@@ -125,4 +126,4 @@ def _members(pairs: list[tuple[str, object]]) -> _Json:
 
 
 _DECODER: Final = json.JSONDecoder(parse_constant=refuse_constant, object_pairs_hook=_members)
-"""One for all: making one takes longer than most texts do."""
+"""A shared JSON decoder, because creating a decoder takes longer than parsing a typical CONNECT."""

@@ -1,4 +1,4 @@
-"""What the server says, as bytes: each function returns one whole frame (PRO-OPS-007, PRO-OPS-015)."""
+"""Encoding of the protocol frames that a server sends to its clients (PRO-OPS-007, PRO-OPS-015)."""
 
 from __future__ import annotations
 
@@ -13,31 +13,31 @@ CRLF: Final = b"\r\n"
 
 SIZE_LINES_KEPT: Final = 4096
 SIZE_LINES: Final = [b"%d\r\n" % size for size in range(SIZE_LINES_KEPT)]
-"""``size_line`` of the most usual sizes: what consists of bytes alone is put together faster than numbers."""
+"""Precomputed ``size_line`` results for common sizes, because joining bytes is faster than formatting numbers."""
 
 
 def info(record: bytes) -> bytes:
-    """Return ``INFO`` for the JSON ``record``; a blank stands before the line's end (PRO-INF-001)."""
+    """Encode ``INFO`` for the JSON ``record``, with a trailing space before the CRLF (PRO-INF-001)."""
     return b"INFO %b \r\n" % record
 
 
 def err(text: str) -> bytes:
-    """Return ``-ERR`` with ``text`` in quotes (PRO-OPS-015)."""
+    """Encode ``-ERR`` with ``text`` in single quotes (PRO-OPS-015)."""
     return b"-ERR '%b'\r\n" % text.encode("utf-8", "surrogateescape")
 
 
 def head(subject: Subject, sid: bytes) -> bytes:
-    """Return how every frame of a message without headers begins that goes to one subscription on one subject."""
+    """Return the prefix shared by all ``MSG`` frames for one subject and one subscription."""
     return b"MSG %b %b " % (subject, sid)
 
 
 def size_line(size: int) -> bytes:
-    """Return how the control line of a message without reply ends, behind ``head``; the payload and ``CRLF`` follow."""
+    """Return the payload size and CRLF that end the control line of a ``MSG`` frame."""
     return SIZE_LINES[size] if size < SIZE_LINES_KEPT else b"%d\r\n" % size
 
 
 def msg_after(head: bytes, reply: Subject, payload: bytes) -> bytes:
-    """Return the frame that begins with ``head``; an empty ``reply`` means none."""
+    """Return the ``MSG`` frame that begins with ``head``. An empty ``reply`` omits the reply subject."""
     line_end = size_line(len(payload))
     if reply:
         return b"%b%b %b%b\r\n" % (head, reply, line_end, payload)
@@ -45,24 +45,24 @@ def msg_after(head: bytes, reply: Subject, payload: bytes) -> bytes:
 
 
 def tail(reply: Subject, payload: bytes) -> bytes:
-    """Return what follows ``head`` in a frame: the same for all receivers of the message."""
+    """Return the part of a ``MSG`` frame after ``head``, which is the same for all receivers of the message."""
     return msg_after(b"", reply, payload)
 
 
 def msg(subject: Subject, sid: bytes, reply: Subject, payload: bytes) -> bytes:
-    """Return the frame of a message without headers; an empty ``reply`` means none."""
+    """Encode a message without headers as ``MSG``. An empty ``reply`` omits the reply subject."""
     return msg_after(head(subject, sid), reply, payload)
 
 
 def hmsg(subject: Subject, sid: bytes, reply: Subject, header_size: int, body: bytes) -> bytes:
-    """Return the frame of a message whose ``body`` starts with ``header_size`` bytes of headers."""
+    """Encode a message as ``HMSG``. ``body`` starts with ``header_size`` bytes of headers."""
     if reply:
         return b"HMSG %b %b %b %d %d\r\n%b\r\n" % (subject, sid, reply, header_size, len(body), body)
     return b"HMSG %b %b %d %d\r\n%b\r\n" % (subject, sid, header_size, len(body), body)
 
 
 def message(subject: Subject, sid: bytes, reply: Subject, header_size: int, body: bytes) -> bytes:
-    """Return ``HMSG`` where there are headers, else ``MSG``: what a subscriber that takes headers gets."""
+    """Encode a message for a subscriber that supports headers, using ``HMSG`` only if the message has headers."""
     if header_size:
         return hmsg(subject, sid, reply, header_size, body)
     return msg(subject, sid, reply, body)

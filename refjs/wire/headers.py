@@ -1,9 +1,16 @@
-r"""Header blocks: read in place, and built (PRO-DLV-007, STR-PUB-005).
+r"""In-place reading and building of message header blocks (PRO-DLV-007, STR-PUB-005).
 
-A block is ``NATS/1.0[ <status>[ <text>]]``, lines ``Name: value``, an empty line, each ended by CRLF.  Publishers may
-send any bytes at all, and nothing is rejected: like nats-server, ``get`` takes for a header whatever stands between
-``\r\n<name>:`` and the next CRLF or the end of the block [observed 2.15.1].  So the first line never is one, a blank
-before the name or the colon hides it, a bare LF does not end it, and an empty line does not end the block.
+A header block consists of the line ``NATS/1.0[ <status>[ <text>]]``, any number of ``Name: value`` lines, and an empty
+line. Each line ends with CRLF. Publishers may send arbitrary bytes as a header block, and malformed blocks are not
+rejected.
+
+Like nats-server, ``get`` treats the bytes between ``\r\n<name>:`` and the next CRLF, or the end of the block, as the
+header value [observed 2.15.1]. This rule has four consequences:
+
+- The first line of the block is never a header.
+- A space before the name or before the colon hides the header.
+- A bare LF does not end a header value.
+- An empty line does not end the header block.
 """
 
 from __future__ import annotations
@@ -19,9 +26,9 @@ Pairs: TypeAlias = Iterable[tuple[bytes, bytes]]
 
 
 def get(block: bytes, name: bytes) -> bytes | None:
-    """Return the first value of ``name``, None where there is none; names are case-sensitive (STR-PUB-005).
+    """Return the first value of the case-sensitive header ``name``, or None if it is absent (STR-PUB-005).
 
-    Blanks, not tabs, after the colon are skipped; trailing blanks belong to the value.
+    Spaces after the colon are skipped, but tabs are not. Trailing spaces are part of the value.
     """
     key = b"\r\n%b:" % name
     at = block.find(key)
@@ -33,18 +40,18 @@ def get(block: bytes, name: bytes) -> bytes | None:
 
 
 def has(block: bytes, name: bytes) -> bool:
-    """Tell whether ``get`` would find ``name``."""
-    return block.find(b"\r\n%b:" % name) >= 0  # far faster than ``in``
+    """Return whether the block contains the header ``name``."""
+    return block.find(b"\r\n%b:" % name) >= 0  # ``find`` is much faster than ``in``.
 
 
 def status_line(block: bytes) -> bytes:
-    """Return what follows ``NATS/1.0`` on the first line without its blanks: ``b"503"``, ``b"100 Idle Heartbeat"``."""
+    """Return the trimmed status after ``NATS/1.0``, such as ``b"503"`` or ``b"100 Idle Heartbeat"``."""
     first = block.partition(CRLF)[0]
     return first[8:].strip(b" \t") if first.startswith(b"NATS/1.0") else b""
 
 
 def without_status(block: bytes) -> bytes:
-    """Return ``block`` with its first line cut down to the version; nothing where that is all it says."""
+    """Remove the status from a header block. Return empty bytes if the block contained only a status."""
     end = block.find(CRLF)
     if end <= len(_VERSION) or not block.startswith(_VERSION):
         return block
@@ -53,7 +60,7 @@ def without_status(block: bytes) -> bytes:
 
 
 def parse(block: bytes) -> list[tuple[bytes, bytes]]:
-    """Return the headers in order, repeated ones too; lines without a colon are passed over."""
+    """Return all headers in order, including repeated headers. Lines without a colon are skipped."""
     pairs: list[tuple[bytes, bytes]] = []
     for line in block.split(CRLF)[1:]:
         name, colon, value = line.partition(b":")
@@ -63,7 +70,7 @@ def parse(block: bytes) -> list[tuple[bytes, bytes]]:
 
 
 def build(status: bytes, pairs: Pairs) -> bytes:
-    """Return the block of a status (``b""``, ``b"503"``, ``b"404 No Messages"``) and headers."""
+    """Build a header block from headers and an optional status, such as ``b"503"`` or ``b"404 No Messages"``."""
     lines = b"".join([b"%b: %b\r\n" % (name, value) for name, value in pairs])
     if status:
         return b"NATS/1.0 %b\r\n%b\r\n" % (status, lines)
@@ -71,7 +78,7 @@ def build(status: bytes, pairs: Pairs) -> bytes:
 
 
 def with_headers(block: bytes, pairs: Pairs) -> bytes:
-    """Return ``block`` with headers appended before its empty line; an empty ``block`` becomes a whole one."""
+    """Append headers to ``block``. If ``block`` is empty, build a new header block."""
     if not block:
         return build(b"", pairs)
     lines = b"".join([b"%b: %b\r\n" % pair for pair in pairs])
@@ -79,7 +86,7 @@ def with_headers(block: bytes, pairs: Pairs) -> bytes:
 
 
 def replaced(block: bytes, name: bytes, value: bytes) -> bytes:
-    """Return ``block`` with ``value`` in the place of the first value of ``name``, which must be there."""
+    """Replace the first value of the header ``name``, which must be present in ``block``."""
     key = b"\r\n%b:" % name
     start = block.index(key) + len(key)
     end = block.find(CRLF, start)
@@ -87,7 +94,7 @@ def replaced(block: bytes, name: bytes, value: bytes) -> bytes:
 
 
 def without(block: bytes, names: Sequence[bytes]) -> bytes:
-    """Return ``block`` without any line of a header in ``names``; empty where the last header was removed."""
+    """Remove all headers listed in ``names``. Return empty bytes if that leaves the block with no headers."""
     shorter = block
     for name in names:
         key = b"\r\n%b:" % name

@@ -1,4 +1,4 @@
-"""INFO: what the server says of itself, and of this connection (PRO-INF-001..006)."""
+"""The INFO message, which describes the server and the client's connection (PRO-INF-001..006)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final, final
 
 @final
 class ClientView:
-    """What INFO says to one client only; ``account`` is empty until the client has connected (PRO-INF-006)."""
+    """The INFO fields that are specific to one client. ``account`` is empty until the client logs in (PRO-INF-006)."""
 
     __slots__ = ("account", "account_is_system", "client_id", "client_ip", "max_payload", "nonce")
 
@@ -23,7 +23,7 @@ class ClientView:
 
 @final
 class ServerInfo:
-    """What INFO says to every client; values that are empty, false or 0 are left out (PRO-INF-002)."""
+    """The INFO fields common to all clients. Optional fields are omitted if empty, false or 0 (PRO-INF-002)."""
 
     __slots__ = (
         "api_level",
@@ -69,7 +69,7 @@ class ServerInfo:
         self.xkey = ""
 
     def encode(self, client: ClientView) -> bytes:
-        """Return the JSON record for ``client``, its keys in nats-server's order [observed 2.15.1]."""
+        """Return the INFO JSON for ``client``, with its keys in nats-server's order [observed 2.15.1]."""
         always: dict[str, object] = {
             "server_id": self.server_id,
             "server_name": self.server_name,

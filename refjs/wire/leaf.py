@@ -1,9 +1,11 @@
-"""The leaf protocol, sans-IO: bytes of the other server to operations, and ours to bytes (LEAF-OPS-001..006).
+"""The sans-IO parser and encoder for the leaf node protocol (LEAF-OPS-001..006).
 
-Two servers speak it to one another, the one that listens (as a rule the hub) and the one that connects.  Feeding the
-same bytes in any pieces yields the same operations.  What an operation means is the broker's business.
+The leaf node protocol runs between an accepting server, which is usually the hub, and a connecting server. The parsed
+operations do not depend on how the input is split into chunks. The parser checks only the syntax, and the broker
+interprets the operations.
 
-Kept between calls is an unfinished line (at most ``LINE_MAX``) or an unfinished body (at most ``max_payload``).
+Between calls, the parser buffers either a partial line of up to ``LINE_MAX`` bytes or a partial body of up to
+``max_payload`` bytes.
 """
 
 from __future__ import annotations
@@ -16,7 +18,10 @@ from refjs.wire.operations import Connect, Ignored, Ping, Pong, Violation
 from refjs.wire.parser import MAXIMUM_PAYLOAD, SILENT, UNKNOWN_OPERATION
 
 LINE_MAX: Final = 1 << 20
-"""The longest line in bytes.  nats-server bounds none here; credentials, which are the longest, take a few thousand."""
+"""The maximum line length in bytes. nats-server has no such limit for leaf nodes.
+
+The longest legitimate lines contain credentials and are a few thousand bytes long.
+"""
 
 NO_LINE_END: Final = "maximum control line exceeded"
 
@@ -29,7 +34,7 @@ _WITHOUT_REPLY: Final = b"|"
 
 @final
 class InterestBegan:
-    """``LS+ <subject> [queue weight]``: a subscription there, of ``weight`` members of a group (1 without one)."""
+    """``LS+ <subject> [queue weight]``, which announces a subscription or a queue group of ``weight`` members."""
 
     __slots__ = ("queue", "subject", "weight")
 
@@ -41,7 +46,7 @@ class InterestBegan:
 
 @final
 class InterestEnded:
-    """``LS- <subject> [queue]``: no subscription there any more."""
+    """``LS- <subject> [queue]``, which withdraws a remote subscription."""
 
     __slots__ = ("queue", "subject")
 
@@ -52,9 +57,9 @@ class InterestEnded:
 
 @final
 class LeafMessage:
-    """``LMSG`` or ``HMSG``: ``body`` is the header block, of ``header_size`` bytes (0: none), then the payload.
+    """An ``LMSG`` or ``HMSG`` operation. ``body`` holds ``header_size`` bytes of headers followed by the payload.
 
-    It is for every plain subscription, and for one member of each group that ``queues`` names.
+    The message is delivered to every plain subscription and to one member of each queue group in ``queues``.
     """
 
     __slots__ = ("body", "header_size", "queues", "reply", "subject")
@@ -69,7 +74,7 @@ class LeafMessage:
 
 @final
 class InfoGiven:
-    """``INFO {json}``; the JSON is read by ``wire.leaf_info``."""
+    """An ``INFO {json}`` operation, whose JSON is parsed by ``wire.leaf_info``."""
 
     __slots__ = ("record",)
 
@@ -79,7 +84,7 @@ class InfoGiven:
 
 @final
 class ErrorGiven:
-    """``-ERR 'text'``: what the other server complains about, before it closes as a rule."""
+    """An ``-ERR 'text'`` operation, after which the remote server usually closes the connection."""
 
     __slots__ = ("text",)
 
@@ -91,8 +96,9 @@ LeafOperation: TypeAlias = (
     Connect | InfoGiven | InterestBegan | InterestEnded | LeafMessage | ErrorGiven | Ping | Pong | Ignored | Violation
 )
 
-# A message as servers write it, without groups: capitals, one space each, CRLF.  All else goes through ``_line``, which
-# is complete on its own; the short path only has to be right about what it accepts.
+# The fast path matches a typical LMSG line, which has an uppercase verb, single spaces, no queue groups and a CRLF. All
+# other input goes through ``_line``, which is a complete parser. The fast path may therefore decline any input, but
+# must parse correctly whatever it accepts.
 _match_message: Final = re.compile(rb"LMSG ([^ \t\r\n]+) (?:([^ \t\r\n|]+) )?([0-9]{1,9})\r\n").match
 
 _VERB: Final = re.compile(rb"(LS\+|LS-|LMSG|HMSG|INFO|CONNECT|PING|PONG|\+OK|-ERR)(?=[ \t{]|$)[ \t]*", re.IGNORECASE)
@@ -103,7 +109,7 @@ _VERB: Final = re.compile(rb"(LS\+|LS-|LMSG|HMSG|INFO|CONNECT|PING|PONG|\+OK|-ER
 
 @final
 class LeafParser:
-    """Turns what the other server sends into operations; after a ``Violation`` it yields nothing more."""
+    """Parses a remote server's output into operations. The parser stops after the first ``Violation``."""
 
     __slots__ = ("_body", "_closed", "_message", "_missing", "_tail", "max_payload")
 
@@ -113,7 +119,7 @@ class LeafParser:
         self._tail = b""
         self._message: LeafMessage | None = None
         self._body = bytearray()
-        self._missing = 0  # bytes that the unfinished body lacks, its CRLF included
+        self._missing = 0  # The number of bytes still needed for the current body, including its CRLF.
 
     def feed(self, data: bytes) -> list[LeafOperation]:
         """Return the operations that ``data`` completes, in order."""
@@ -176,7 +182,7 @@ class LeafParser:
             self._missing = size + 2
 
     def _more_body(self, message: LeafMessage, data: bytes, position: int, out: list[LeafOperation]) -> int:
-        """Take what belongs to the unfinished body; return where in ``data`` it ended."""
+        """Append bytes from ``data`` to the partial body, and return the position after the consumed bytes."""
         stop = min(position + self._missing, len(data))
         self._body += data[position:stop]
         self._missing -= stop - position
@@ -191,7 +197,7 @@ class LeafParser:
         return stop
 
     def _fail(self, out: list[LeafOperation], text: str) -> None:
-        """Yield the violation and nothing after it."""
+        """Emit a protocol violation and stop parsing."""
         self._closed = True
         self._tail = b""
         self._body = bytearray()
@@ -199,7 +205,7 @@ class LeafParser:
 
 
 def _operation(verb: bytes, rest: bytes) -> LeafOperation:
-    """Return what a line without body says."""
+    """Parse an operation that has no body."""
     if verb == b"LS+":
         return _interest_began(_fields(rest))
     if verb == b"LS-":
@@ -224,14 +230,14 @@ def _interest_began(fields: list[bytes]) -> LeafOperation:
 
 
 def _interest_ended(fields: list[bytes]) -> LeafOperation:
-    """Read subject and queue; a third field, a weight perhaps, is let pass [observed 2.15.1]."""
+    """Parse the subject and queue of ``LS-``. A third field, such as a weight, is ignored [observed 2.15.1]."""
     if not 1 <= len(fields) <= 3:  # noqa: PLR2004
         return Violation(SILENT if fields else UNKNOWN_OPERATION)
     return InterestEnded(fields[0], fields[1] if len(fields) > 1 else b"")
 
 
 def _addressed(fields: list[bytes], header_size: int) -> LeafMessage | None:
-    """Return the message to ``subject [reply]``, ``subject + reply queue...`` or ``subject | queue...``, else None."""
+    """Parse ``subject [reply]``, ``subject + reply queue...`` or ``subject | queue...``, or return None."""
     match fields:
         case [subject]:
             return LeafMessage(subject, b"", [], header_size, b"")
@@ -259,27 +265,27 @@ def _size(digits: bytes) -> int:
 
 
 def connect(record: bytes) -> bytes:
-    """Return ``CONNECT`` with the JSON ``record``."""
+    """Encode ``CONNECT`` with the JSON ``record``."""
     return b"CONNECT %b\r\n" % record
 
 
 def interest_began(subject: Subject, queue: bytes, weight: int) -> bytes:
-    """Return ``LS+``; of a group the number of members is told as well."""
+    """Encode ``LS+``, including the member count for a queue group."""
     return b"LS+ %b %b %d\r\n" % (subject, queue, weight) if queue else b"LS+ %b\r\n" % subject
 
 
 def interest_ended(subject: Subject, queue: bytes) -> bytes:
-    """Return ``LS-``."""
+    """Encode ``LS-``, which withdraws a subscription."""
     return b"LS- %b %b\r\n" % (subject, queue) if queue else b"LS- %b\r\n" % subject
 
 
 def message(subject: Subject, reply: Subject, queues: list[bytes], header_size: int, body: bytes) -> bytes:
-    """Return ``LMSG``, or ``HMSG`` where there are headers; an empty ``reply`` means none."""
+    """Encode ``LMSG``, or ``HMSG`` if the message has headers. An empty ``reply`` omits the reply subject."""
     return b"%b\r\n%b\r\n" % (message_line(LeafMessage(subject, reply, queues, header_size, body)), body)
 
 
 def message_line(message: LeafMessage) -> bytes:
-    """Return the line that announces ``message``, without its end."""
+    """Return the control line of ``message``, without the CRLF."""
     subject, reply, queues, size = message.subject, message.reply, message.queues, len(message.body)
     if queues:
         signed = [_WITH_REPLY, reply, *queues] if reply else [_WITHOUT_REPLY, *queues]

@@ -1,7 +1,8 @@
-"""The records of a leaf node's handshake: INFO of the server that listens, CONNECT of the one that came.
+"""The JSON records of the leaf node handshake: the accepting server's INFO and the connecting server's CONNECT.
 
-INFO comes twice: as a greeting, and, once CONNECT is accepted, with the account and what may cross (LEAF-CON-001,
-LEAF-CON-004).  Values that are empty, false or 0 are left out.
+The accepting server sends INFO twice (LEAF-CON-001, LEAF-CON-004). The first INFO opens the handshake. The second INFO
+follows a successful CONNECT and contains the account and its permissions. Fields that are empty, false or 0 are omitted
+from the JSON.
 """
 
 from __future__ import annotations
@@ -17,7 +18,10 @@ UNCOMPRESSED: Final = "off"
 
 @final
 class SubjectList:
-    """Subjects that may cross a link in one direction; ``allow`` of None means all, ``deny`` wins."""
+    """The subjects that may cross a link in one direction.
+
+    If ``allow`` is None, all subjects are allowed. The deny list takes precedence over the allow list.
+    """
 
     __slots__ = ("allow", "deny")
 
@@ -26,7 +30,7 @@ class SubjectList:
         self.deny = deny
 
     def encode(self) -> dict[str, object]:
-        """Return the JSON object, without what is empty."""
+        """Return the allow and deny lists as a JSON object, omitting empty lists."""
         lists: dict[str, object] = {}
         if self.allow:
             lists["allow"] = self.allow
@@ -37,7 +41,7 @@ class SubjectList:
 
 @final
 class LeafInfo:
-    """INFO; the defaults are those of an absent key."""
+    """The INFO record of a leaf node handshake. Each default is the value of an absent key."""
 
     __slots__ = (
         "account",
@@ -79,7 +83,7 @@ class LeafInfo:
         self.port = 0
         self.headers = True
         self.auth_required = True
-        """Nothing but CONNECT is taken first, whether or not it must carry credentials [observed 2.15.1]."""
+        """Whether CONNECT must be sent first, which is true even if no credentials are needed [observed 2.15.1]."""
         self.tls_required = False
         self.tls_verify = False
         self.max_payload = 0
@@ -90,19 +94,19 @@ class LeafInfo:
         self.domain = ""
         self.compression = ""
         self.account = ""
-        """The account at the listening side, once CONNECT is accepted; empty before."""
+        """The account on the accepting server. The field is empty until CONNECT has been accepted."""
         self.account_is_system = False
         self.api_level = 0
         self.imports: SubjectList | None = None
-        """What the leaf may receive."""
+        """The subjects that the leaf node may receive."""
         self.exports: SubjectList | None = None
-        """What the leaf may send."""
+        """The subjects that the leaf node may publish to."""
         self.urls: list[str] = []
         self.is_leaf_port = True
-        """Whether the listener is one for leaf nodes at all: it names where leaf nodes can connect."""
+        """Whether the INFO came from a leaf node listener, which is indicated by the ``leafnode_urls`` field."""
 
     def encode(self) -> bytes:
-        """Return the JSON record, its keys in nats-server's order [observed 2.15.1]."""
+        """Return the INFO JSON, with its keys in nats-server's order [observed 2.15.1]."""
         keys: dict[str, object] = {
             "server_id": self.server_id,
             "server_name": self.server_name,
@@ -137,7 +141,7 @@ class LeafInfo:
 
 
 def parse_info(text: bytes) -> LeafInfo | None:
-    """Return what an INFO says, None where it is not JSON, or holds a value of the wrong type."""
+    """Parse a leaf node INFO. Return None if the JSON is invalid or a field has the wrong type."""
     given = read_record(text)
     if given is None:
         return None
@@ -173,7 +177,7 @@ def _subjects(given: Record | None) -> SubjectList | None:
 
 @final
 class LeafConnect:
-    """CONNECT of a server; ``gateway`` and ``lang`` are there to tell others that came to the wrong port."""
+    """A leaf node's CONNECT record. ``gateway`` and ``lang`` identify gateways and clients on the wrong port."""
 
     __slots__ = (
         "cluster",
@@ -211,21 +215,21 @@ class LeafConnect:
         self.nkey = ""
         self.signature = ""
         self.is_hub = False
-        """Whether the one that connects is the hub of the two."""
+        """Whether the connecting server acts as the hub."""
         self.isolate = False
-        """Whether it asks not to be told of other leaf nodes' interest."""
+        """Whether the connecting server asks not to receive the interest of other leaf nodes."""
         self.jetstream = False
         self.deny_imports: list[str] = []
-        """What it does not want to be sent."""
+        """The subjects that the connecting server does not want to receive."""
         self.compression = UNCOMPRESSED
         self.remote_account = ""
-        """The account at its side."""
+        """The account on the connecting server."""
         self.protocol = PROTOCOL
         self.gateway = ""
         self.lang = ""
 
     def encode(self) -> bytes:
-        """Return the JSON record, its keys in nats-server's order [observed 2.15.1]."""
+        """Return the CONNECT JSON, with its keys in nats-server's order [observed 2.15.1]."""
         keys: dict[str, object] = {
             "version": self.version,
             "nkey": self.nkey,
@@ -251,7 +255,7 @@ class LeafConnect:
 
 
 def parse_leaf_connect(text: bytes) -> LeafConnect | None:
-    """Return what a CONNECT says, None where it is not JSON, or holds a value of the wrong type."""
+    """Parse a leaf node CONNECT. Return None if the JSON is invalid or a field has the wrong type."""
     given = read_record(text)
     if given is None:
         return None

@@ -1,6 +1,6 @@
-"""What a client can say, parsed: the closed union that ``Parser.feed`` yields and the broker consumes.
+"""The parsed client operations that ``Parser.feed`` returns and the broker consumes.
 
-Plain final classes with their own ``__init__``: these are hot records (docs/decisions/0005).
+The operations are on the hot path, so they are plain final classes with explicit constructors (docs/decisions/0005).
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from refjs.types.units import Subject
 
 @final
 class Connect:
-    """``CONNECT {json}``; the JSON is read by ``wire.connect`` (PRO-CON-001)."""
+    """A ``CONNECT {json}`` operation, whose JSON is parsed by ``wire.connect`` (PRO-CON-001)."""
 
     __slots__ = ("options",)
 
@@ -22,12 +22,12 @@ class Connect:
 
 
 Publish: TypeAlias = Message
-"""``PUB`` or ``HPUB``: the message itself."""
+"""A ``PUB`` or ``HPUB`` operation, which is represented directly by the published message."""
 
 
 @final
 class Subscribe:
-    """``SUB <subject> [queue] <sid>``; an empty ``queue`` is a plain subscription."""
+    """A ``SUB <subject> [queue] <sid>`` operation. An empty ``queue`` means a plain subscription."""
 
     __slots__ = ("queue", "sid", "subject")
 
@@ -39,7 +39,7 @@ class Subscribe:
 
 @final
 class Unsubscribe:
-    """``UNSUB <sid> [max]``; ``max_msgs`` 0 means at once (PRO-DLV-004)."""
+    """An ``UNSUB <sid> [max]`` operation. If ``max_msgs`` is 0, the subscription ends immediately (PRO-DLV-004)."""
 
     __slots__ = ("max_msgs", "sid")
 
@@ -50,30 +50,31 @@ class Unsubscribe:
 
 @final
 class Ping:
-    """``PING``."""
+    """A ``PING`` operation."""
 
     __slots__ = ()
 
 
 @final
 class Pong:
-    """``PONG``: the answer to our PING."""
+    """A ``PONG`` operation, which is the reply to the server's PING."""
 
     __slots__ = ()
 
 
 @final
 class Ignored:
-    """``+OK`` or ``INFO`` from a client: legal, without effect (PRO-OPS-010)."""
+    """A ``+OK`` or ``INFO`` operation from a client, which is valid but has no effect (PRO-OPS-010)."""
 
     __slots__ = ()
 
 
 @final
 class Violation:
-    """The peer broke the protocol: answer ``-ERR 'text'`` (no answer when ``text`` is empty), then close.
+    """A protocol violation, after which the server sends ``-ERR 'text'`` and closes the connection.
 
-    Always the last operation a parser yields.
+    If ``text`` is empty, the server closes the connection without sending an error. A violation is always the last
+    operation that a parser returns.
     """
 
     __slots__ = ("connecting", "text")
@@ -81,7 +82,7 @@ class Violation:
     def __init__(self, text: str, *, connecting: bool = False) -> None:
         self.text = text
         self.connecting = connecting
-        """Whether it was to be a CONNECT, as far as its first letter tells (PRO-CON-004)."""
+        """Whether the invalid operation appears to be a CONNECT, judging by its first letter (PRO-CON-004)."""
 
 
 Operation: TypeAlias = Connect | Message | Subscribe | Unsubscribe | Ping | Pong | Ignored | Violation

@@ -1,14 +1,19 @@
-"""Client bytes to operations: the sans-IO parser of the client protocol (PRO-OPS-001..013).
+"""The sans-IO parser that converts a client's bytes to protocol operations (PRO-OPS-001..013).
 
-The parser knows the shape of each operation and the two limits that protect the server's memory; what an operation
-means is the broker's business.  Feeding the same bytes in any pieces yields the same operations.
+The parser checks the syntax of each operation and enforces the control line and payload limits, which protect the
+server's memory. The broker interprets the operations. The parsed operations do not depend on how the input is split
+into chunks.
 
-The common publish is taken apart in ``feed`` itself: its control line by ``_read_line``, or not at all where it repeats
-the one before, its body by one slice.  Everything else, and every publish that is unusual in any way, goes through
-``_control``, which is complete on its own; the short path only has to be right about what it accepts.
+``feed`` has a fast path for ordinary publishes. The fast path parses the control line with ``_read_line``, skips that
+step if the line repeats the previous one, and extracts the body with a single slice. All other input goes through
+``_control``, which is a complete parser. The fast path may therefore decline any input, but must parse correctly
+whatever it accepts.
 
-Kept between calls is one of: an unfinished control line (at most ``max_control_line`` and the name), an unfinished
-payload (at most ``max_payload``), or the operation to yield at the end of a line whose rest does not matter.
+Between calls, the parser keeps at most one of the following:
+
+- A partial control line, limited to the verb plus ``max_control_line`` bytes.
+- A partial payload, limited to ``max_payload`` bytes.
+- An operation to emit once the ignored remainder of its line has arrived.
 """
 
 from __future__ import annotations
@@ -34,21 +39,21 @@ CONTROL_LINE_EXCEEDED: Final = "maximum control line exceeded"
 MAXIMUM_PAYLOAD: Final = "Maximum Payload Violation"
 SILENT: Final = ""
 
-_WAIT: Final = -1  # instead of a position: nothing more can be done with the bytes at hand
+_WAIT: Final = -1  # Returned instead of a position when the parser needs more input.
 _CR: Final = 13
 _LF: Final = 10
 _H: Final = 72
 _CRLF: Final = b"\r\n"
 _BLANKS: Final = b" \t"
-_NO_LINE: Final = b"\n"  # no operation begins like this
+_NO_LINE: Final = b"\n"  # A placeholder for the previous control line that matches no operation.
 _UNBOUNDED: Final = 1 << 62
-_SIZE_DIGITS_MAX: Final = 9  # one digit more, even a leading zero, is not a size [observed 2.15.1]
+_SIZE_DIGITS_MAX: Final = 9  # A size with more digits is invalid, even if they are leading zeros [observed 2.15.1].
 
-# The separators differ: PUB and HPUB know blanks only, SUB and UNSUB also CR and LF [observed 2.15.1].
+# PUB and HPUB separate their arguments with spaces and tabs. SUB and UNSUB also accept CR and LF [observed 2.15.1].
 _PUB_SEPARATORS: Final = bytes.maketrans(b"\t", b" ")
 _SUB_SEPARATORS: Final = bytes.maketrans(b"\t\r\n", b"   ")
 _NO_BLANKS: Final = bytes.maketrans(b"\t\n", b"  ")
-"""Leaves a control line as it is that has spaces alone between its words."""
+"""A translation table that changes a control line only if the line contains a tab or an LF."""
 
 _PUB: Final = 0
 _HPUB: Final = 1
@@ -65,7 +70,7 @@ _OK: Final = 10
 
 @final
 class _Verb:
-    """An operation's name, and whether a blank must follow it at once."""
+    """The name of a protocol operation, and whether a space or tab must directly follow the name."""
 
     __slots__ = ("blank", "kind", "name")
 
@@ -75,8 +80,8 @@ class _Verb:
         self.blank = blank
 
 
-# By the first two letters, which tell all of them apart.  MSG and the operations of routes are unknown to a client's
-# parser from their first letter on, HMSG only at its end (PRO-OPS-010).
+# The verbs are keyed by their first two letters, which are unique. The client parser rejects MSG and route operations
+# at their first letter, but rejects HMSG only at the end of its line (PRO-OPS-010).
 _VERBS: Final[dict[bytes, _Verb]] = {
     b"PU": _Verb(b"PUB", _PUB, blank=True),
     b"HP": _Verb(b"HPUB", _HPUB, blank=True),
@@ -95,13 +100,13 @@ _FIRST_LETTERS: Final = frozenset(name[:1] for name in _VERBS)
 
 
 def size_bound(limit: int) -> int:
-    """Return the largest body that a configured ``limit`` lets in; a negative one bounds nothing (CFG-TOP-002)."""
+    """Return the maximum body size for a configured ``limit``. A negative limit means unlimited (CFG-TOP-002)."""
     return limit if limit >= 0 else _UNBOUNDED
 
 
 @final
 class Parser:
-    """Turns what a client sends into operations; after a ``Violation`` it yields nothing more."""
+    """Parses a client's bytes into operations. The parser stops after the first ``Violation``."""
 
     __slots__ = (
         "_at_line_end",
@@ -123,15 +128,15 @@ class Parser:
     def __init__(self, max_control_line: int = 4096, max_payload: int = 1 << 20) -> None:
         self.max_control_line = max_control_line
         self.max_payload = max_payload
-        self._options = ConnectOptions()  # without headers in them HPUB is refused (PRO-OPS-004)
+        self._options = ConnectOptions()  # HPUB is rejected unless these options enable headers (PRO-OPS-004).
         self._out: list[Operation] = []
         self._closed = False
         self._tail = b""
         self._at_line_end: Operation | None = None
-        self._missing = 0  # bytes the unfinished payload lacks, its CRLF included
+        self._missing = 0  # The number of bytes still needed for the current payload, including its CRLF.
         self._body = bytearray()
-        self._line = _NO_LINE  # that of the last publish, which the next one may repeat
-        self._subject: Subject = b""  # what the control line of the publish at hand says, or that of the last one
+        self._line = _NO_LINE  # The control line of the last publish, which the next publish may repeat.
+        self._subject: Subject = b""  # The parsed control line fields of the current or most recent publish.
         self._reply: Subject = b""
         self._header_size = 0
         self._size = 0
@@ -170,12 +175,12 @@ class Parser:
         return self._size <= self.max_payload and len(self._line) <= self.max_control_line
 
     def _read_line(self, data: bytes, position: int) -> bool:
-        """Take apart the control line at ``position`` if it is that of a publish as clients write it; tell whether.
+        """Parse the control line at ``position`` if it is an ordinary publish, and return whether it was parsed.
 
-        That is in capitals, with one space between the words and CRLF at the end.
+        An ordinary publish has an uppercase verb, single spaces between its arguments, and a CRLF at the end.
         """
         is_hpub = data[position] == _H
-        line_end = position + len(self._line) - 2  # most lines are as long as the one before
+        line_end = position + len(self._line) - 2  # Most control lines are as long as the previous line.
         if line_end + 1 >= len(data) or data[line_end] != _CR or data[line_end + 1] != _LF:
             line_end = data.find(_CRLF, position) if data[position : position + 2] in (b"PU", b"HP") else -1
         if line_end < 0:
@@ -199,7 +204,7 @@ class Parser:
         return True
 
     def _control(self, data: bytes, position: int) -> int:
-        """Parse the operation at ``position``; return where the next one starts, or ``_WAIT``."""
+        """Parse the operation at ``position``, and return the position of the next operation or ``_WAIT``."""
         start = data[position : position + 2].upper()
         verb = _VERBS.get(start)
         if verb is None:
@@ -218,11 +223,12 @@ class Parser:
         return self._arguments(verb, data, name_end)
 
     def _arguments(self, verb: _Verb, data: bytes, name_end: int) -> int:
-        """Cut out the arguments between the name and the end of the line, and act on them."""
+        """Extract the arguments between the verb and the end of the line, and parse the operation."""
         line_end = data.find(b"\n", name_end)
         given = (data[name_end:line_end] if line_end >= 0 else data[name_end:]).lstrip(_BLANKS)
         if line_end >= 0 and not given:
-            # An LF where the arguments should begin is their first byte, and the line goes on [observed 2.15.1].
+            # An LF directly after the verb counts as the first byte of the arguments and does not end the line
+            # [observed 2.15.1].
             first = line_end
             line_end = data.find(b"\n", first + 1)
             given = data[first:line_end] if line_end >= 0 else data[first:]
@@ -241,7 +247,7 @@ class Parser:
         return line_end + 1
 
     def _operation(self, kind: int, arguments: bytes) -> Operation:
-        """Return what a line without payload says."""
+        """Parse an operation that has no payload."""
         if kind == _SUB:
             return _subscribe(arguments)
         if kind == _UNSUB:
@@ -251,14 +257,14 @@ class Parser:
             if options is None:
                 return Violation(SILENT, connecting=True)
             self._options = options
-            self._line = _NO_LINE  # HPUB may be refused now
+            self._line = _NO_LINE  # The new options may disallow HPUB, so discard the cached control line.
             return Connect(arguments)
         if kind == _INFO:
             return Ignored() if is_json_object(arguments) else Violation(SILENT)
         return Violation(SILENT if kind == _ERR else UNKNOWN_OPERATION)
 
     def _publish(self, kind: int, arguments: bytes, data: bytes, start: int) -> int:
-        """Take the arguments of PUB or HPUB, then the payload that begins at ``start``."""
+        """Parse the arguments of PUB or HPUB, and then the payload that begins at ``start``."""
         fields = [field for field in arguments.translate(_PUB_SEPARATORS).split(b" ") if field]
         sizes = 1 + kind
         if (kind == _HPUB and not self._options.headers) or not 1 + sizes <= len(fields) <= 2 + sizes:
@@ -282,7 +288,7 @@ class Parser:
         return self._more_body(data[start : stop + 2])
 
     def _more_body(self, data: bytes) -> int:
-        """Add ``data`` to the unfinished payload; return where in ``data`` it ended, or ``_WAIT``."""
+        """Append ``data`` to the partial payload, and return the position after the payload or ``_WAIT``."""
         body, size, used = self._body, self._size, self._missing
         body += data[:used]
         self._missing = size + 2 - len(body)
@@ -296,7 +302,7 @@ class Parser:
         return used
 
     def _skip_line(self, data: bytes, position: int, operation: Operation) -> int:
-        """Drop the rest of the line, however long, then yield ``operation``."""
+        """Discard the rest of the line, regardless of its length, and then emit ``operation``."""
         line_end = data.find(b"\n", position)
         if line_end < 0:
             self._at_line_end = operation
@@ -306,12 +312,12 @@ class Parser:
         return line_end + 1
 
     def _keep(self, unfinished: bytes) -> int:
-        """Remember the beginning of a control line for the next call."""
+        """Buffer a partial control line until the next call."""
         self._tail = unfinished
         return _WAIT
 
     def _fail(self, text: str, name: bytes = b"") -> int:
-        """Yield the violation and nothing after it."""
+        """Emit a protocol violation and stop parsing."""
         self._closed = True
         self._body = bytearray()
         self._out.append(Violation(text, connecting=name.startswith(b"C")))
@@ -347,7 +353,7 @@ def _fields(arguments: bytes) -> list[bytes]:
 
 
 def _size(digits: bytes) -> int:
-    """Return the number written in at most nine ``digits``, -1 where there is none."""
+    """Parse a decimal size of at most nine digits. Return -1 if the size is invalid."""
     known = _SIZES.get(digits)
     if known is not None:
         return known

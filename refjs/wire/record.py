@@ -1,7 +1,7 @@
-"""Reads typed values from the JSON object of a handshake.
+"""Typed access to the fields of the JSON object in a protocol handshake.
 
-Keys are known in any case and the last of equal ones wins; unknown ones are ignored, ``null`` is like an absent value
-(PRO-CON-005).
+Keys are case-insensitive, and the last duplicate key wins. Unknown keys are ignored, and a ``null`` value is treated as
+absent (PRO-CON-005).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from refjs.types.json_syntax import clean
 
 @final
 class Record:
-    """An object; ``failed`` tells whether some value that was asked for had the wrong type."""
+    """A JSON object with typed getters. ``failed`` is set if a getter finds a value of the wrong type."""
 
     __slots__ = ("_given", "failed")
 
@@ -23,11 +23,11 @@ class Record:
         self.failed = False
 
     def has(self, key: str) -> bool:
-        """Tell whether there is a value."""
+        """Return whether ``key`` has a non-null value."""
         return self._given.get(key) is not None
 
     def text(self, key: str, default: str = "") -> str:
-        """Return the string at ``key``, or ``default`` if there is none."""
+        """Return the string at ``key``, or ``default`` if the key is absent."""
         value = self._given.get(key)
         if isinstance(value, str):
             return clean(value)
@@ -35,7 +35,7 @@ class Record:
         return default
 
     def flag(self, key: str, *, default: bool = False) -> bool:
-        """Return the boolean at ``key``, or ``default`` if there is none."""
+        """Return the boolean at ``key``, or ``default`` if the key is absent."""
         value = self._given.get(key)
         if isinstance(value, bool):
             return value
@@ -43,7 +43,7 @@ class Record:
         return default
 
     def number(self, key: str, default: int = 0) -> int:
-        """Return the integer at ``key``, or ``default`` if there is none."""
+        """Return the integer at ``key``, or ``default`` if the key is absent."""
         value = self._given.get(key)
         if isinstance(value, int) and not isinstance(value, bool):
             return value
@@ -51,7 +51,7 @@ class Record:
         return default
 
     def texts(self, key: str) -> list[str]:
-        """Return an array of strings, empty where there is none."""
+        """Return the array of strings at ``key``, or an empty list if the key is absent."""
         value = self._given.get(key)
         if value is None:
             return []
@@ -63,7 +63,7 @@ class Record:
         return texts
 
     def record(self, key: str) -> Record | None:
-        """Return an object within, None where there is none."""
+        """Return the nested object at ``key``, or None if the key is absent."""
         value = self._given.get(key)
         if isinstance(value, dict):
             return Record(value)
@@ -72,7 +72,7 @@ class Record:
 
 
 def read_record(text: bytes) -> Record | None:
-    """Return the object, None where ``text`` is none."""
+    """Parse ``text`` as a JSON object. Return None if ``text`` is not a JSON object."""
     try:
         value: object = json.loads(
             text.decode("utf-8", "replace"), parse_constant=refuse_constant, object_pairs_hook=_members
@@ -87,5 +87,5 @@ def _members(pairs: list[tuple[str, object]]) -> dict[str, object]:
 
 
 def refuse_constant(constant: str) -> object:
-    """Reject NaN and the infinities.  Python accepts them, but they are not JSON."""
+    """Reject NaN and the infinities, which Python accepts even though they are not valid JSON."""
     raise ValueError(constant)

@@ -1,5 +1,8 @@
-"""What operators, accounts and users are claimed to be, in signed tokens (PRO-AUT-004).
+"""The signed JWT claims that describe operators, accounts and users (PRO-AUT-004).
 
-``jwt`` and ``nkey`` read tokens and keys, ``claim_token`` makes records of them, ``trust`` says which operators count,
-``claimed_config`` turns claims into what a server does, and the modules ``*_errors`` say what is wrong with them.
+- ``jwt`` and ``nkey`` parse tokens and keys.
+- ``claim_token`` converts tokens to typed records.
+- ``trust`` determines which operators are trusted.
+- ``claimed_config`` converts claims to server configuration.
+- The ``*_errors`` modules validate claims.
 """

@@ -1,4 +1,4 @@
-"""What an account's claims say of limits, exports, imports and mappings, as records of ``account.config``."""
+"""Parsing of the limits, exports, imports and mappings in an account JWT into ``account.config`` records."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from refjs.types.json_syntax import Json
 from refjs.types.units import MINUTE
 
 _HEADERS: Final = "headers"
-"""The sampling that follows the headers of a request."""
+"""The ``sampling`` value that lets the request headers decide whether latency is tracked."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class AccountLimitClaims:
-    """The limits of an account."""
+    """The limits that an account JWT sets."""
 
     shared: AccountLimits
     max_data: int
@@ -38,14 +38,14 @@ class AccountLimitClaims:
     wildcard_exports: bool
     disallow_bearer: bool
     jetstream: JetStreamLimits | None
-    """``None``: no JetStream, unless by tier (PRO-AUT-010)."""
+    """The JetStream limits. None disables JetStream unless the account has tiered limits (PRO-AUT-010)."""
     jetstream_tiers: tuple[tuple[str, JetStreamLimits], ...]
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Exports:
-    """The exports of an account; ``revocations`` are, by subject, of accounts that may not import any more."""
+    """The exports of an account. ``revocations`` lists the revoked importing accounts for each export subject."""
 
     streams: tuple[StreamExport, ...]
     services: tuple[ServiceExport, ...]
@@ -55,14 +55,14 @@ class Exports:
 @final
 @dataclass(frozen=True, slots=True)
 class Imports:
-    """The imports of an account."""
+    """The stream and service imports of an account."""
 
     streams: tuple[StreamImport, ...]
     services: tuple[ServiceImport, ...]
 
 
 def read_limits(body: Fields) -> AccountLimitClaims:
-    """Return the limits among ``body``'s members; raise ``ClaimsError``."""
+    """Parse the account limits in ``body``. Raise ``ClaimsError`` if a field is invalid."""
     return AccountLimitClaims(
         shared=AccountLimits(
             max_connections=body.number("conn"),
@@ -83,7 +83,7 @@ def read_limits(body: Fields) -> AccountLimitClaims:
 
 
 def _jetstream(body: Fields) -> JetStreamLimits | None:
-    """Return the limits of JetStream; None where neither memory nor disk is given."""
+    """Return the JetStream limits, or None if neither a memory limit nor a disk limit is set."""
     if not body.number("mem_storage") and not body.number("disk_storage"):
         return None
     return JetStreamLimits(
@@ -99,7 +99,7 @@ def _jetstream(body: Fields) -> JetStreamLimits | None:
 
 
 def read_exports(items: list[Fields]) -> Exports:
-    """Return the exports that ``items`` describe; raise ``ClaimsError``."""
+    """Parse the exports of an account. Raise ``ClaimsError`` if an export is invalid."""
     streams: list[StreamExport] = []
     services: list[ServiceExport] = []
     revocations: dict[str, dict[str, int]] = {}
@@ -144,7 +144,7 @@ def _service_export(item: Fields, subject: str) -> ServiceExport:
 
 
 def _sampling(value: Json | None) -> int:
-    """Return for how many of a hundred requests latency is told; 0 where the headers of the request decide."""
+    """Return the percentage of requests whose latency is reported, or 0 if the request headers decide."""
     if value is None or (value.kind == "string" and value.text.lower() == _HEADERS):
         return 0
     if value.kind != "string":
@@ -156,7 +156,7 @@ def _sampling(value: Json | None) -> int:
 
 
 def read_imports(items: list[Fields]) -> Imports:
-    """Return the imports that ``items`` describe; raise ``ClaimsError``."""
+    """Parse the imports of an account. Raise ``ClaimsError`` if an import is invalid."""
     streams: list[StreamImport] = []
     services: list[ServiceImport] = []
     for item in items:
@@ -170,7 +170,7 @@ def read_imports(items: list[Fields]) -> Imports:
 
 
 def _stream_import(item: Fields) -> StreamImport:
-    """Return a stream's import; ``to``, which ``local_subject`` replaced, is the prefix of the subject here."""
+    """Parse a stream import. If ``local_subject`` is absent, the older ``to`` field is the local subject prefix."""
     return StreamImport(
         account=item.text("account"),
         subject=item.text("subject"),
@@ -182,7 +182,10 @@ def _stream_import(item: Fields) -> StreamImport:
 
 
 def _service_import(item: Fields) -> ServiceImport:
-    """Return a service's import; without ``local_subject``, ``to`` is the subject there, and ``subject`` that here."""
+    """Parse a service import.
+
+    If ``local_subject`` is absent, ``to`` is the exporter's subject and ``subject`` is the importer's subject.
+    """
     local, remote = item.text("local_subject"), item.text("subject")
     if not local:
         local, remote = item.text("subject"), item.text("to") or item.text("subject")
@@ -196,7 +199,7 @@ def _service_import(item: Fields) -> ServiceImport:
 
 
 def read_mappings(members: list[tuple[str, Json]]) -> tuple[MappingConfig, ...]:
-    """Return the subject mappings by source; a weight that is absent is 100.  Raises ``ClaimsError``."""
+    """Parse the subject mappings, with a default weight of 100. Raise ``ClaimsError`` if a mapping is invalid."""
     mappings = []
     for source, value in members:
         if value.kind != "array":

@@ -1,4 +1,4 @@
-"""What is wrong with an account's claims by themselves, whichever key signed them (PRO-AUT-004)."""
+"""Validation of the contents of an account JWT, regardless of which key signed it (PRO-AUT-004)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.subject.grammar import has_wildcards, is_subset
 
 
 def faults(claims: AccountClaims, verify: Verify) -> list[str]:
-    """Return every fault in nats-server's words; none for claims that hold."""
+    """Return all validation errors in nats-server's wording, or an empty list if the claims are valid."""
     found: list[str] = []
     imports: list[StreamImport | ServiceImport] = [*claims.stream_imports, *claims.service_imports]
     for each in imports:

@@ -1,4 +1,4 @@
-"""Whether one account may import what another exports only to those it gave a token (PRO-AUT-016)."""
+"""Checking of activation tokens, which allow an account to import a private export (PRO-AUT-016)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from refjs.types.units import SECOND, Nanos
 def activated(
     importer: str, exporter: AccountClaims, wanted: StreamImport | ServiceImport, verify: Verify, now: Nanos
 ) -> bool:
-    """Tell whether ``exporter`` exports what ``importer`` wants, and gave it a token where one is needed."""
+    """Return whether ``exporter`` exports the imported subject and, if required, has issued a valid token for it."""
     exports = exporter.service_exports if isinstance(wanted, ServiceImport) else exporter.stream_exports
     subject = wanted.subject.encode()
     for export in exports:
@@ -31,7 +31,7 @@ def _holds(
     verify: Verify,
     now: Nanos,
 ) -> bool:
-    """Tell whether the token of an import is one of ``exporter`` for just that, and in force."""
+    """Return whether ``exporter`` issued the activation token for this import and the token is still valid."""
     try:
         activation = read_activation(wanted.token, verify)
     except ClaimsError:
@@ -50,11 +50,12 @@ def _holds(
 
 
 def activations_end(claims: AccountClaims, verify: Verify) -> list[Nanos]:
-    """Return when leave for the imports of an account ends that does not last forever."""
+    """Return the expiry times of the account's activation tokens, omitting tokens that never expire."""
     ends: list[Nanos] = []
     imports: list[StreamImport | ServiceImport] = [*claims.stream_imports, *claims.service_imports]
     for each in imports:
         if each.token:
-            expires = read_activation(each.token, verify).claims.expires  # one that cannot be read spoiled the account
+            # This cannot fail, because an account with an unreadable activation token has already been rejected.
+            expires = read_activation(each.token, verify).claims.expires
             ends += [(expires + 1) * SECOND] if expires else []
     return ends

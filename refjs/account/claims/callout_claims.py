@@ -1,4 +1,4 @@
-"""What a server asks the service that decides about users, and what the service answers (PRO-AUT-006)."""
+"""The request and response JWTs of an auth callout (PRO-AUT-006)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ _PEM_LINE: Final = 64
 @final
 @dataclass(frozen=True, slots=True)
 class Request:
-    """The parties of a callout: ``account`` is the key of the service's account, ``user_nkey`` names the user to be."""
+    """An auth callout request.
+
+    ``account`` is the public key of the auth service's account. ``user_nkey`` identifies the connecting user.
+    """
 
     server_name: str
     server_host: str
@@ -29,19 +32,22 @@ class Request:
     release: str
     cluster: str
     xkey: str
-    """Of the server, where the answer may come in a sealed box; else empty."""
+    """The server's public encryption key, or an empty string if the response cannot be encrypted."""
     account: str
     user_nkey: str
     issued_at: int
-    """In seconds since the Unix epoch, as ``expires``."""
+    """The issue time in seconds since the Unix epoch. ``expires`` uses the same unit."""
     expires: int
     client: str
-    """JSON that tells of the client, as ``options`` does of its CONNECT and ``tls`` of its TLS session (or empty)."""
+    """The client's details as JSON.
+
+    ``options`` holds its CONNECT options, and ``tls`` holds its TLS session, if any.
+    """
     options: str
     tls: str
 
     def sign(self, sign: Sign) -> str:
-        """Return the request as a token of the server."""
+        """Return the request as a JWT signed by the server."""
         payload = self._payload("")
         digest = base64.b32encode(hashlib.sha256(payload.encode()).digest()).decode().rstrip("=")
         return write_token(self._payload(digest).encode(), sign)
@@ -74,7 +80,7 @@ class Request:
 
 
 def describe_tls(tls: TlsState) -> str:
-    """Return what a request tells of a TLS session, as JSON; a verified chain of certificates is there in PEM."""
+    """Return the JSON description of a TLS session, including any verified certificate chain in PEM format."""
     session = Members()
     session.some_text("version", tls.version)
     session.some_text("cipher", tls.cipher)
@@ -92,7 +98,7 @@ def _pem(certificate: bytes) -> str:
 @final
 @dataclass(frozen=True, slots=True)
 class Response:
-    """What was decided: ``token`` makes the user, ``error`` refuses; one of them is empty."""
+    """The auth service's decision, which holds either a user JWT in ``token`` or a rejection in ``error``."""
 
     claims: Claims
     token: str
@@ -101,7 +107,7 @@ class Response:
 
 
 def read_response(token: str, verify: Verify) -> Response:
-    """Return the answer of the service; raise ``ClaimsError`` in the words of nats-server's log."""
+    """Parse the auth service's response. If it is invalid, raise ``ClaimsError`` with nats-server's log text."""
     try:
         claims = read_token(token, verify)
     except ClaimsError as error:

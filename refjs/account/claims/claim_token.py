@@ -1,7 +1,7 @@
-"""What operators, accounts and users are claimed to be: signed claims as records (PRO-AUT-004).
+"""Typed records for the claims in operator, account and user JWTs (PRO-AUT-004).
 
-Times are in seconds since the Unix epoch, as claims have them; everything else is in the units of ``account.config``.
-A limit of ``NO_LIMIT`` bounds nothing.
+Timestamps are in seconds since the Unix epoch, as in the JWT. All other values use the units of ``account.config``. A
+limit of ``NO_LIMIT`` means unlimited.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ from refjs.types.json_syntax import Json
 from refjs.types.units import MINUTE
 
 ALL_USERS: Final = "*"
-"""The name under which an account revokes every user."""
+"""The key in an account's revocation list that revokes all users."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class TimeRange:
-    """A part of the day, in seconds since midnight; it may reach over midnight."""
+    """A time-of-day range in seconds since midnight. The range may span midnight."""
 
     start: int
     end: int
@@ -50,20 +50,20 @@ class TimeRange:
 @final
 @dataclass(frozen=True, slots=True)
 class UserLimits:
-    """What one user may do, be it claimed for the user or by the template of a scoped signing key."""
+    """A user's permissions and limits, taken from the user JWT or from the template of a scoped signing key."""
 
     permissions: Permissions = field(default_factory=Permissions)
     max_subscriptions: int = NO_LIMIT
     max_data: int = NO_LIMIT
     max_payload: int = NO_LIMIT
     sources: tuple[str, ...] = ()
-    """Networks (CIDR) to connect from; empty: any."""
+    """The CIDR networks from which the user may connect. An empty tuple allows any address."""
     times: tuple[TimeRange, ...] = ()
-    """When to be connected; empty: always."""
+    """The times of day at which the user may be connected. An empty tuple allows any time."""
     times_location: str = ""
-    """The time zone of ``times``, as the IANA names it; empty: UTC."""
+    """The IANA time zone of ``times``. An empty string means UTC."""
     bearer: bool = False
-    """Whether the token does without a signature of the nonce."""
+    """Whether the JWT is a bearer token, which does not require the client to sign the nonce."""
     connection_types: tuple[str, ...] = ()
     proxy_required: bool = False
 
@@ -71,21 +71,21 @@ class UserLimits:
 @final
 @dataclass(frozen=True, slots=True)
 class OperatorClaims:
-    """An operator: the key that signed, and those that may sign in its place."""
+    """The claims of an operator, including its identity key and its signing keys."""
 
     claims: Claims
     signing_keys: tuple[str, ...]
     system_account: str
     account_server_url: str
     strict_signing_keys: bool
-    """Whether accounts signed by the operator's own key are refused."""
+    """Whether the server rejects accounts that are signed with the operator's identity key."""
     assert_server_version: str
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class CalloutClaims:
-    """The service that decides about the users of an account (PRO-AUT-006)."""
+    """The auth callout settings of an account (PRO-AUT-006)."""
 
     auth_users: tuple[str, ...]
     allowed_accounts: tuple[str, ...]
@@ -95,13 +95,13 @@ class CalloutClaims:
 @final
 @dataclass(frozen=True, slots=True)
 class AccountClaims:
-    """An account: what it shares, what it may use, and which keys may sign its users."""
+    """The claims of an account: its imports, exports and limits, and the keys that may sign its users."""
 
     claims: Claims
     signing_keys: dict[str, UserLimits | None]
-    """Keys that may sign users; a scoped one dictates their limits."""
+    """The keys that may sign user JWTs. A scoped signing key also sets the limits of its users."""
     revocations: dict[str, int]
-    """Until when tokens of a user (``*``: every user) were issued in vain."""
+    """The revocation time for each user key (``*`` means all users). JWTs issued up to that time are revoked."""
     limits: AccountLimitClaims
     stream_exports: tuple[StreamExport, ...]
     service_exports: tuple[ServiceExport, ...]
@@ -116,34 +116,34 @@ class AccountClaims:
     cluster_traffic: str
 
     def may_sign(self, key: str) -> bool:
-        """Tell whether users signed by ``key`` are users of this account."""
+        """Return whether ``key`` may sign user JWTs for this account."""
         return key == self.claims.subject or key in self.signing_keys
 
     def revokes(self, user: str, issued_at: int) -> bool:
-        """Tell whether a token issued to ``user`` at ``issued_at`` was revoked."""
+        """Return whether a JWT issued to ``user`` at ``issued_at`` has been revoked."""
         return max(self.revocations.get(user, -1), self.revocations.get(ALL_USERS, -1)) >= issued_at
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class UserClaims:
-    """A user that may connect."""
+    """The claims of a user JWT."""
 
     claims: Claims
     issuer_account: str
-    """The account, where a signing key of it is the issuer."""
+    """The account's public key, set if one of the account's signing keys issued the JWT."""
     limits: UserLimits
 
     @property
     def account(self) -> str:
-        """The account whose user it is."""
+        """The account to which the user belongs."""
         return self.issuer_account or self.claims.issuer
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class ActivationClaims:
-    """Leave for one account to import what another exports."""
+    """The claims of an activation token, which allows one account to import another account's export."""
 
     claims: Claims
     issuer_account: str
@@ -151,11 +151,11 @@ class ActivationClaims:
     is_service: bool
 
 
-# -- from a token ------------------------------------------------------------------------------------------------------
+# -- parsing -----------------------------------------------------------------------------------------------------------
 
 
 def read_operator(token: str, verify: Verify) -> OperatorClaims:
-    """Return what an operator's ``token`` claims; raise ``ClaimsError``."""
+    """Parse an operator JWT. Raise ``ClaimsError`` if the JWT is invalid."""
     claims = _read(token, verify, "operator", (Role.OPERATOR,))
     body = claims.body
     return OperatorClaims(
@@ -169,12 +169,12 @@ def read_operator(token: str, verify: Verify) -> OperatorClaims:
 
 
 def read_account(token: str, verify: Verify) -> AccountClaims:
-    """Return what an account's ``token`` claims; raise ``ClaimsError``."""
+    """Parse an account JWT. Raise ``ClaimsError`` if the JWT is invalid."""
     return _account(_read(token, verify, "account", (Role.ACCOUNT, Role.OPERATOR)))
 
 
 def unclaimed_account(name: str) -> AccountClaims:
-    """Return an account of which nothing is known but its key, which may sign users: nothing bounds it."""
+    """Return unlimited claims for an account that is known only by its public key, which may sign users."""
     limits = ",".join([f'"{limit}":-1' for limit in ("subs", "data", "payload", "imports", "exports", "conn", "leaf")])
     body = f'{{"type":"account","limits":{{{limits},"wildcards":true}}}}'
     fields = read_object(f'{{"sub":"{name}","nats":{body}}}'.encode())
@@ -207,13 +207,13 @@ def _account(claims: Claims) -> AccountClaims:
 
 
 def read_user(token: str, verify: Verify) -> UserClaims:
-    """Return what a user's ``token`` claims; raise ``ClaimsError``."""
+    """Parse a user JWT. Raise ``ClaimsError`` if the JWT is invalid."""
     claims = _read(token, verify, "user", (Role.ACCOUNT,))
     return UserClaims(claims, claims.body.text("issuer_account"), read_user_limits(claims.body))
 
 
 def read_activation(token: str, verify: Verify) -> ActivationClaims:
-    """Return what an activation ``token`` allows; raise ``ClaimsError``."""
+    """Parse an activation token. Raise ``ClaimsError`` if the token is invalid."""
     claims = _read(token, verify, "activation", (Role.ACCOUNT, Role.OPERATOR))
     body = claims.body
     kind = body.text("kind")
@@ -230,7 +230,7 @@ def _read(token: str, verify: Verify, kind: str, issuers: tuple[Role, ...]) -> C
 
 
 def read_user_limits(body: Fields) -> UserLimits:
-    """Return what the claims of a user, or the template of a signing key, allow; raise ``ClaimsError``."""
+    """Parse the limits in a user JWT or a signing key template. Raise ``ClaimsError`` if a field is invalid."""
     return UserLimits(
         permissions=read_permissions(body),
         max_subscriptions=body.number("subs"),
@@ -246,7 +246,7 @@ def read_user_limits(body: Fields) -> UserLimits:
 
 
 def read_permissions(body: Fields) -> Permissions:
-    """Return the permissions among ``body``'s members; raise ``ClaimsError``."""
+    """Parse the permissions in ``body``. Raise ``ClaimsError`` if a field is invalid."""
     responses = None
     if body.has("resp"):
         resp = body.object("resp")
@@ -259,7 +259,7 @@ def _rule(body: Fields) -> SubjectRule:
 
 
 def _signing_key(item: Json) -> tuple[str, UserLimits | None]:
-    """Return a signing key: its text alone, or an object with the template of its users."""
+    """Parse a signing key, which is either a plain string or an object that includes a user template."""
     if item.kind == "string":
         return item.text, None
     scope = Fields(item)
@@ -269,7 +269,7 @@ def _signing_key(item: Json) -> tuple[str, UserLimits | None]:
 
 
 def _sources(body: Fields) -> tuple[str, ...]:
-    """Return the networks of ``src``: an array, or one string with commas, as older tokens have it."""
+    """Return the networks in the ``src`` field, which is an array or, in older JWTs, a comma-separated string."""
     value = body.member("src")
     if value is None:
         return ()

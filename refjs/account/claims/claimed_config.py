@@ -1,4 +1,4 @@
-"""From what is claimed to what a server does about it: of accounts configurations, of users limits."""
+"""Conversion of account claims to account configurations, and of user claims to user limits."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from refjs.account.claims.templates import Template
 from refjs.account.config import AccountConfig, JetStreamLimits, Permissions
 
 NOTHING: Final = Permissions()
-"""The permissions of users without claimed ones."""
+"""The permissions of a user whose JWT specifies no permissions."""
 
 _NO_DEFAULT: Final = JetStreamLimits(0, 0, 0, 0, 0, 0, 0)
-"""JetStream by tiers alone."""
+"""The default JetStream limits of an account that has only tiered limits."""
 
 _UNSET: Final = UserLimits(NOTHING, 0, 0, 0)
 
 
 def account_config(claims: AccountClaims) -> AccountConfig:
-    """Return the configuration of the account; its imports are those that it claims, activated or not."""
+    """Return the configuration of an account, including imports that have not been activated."""
     limits = claims.limits
     default = claims.default_permissions
     return AccountConfig(
@@ -44,7 +44,7 @@ def account_config(claims: AccountClaims) -> AccountConfig:
 
 
 def limits_of(user: UserClaims, account: AccountClaims) -> UserLimits:
-    """Return what limits the user: its own claims, or the template of the key that signed them (PRO-AUT-014)."""
+    """Return the user's limits, taken from its own JWT or from its signing key's template (PRO-AUT-014)."""
     if not account.may_sign(user.claims.issuer):
         raise ClaimsError("User JWT issuer is not known")
     template = account.signing_keys.get(user.claims.issuer)

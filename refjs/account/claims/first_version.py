@@ -1,7 +1,7 @@
-"""Claims of version 1, as tools wrote them until 2020, in the form of version 2 (PRO-AUT-004).
+"""Conversion of version 1 JWT claims, which tools generated until 2020, to version 2 (PRO-AUT-004).
 
-Their type, tags and the account of a signing key stand beside what the token is about, and not in it; users were not
-bound in subscriptions and data, and accounts knew neither JetStream nor mappings.
+Version 1 stores the type, tags and issuer account at the top level instead of inside the ``nats`` object. Version 1
+users have no subscription or data limits. Version 1 accounts support neither JetStream nor subject mappings.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ _LIMITS_LATER: Final = ("mem_storage", "disk_storage", "tiered_limits", "disallo
 
 
 def is_first_version(claims: Fields) -> bool:
-    """Tell whether the payload of a token is of version 1; raise ``ClaimsError`` where it is nonsense."""
+    """Return whether a JWT payload uses version 1. Raise ``ClaimsError`` if the payload is malformed."""
     return claims.text("type") != "" or claims.object("nats").number("version") == VERSION
 
 
 def renewed(claims: Fields) -> Fields:
-    """Return what version 2 has in ``nats``; raise ``ClaimsError``."""
+    """Build the version 2 ``nats`` object from version 1 claims. Raise ``ClaimsError`` if a field is invalid."""
     body = claims.object("nats")
     members: dict[str, Json | None] = {}
     match claims.text("type"):

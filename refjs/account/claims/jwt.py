@@ -1,8 +1,10 @@
-"""Signed claims as text: JSON Web Tokens, signed with nkeys (PRO-AUT-004).
+"""Encoding and decoding of JSON Web Tokens signed with nkeys (PRO-AUT-004).
 
-A token is three parts in base 64, joined by dots: a header that names the algorithm, the claims, and the Ed25519
-signature of the issuer, which the claims name, over the first two as they stand; in version 1 over the claims alone.
-What the claims mean is decided in ``account.claims``; Ed25519 itself comes in as a function.
+A JWT consists of three base64 parts joined by dots: a header that names the algorithm, the claims, and the issuer's
+Ed25519 signature. The claims identify the issuer. The signature covers the encoded header and claims, or only the
+claims in version 1.
+
+The other modules of ``account.claims`` interpret the claims. The caller supplies the Ed25519 functions.
 """
 
 from __future__ import annotations
@@ -18,13 +20,13 @@ from refjs.account.claims.first_version import is_first_version, renewed
 from refjs.account.claims.nkey import NkeyError, Role, decode_public
 
 Verify: TypeAlias = Callable[[bytes, bytes, bytes], bool]
-"""Tells whether a public key (32 bytes) made, of a message, a signature (64 bytes)."""
+"""A function that takes a 32-byte public key, a message and a 64-byte signature, and verifies the signature."""
 
 Sign: TypeAlias = Callable[[bytes], bytes]
-"""Returns the signature (64 bytes) of a message."""
+"""A function that returns the 64-byte signature of a message."""
 
 _ALGORITHMS: Final = ("ed25519-nkey", "ed25519")
-"""The second is what tokens of version 1 say; either may stand in any token."""
+"""The accepted algorithm names. Version 1 JWTs normally use ``ed25519``, but either name is valid in any JWT."""
 VERSION: Final = 2
 _HEADER: Final = b'{"typ":"JWT","alg":"ed25519-nkey"}'
 _PARTS: Final = 3
@@ -34,7 +36,7 @@ _BASE64URL: Final = re.compile("[A-Za-z0-9_-]*")
 
 @final
 class Claims:
-    """What every token says, whatever it is about; times in seconds since the Unix epoch, 0 where unset."""
+    """The claims common to all JWTs. Timestamps are in seconds since the Unix epoch, or 0 if unset."""
 
     __slots__ = (
         "audience",
@@ -59,17 +61,17 @@ class Claims:
         self.not_before = fields.number("nbf")
         self.subject = fields.text("sub")
         self.body = body
-        """What the token is about: the object that ``account.claims`` reads."""
+        """The JWT's ``nats`` object, which holds the claims specific to the token type."""
         self.kind = self.body.text("type")
         self.tags = self.body.texts("tags")
         self.token = ""
-        """The token that said so, once its signature holds."""
+        """The encoded JWT, set after its signature has been verified."""
 
 
 def read_token(text: str, verify: Verify) -> Claims:
-    """Return the claims of ``text``, whose signature by the named issuer holds; raise ``ClaimsError``.
+    """Parse a JWT and verify its issuer's signature. Raise ``ClaimsError`` if either step fails.
 
-    Whether the issuer may be trusted, and whether the time is right, is for the caller to ask.
+    The caller must check that the issuer is trusted and that the JWT is within its validity period.
     """
     parts = text.split(".")
     if len(parts) != _PARTS:
@@ -92,12 +94,12 @@ def read_token(text: str, verify: Verify) -> Claims:
 
 
 def payload_of(token: str) -> str:
-    """Return the claims of a token that was read before, as JSON."""
+    """Return the JSON payload of a JWT that has already been validated."""
     return decode_part(token.split(".")[1]).decode()
 
 
 def issuer_role(claims: Claims) -> Role:
-    """Return what the key of the issuer is for; raise ``ClaimsError``."""
+    """Return the role of the issuer's key. Raise ``ClaimsError`` if the key is malformed."""
     try:
         return decode_public(claims.issuer)[0]
     except NkeyError as error:
@@ -105,7 +107,7 @@ def issuer_role(claims: Claims) -> Role:
 
 
 def write_token(payload: bytes, sign: Sign) -> str:
-    """Return the token that makes the claims of the JSON object ``payload``; its issuer is the key that signs."""
+    """Return a signed JWT for the JSON object ``payload``, which must name the signing key as its issuer."""
     signed = f"{encode_part(_HEADER)}.{encode_part(payload)}"
     return f"{signed}.{encode_part(sign(signed.encode()))}"
 
@@ -119,12 +121,12 @@ def _is_signed(issuer: str, signed: str, signature: bytes, verify: Verify) -> bo
 
 
 def encode_part(data: bytes) -> str:
-    """Return ``data`` in the base 64 of URLs, without padding."""
+    """Encode ``data`` as URL-safe base64 without padding."""
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
 def decode_part(text: str) -> bytes:
-    """Return what ``encode_part`` made; raise ``ClaimsError`` where the text is of another alphabet or length."""
+    """Decode unpadded URL-safe base64. Raise ``ClaimsError`` if the characters or the length are invalid."""
     if _BASE64URL.fullmatch(text) is None:
         raise ClaimsError("illegal base64 data")
     try:

@@ -1,7 +1,8 @@
-"""nkeys: Ed25519 and X25519 keys as text that tells what a key is for and whether it was mistyped (PRO-AUT-003).
+"""nkeys, a text encoding of Ed25519 and X25519 keys that includes a role and a checksum (PRO-AUT-003).
 
-The text is base 32 without padding: a byte (a seed: two) that says what the key is for, 32 bytes of key, and a CRC-16.
-The byte is chosen such that it shows as the first letter: ``U...`` is a user, ``SU...`` the seed of one.
+An nkey is the unpadded base32 encoding of a prefix, a 32-byte key and a CRC-16. The prefix identifies the key's role,
+and is one byte long for a public key and two bytes long for a seed. The prefix determines the first letters of the
+nkey, so a user's public key starts with ``U`` and a user's seed starts with ``SU``.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import Final
 
 @unique
 class Role(StrEnum):
-    """What a key is for; the value is the letter that its text begins with."""
+    """The role of an nkey. Each value is the first letter of the encoded public key."""
 
     ACCOUNT = "A"
     CLUSTER = "C"
@@ -26,7 +27,7 @@ class Role(StrEnum):
 
 
 class NkeyError(ValueError):
-    """The text is no nkey of the wanted kind."""
+    """The text is not a valid nkey of the expected type."""
 
 
 KEY_SIZE: Final = 32
@@ -37,20 +38,20 @@ _SEED: Final = _ALPHABET.index("S") << 3
 
 
 def encode_public(role: Role, key: bytes) -> str:
-    """Return the text of the public ``key`` (32 bytes)."""
+    """Encode a 32-byte public key as an nkey."""
     assert len(key) == KEY_SIZE
     return _encode(bytes([_code(role)]) + key)
 
 
 def encode_seed(role: Role, seed: bytes) -> str:
-    """Return the text of the ``seed`` (32 bytes) of a key for ``role``."""
+    """Encode a 32-byte seed as an nkey seed for ``role``."""
     assert len(seed) == KEY_SIZE
     code = _code(role)
     return _encode(bytes([_SEED | code >> 5, code << 3 & 0xFF]) + seed)
 
 
 def decode_public(text: str) -> tuple[Role, bytes]:
-    """Return what the public key ``text`` is for, and its 32 bytes; raise ``NkeyError``."""
+    """Return the role and the 32 raw bytes of a public nkey. Raise ``NkeyError`` if the key is malformed."""
     data = _decode(text)
     role = _role(data[0])
     if len(data) != 1 + KEY_SIZE:
@@ -59,7 +60,7 @@ def decode_public(text: str) -> tuple[Role, bytes]:
 
 
 def decode_seed(text: str) -> tuple[Role, bytes]:
-    """Return what the seed ``text`` is for, and its 32 bytes; raise ``NkeyError``."""
+    """Return the role and the 32 raw bytes of an nkey seed. Raise ``NkeyError`` if the seed is malformed."""
     data = _decode(text)
     if len(data) != 2 + KEY_SIZE or data[0] & 0xF8 != _SEED:
         raise NkeyError("invalid seed")
@@ -67,7 +68,7 @@ def decode_seed(text: str) -> tuple[Role, bytes]:
 
 
 def is_public(text: str, role: Role) -> bool:
-    """Tell whether ``text`` is a well-formed public key for ``role``."""
+    """Return whether ``text`` is a well-formed public key for ``role``."""
     try:
         return decode_public(text)[0] is role
     except NkeyError:

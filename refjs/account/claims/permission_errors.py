@@ -1,4 +1,4 @@
-"""What is wrong with the subjects of claimed permissions, in nats-server's words (PRO-PRM-009)."""
+"""Validation of the subjects in JWT permissions, with nats-server's error messages (PRO-PRM-009)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _SUBJECT_AND_QUEUE: Final = 2
 
 
 def permission_faults(permissions: Permissions) -> list[str]:
-    """Return every fault; only those of a token are told, for a configuration is read more strictly."""
+    """Return all validation errors in a JWT's permissions. Configuration files have their own, stricter checks."""
     found: list[str] = []
     subscribe, publish = permissions.subscribe, permissions.publish
     for entry in (*(subscribe.allow or ()), *subscribe.deny):

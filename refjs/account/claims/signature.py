@@ -1,4 +1,4 @@
-"""The signature of a challenge as CONNECT carries it (PRO-AUT-003)."""
+"""Decoding of the nonce signature that a client sends in CONNECT (PRO-AUT-003)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _STANDARD: Final = re.compile(r"[A-Za-z0-9+/]*={0,2}")
 
 
 def decode_signature(text: str) -> bytes | None:
-    """Return the bytes of ``text``: base 64 for URLs without padding, or standard with it; None for anything else."""
+    """Decode unpadded URL-safe base64 or padded standard base64. Return None for any other input."""
     try:
         if _URL.fullmatch(text) is not None:
             return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))

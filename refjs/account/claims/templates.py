@@ -1,8 +1,8 @@
-"""Subjects with placeholders: what the template of a scoped signing key becomes for one user (PRO-AUT-014).
+"""Expansion of the placeholders in a scoped signing key's permission template (PRO-AUT-014).
 
-``{{name()}}``, ``{{subject()}}``, ``{{tag(T)}}``, ``{{account-name()}}``, ``{{account-subject()}}`` and
-``{{account-tag(T)}}`` are known, in any case and with blanks.  A tag ``T:value`` may be there several times: the
-subject then becomes several, one for each choice.
+The supported placeholders are ``{{name()}}``, ``{{subject()}}``, ``{{tag(T)}}``, ``{{account-name()}}``,
+``{{account-subject()}}`` and ``{{account-tag(T)}}``. Placeholders are case-insensitive and may be padded with spaces.
+If a tag ``T:value`` has several values, the template expands to one subject per value.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _TAG: Final = re.compile(r"(account-)?tag\((.*)\)")
 
 @final
 class Template:
-    """Fills placeholders for ``user``, one of ``account``."""
+    """Expands permission templates for one user of an account."""
 
     def __init__(self, user: Claims, account: Claims) -> None:
         self._user = user
@@ -36,13 +36,13 @@ class Template:
         }
 
     def fill(self, permissions: Permissions) -> Permissions:
-        """Return ``permissions`` without placeholders; raise ``ClaimsError`` where what is denied cannot be told."""
+        """Expand all placeholders in ``permissions``. Raise ``ClaimsError`` if a deny entry cannot be expanded."""
         return replace(
             permissions, publish=self._fill_rule(permissions.publish), subscribe=self._fill_rule(permissions.subscribe)
         )
 
     def _fill_rule(self, rule: SubjectRule) -> SubjectRule:
-        """Return a rule filled; an allowed subject that comes to nothing is left out, a denied one is a fault."""
+        """Expand one rule. If an entry yields no valid subject, omit it from an allow list and fail for a deny list."""
         allow = tuple([each for text in rule.allow or () for each in self._fill_text(text)])
         deny = [] if allow or not rule.allow else [">"]
         for text in rule.deny:
@@ -53,7 +53,7 @@ class Template:
         return SubjectRule(allow or None, tuple(deny))
 
     def _fill_text(self, text: str) -> list[str]:
-        """Return the valid subjects that ``text`` becomes; text without placeholders stays as it is."""
+        """Return the valid subjects to which ``text`` expands. Text without placeholders is returned unchanged."""
         calls = _PLACEHOLDER.findall(text)
         if not calls:
             return [text]

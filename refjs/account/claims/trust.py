@@ -16,10 +16,10 @@ VERSION_PARTS: Final = 3
 
 @final
 class Trust:
-    """The operators of a server, and the keys that may sign accounts."""
+    """The server's trusted operators and the keys that may sign account JWTs."""
 
     def __init__(self, config: TrustConfig, verify: Verify) -> None:
-        """Read the tokens of ``config``; raise ``ClaimsError`` in the words in which the server ends."""
+        """Parse the operator JWTs in ``config``. Raise ``ClaimsError`` with the fatal startup error on failure."""
         self.operators: list[OperatorClaims] = [read_operator(token, verify) for token in config.operators]
         self._keys: dict[str, None] = dict.fromkeys(config.trusted_keys)
         for operator in self.operators:
@@ -32,11 +32,11 @@ class Trust:
 
     @property
     def system_account(self) -> str:
-        """The account of the server's own events, as the operators claim it; empty where none does."""
+        """The system account named in the operator JWTs, or an empty string if no operator names one."""
         return next((each.system_account for each in self.operators if each.system_account), "")
 
     def demands(self, release: str) -> None:
-        """Raise ``ClaimsError`` where an operator asks for a newer server than ``release``."""
+        """Raise ``ClaimsError`` if an operator requires a server version newer than ``release``."""
         have = _version(release)
         for operator in self.operators:
             if not operator.assert_server_version:
@@ -52,17 +52,17 @@ class Trust:
                     break
 
     def trusts(self, issuer: str) -> bool:
-        """Tell whether ``issuer`` may sign accounts."""
+        """Return whether ``issuer`` may sign account JWTs."""
         return issuer in self._keys
 
     def accepts(self, account: str, claims: AccountClaims, now: Nanos) -> bool:
-        """Tell whether ``claims`` are those of ``account``, signed by a trusted key, and in force."""
+        """Return whether ``claims`` belong to ``account``, are signed by a trusted key and are currently valid."""
         made = claims.claims
         return made.subject == account and self.trusts(made.issuer) and not out_of_force(made, now)
 
 
 def out_of_force(claims: Claims, now: Nanos) -> str:
-    """Return why ``claims`` are not in force at ``now``; empty where they are."""
+    """Return an error message if ``claims`` are expired or not yet valid at ``now``, otherwise an empty string."""
     seconds = now // SECOND
     if claims.expires and claims.expires < seconds:
         return "claim is expired"

@@ -1,4 +1,4 @@
-"""Why the claims of a user cannot be accepted, in nats-server's words (PRO-PRM-009, PRO-AUT-004)."""
+"""Validation of user JWTs, with nats-server's error messages (PRO-PRM-009, PRO-AUT-004)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.types.units import Nanos
 
 
 def user_faults(user: UserClaims, zones: TimeZones, now: Nanos) -> list[str]:
-    """Return every fault of ``user`` at ``now``, in the order in which they are looked for."""
+    """Return all validation errors in a user JWT at time ``now``, in the order in which the checks run."""
     limits = user.limits
     expired = out_of_force(user.claims, now)
     found = [expired] if expired else []

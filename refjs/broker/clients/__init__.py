@@ -1,1 +1,1 @@
-"""Clients of a server: logins, permissions, operations."""
+"""Client connections, including logins, permissions and protocol operations."""

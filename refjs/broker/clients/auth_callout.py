@@ -1,7 +1,7 @@
-"""Auth callout: a service somewhere among the clients decides about users (PRO-AUT-006).
+"""Auth callout, which delegates authentication to a service that is itself a NATS client (PRO-AUT-006).
 
-Every rule about asking that service, and what makes its answer count, lives in this file.  Meanwhile the client is
-undecided; without an answer in time it is refused.
+This module contains all rules for sending callout requests and validating the responses. A login stays pending until
+the auth service responds. The server rejects the login if the request times out.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ from refjs.wire.headers import build
 SUBJECT: Final = CALLOUT_REQUESTS.encode()
 _XKEY: Final = b"Nats-Server-Xkey"
 _BOX_MIN: Final = 28
-"""How long a sealed box is that has no content: four letters and a nonce."""
+"""The size of an encrypted message's header, which consists of a four-byte version marker and a nonce."""
 
 
 @final
 @dataclass(slots=True)
 class _Question:
-    """What was asked about one connection, and is not answered yet."""
+    """An outstanding auth callout request for one connection."""
 
     connection: Connection
     callout_authority: CalloutAuthority
@@ -56,10 +56,10 @@ class _Question:
 
 @final
 class Callout(Worker):
-    """Asks, and takes the answers, of which ``Hooks.decide`` is told."""
+    """Sends auth callout requests and reports each result through ``Hooks.decide``."""
 
     def __init__(self, engine: Engine, identity: Identity, zones: TimeZones, token: bytes) -> None:
-        """Take answers on subjects that begin with ``token``, which no other server has."""
+        """Set up a response inbox based on ``token``, which must be unique to this server."""
         self.zones = zones
         self._engine = engine
         self._identity = identity
@@ -68,7 +68,7 @@ class Callout(Worker):
         self._answers: list[tuple[_Question, bytes]] = []
         self._heard: dict[str, Subscription] = {}
 
-    # -- asking -------------------------------------------------------------------------------------------------
+    # -- requests -----------------------------------------------------------------------------------------------
 
     def ask(
         self,
@@ -77,7 +77,7 @@ class Callout(Worker):
         callout_authority: CalloutAuthority,
         shown: Claims | None = None,
     ) -> Undecided:
-        """Ask the service about a client, which may have ``shown`` the token of some user; the verdict follows."""
+        """Send an auth callout request for a client. ``shown`` holds the claims of the client's JWT, if any."""
         self._listen(callout_authority.account)
         user_nkey = encode_public(Role.USER, self._engine.secrets.key(KEY_SIZE))
         reply = self._inbox + self._engine.secrets.token(TOKEN_SIZE)
@@ -96,7 +96,7 @@ class Callout(Worker):
         return Undecided()
 
     def _listen(self, account: Account) -> None:
-        """Subscribe to answers in ``account``, once."""
+        """Subscribe to callout responses in ``account``, unless the subscription already exists."""
         known = self._heard.get(account.name)
         if known is None:
             self._heard[account.name] = Subscription(self._inbox + b"*", sink=self._hear, local=True)
@@ -122,7 +122,7 @@ class Callout(Worker):
         )
         return request.sign(self._identity.sign).encode()
 
-    # -- answers ------------------------------------------------------------------------------------------------
+    # -- responses ----------------------------------------------------------------------------------------------
 
     def _hear(self, message: Message) -> bool:
         question = self._open.pop(message.subject, None)
@@ -143,14 +143,14 @@ class Callout(Worker):
             self._engine.hooks.decide(question.connection.id, verdict)
 
     def give_up(self, reply: Subject) -> None:
-        """Refuse a client about whom nothing was heard in time."""
+        """Reject a client whose auth callout request has timed out."""
         question = self._open.pop(reply)
         name = question.callout_authority.account.name
         self._engine.log(Level.DEBUG, f'Authorization callout response not received in time on account "{name}"')
         self._engine.hooks.decide(question.connection.id, LoginRefused())
 
     def _check_response(self, question: _Question, body: bytes) -> Admitted:
-        """Return what an answer makes of the client; raise ``ClaimsError`` where nothing comes of it."""
+        """Validate a callout response and return the granted login. Raise ``ClaimsError`` to reject the client."""
         callout_authority = question.callout_authority
         name = callout_authority.account.name
         if not body:
@@ -172,7 +172,7 @@ class Callout(Worker):
         return self._admit(question, read_user(response.token, verify))
 
     def _admit(self, question: _Question, user: UserClaims) -> Admitted:
-        """Return what the service let in: named as it says, with the rights and limits that it claims."""
+        """Return a login with the name, permissions and limits from the user JWT that the auth service issued."""
         name, now = question.callout_authority.account.name, self._engine.now
         expected, got = question.user_nkey, user.claims.subject
         if got != expected:
@@ -183,7 +183,7 @@ class Callout(Worker):
         assignment = question.callout_authority.assign(user)
         self._check_circumstances(question.connection, assignment.limits, name)
         permissions = assignment.default if assignment.limits.permissions == NOTHING else assignment.limits.permissions
-        if assignment.account == name:  # where other clients' passwords come by
+        if assignment.account == name:  # Callout requests in this account contain other clients' passwords.
             secret = (CALLOUT_REQUESTS, CALLOUT_ANSWERS)
             permissions = (permissions or NOTHING).without(publish=secret, subscribe=secret)
         return Admitted(
@@ -197,7 +197,7 @@ class Callout(Worker):
         )
 
     def _check_circumstances(self, connection: Connection, limits: UserLimits, name: str) -> None:
-        """Raise ``ClaimsError`` where the user may not come from there, now, or over this kind of listener."""
+        """Raise ``ClaimsError`` if the user JWT forbids the source address, time of day or connection type."""
         if limits.sources and not is_inside(connection.host, limits.sources):
             self._engine.log_client_error(connection, f"Bad src Ip {connection.host}")
             raise ClaimsError(f'Authorized user on account "{name}" not allowed from source "{connection.host}"')
@@ -208,7 +208,7 @@ class Callout(Worker):
             raise ClaimsError(f'Authorized user on account "{name}" not allowed to use connection type')
 
     def _open_box(self, body: bytes, callout_authority: CalloutAuthority) -> bytes | None:
-        """Return an answer that came in a sealed box; one that did not is taken as it is [observed 2.15.1]."""
+        """Decrypt a callout response. An unencrypted response is accepted unchanged [observed 2.15.1]."""
         if not callout_authority.xkey or not body.startswith(b"xkv1"):
             return body
         return self._identity.unseal(body, callout_authority.xkey)
@@ -216,7 +216,7 @@ class Callout(Worker):
 
 @final
 class _ResponseTimeout:
-    """Binds a question to its alarm."""
+    """The timer callback that times out one auth callout request."""
 
     def __init__(self, callout: Callout, reply: Subject) -> None:
         self._callout = callout
@@ -244,7 +244,7 @@ def _describe_client(connection: Connection, options: ConnectOptions, shown: Cla
 
 
 def _user_of(options: ConnectOptions, shown: Claims | None) -> str:
-    """Return the user that the client names, as far as may be told."""
+    """Return the user name that the client presented, with any auth token redacted."""
     if options.user or options.nkey:
         return options.user or options.nkey
     if shown is not None:

@@ -1,4 +1,4 @@
-"""The seam for ways to authenticate: what decides about connections (PRO-AUT-001)."""
+"""The interface that all authentication methods implement (PRO-AUT-001)."""
 
 from __future__ import annotations
 
@@ -10,19 +10,19 @@ from refjs.wire.connect import ConnectOptions
 
 
 class Authenticator(Protocol):
-    """Decides which user a connection is, by what CONNECT, the connection and its TLS session say."""
+    """Identifies a connection's user from its CONNECT options, connection details and TLS session."""
 
     required: bool
-    """Whether CONNECT must come first, and within the time that is given for it (PRO-CON-004, PRO-CON-010)."""
+    """Whether a client must send CONNECT first, within the authentication timeout (PRO-CON-004, PRO-CON-010)."""
 
     announced: bool
-    """Whether INFO says ``auth_required`` (PRO-INF-004)."""
+    """Whether the INFO message sets ``auth_required`` (PRO-INF-004)."""
 
     nonce: bool
-    """Whether INFO carries a challenge to be signed (PRO-INF-005)."""
+    """Whether the INFO message contains a nonce for the client to sign (PRO-INF-005)."""
 
     def anonymous(self) -> bool:
-        """Tell whether a client may begin without CONNECT: it is a user all the same (PRO-AUT-007)."""
+        """Return whether a client may skip CONNECT and be logged in as a default user (PRO-AUT-007)."""
 
     def decide(self, connection: Connection, options: ConnectOptions) -> Verdict:
-        """Return the verdict on ``connection``; after ``Undecided``, ``Logins.decide`` is told the real one."""
+        """Authenticate ``connection``. If the result is ``Undecided``, ``Logins.decide`` gets the final result."""

@@ -1,4 +1,4 @@
-"""On whose behalf a service decides about users: an account that is configured so, or claims so (PRO-AUT-006)."""
+"""The authority of an auth callout service, granted by the configuration or by an account JWT (PRO-AUT-006)."""
 
 from __future__ import annotations
 
@@ -18,38 +18,38 @@ from refjs.lazy_dataclass import dataclass
 @final
 @dataclass(frozen=True, slots=True)
 class UserAssignment:
-    """Where a user that the service vouches for is put, and what is claimed for such a user."""
+    """The account and limits assigned to a user that the auth service has approved."""
 
     account: str
     limits: UserLimits
     default: Permissions | None
-    """What users without claimed permissions may do in that account."""
+    """The account's default permissions, which apply if the user JWT specifies no permissions."""
 
 
 class CalloutAuthority(ABC):
-    """What a service may decide."""
+    """The rules that determine which responses an auth callout service may give."""
 
     account: Account
-    """Where the service listens."""
+    """The account in which the auth service subscribes to callout requests."""
 
     issuer: str
-    """The key of the deciding account, which need not exist where accounts are configured."""
+    """The public key of the issuing account. Outside operator mode, no account with this key needs to exist."""
 
     xkey: str
-    """The key of the service's sealed boxes; empty: there are none."""
+    """The auth service's public encryption key, or an empty string if requests are not encrypted."""
 
     @abstractmethod
     def may_sign(self, key: str) -> bool:
-        """Tell whether an answer signed by ``key`` is one of the service."""
+        """Return whether ``key`` may sign responses for the auth service."""
 
     @abstractmethod
     def assign(self, user: UserClaims) -> UserAssignment:
-        """Return where a user goes; raise ``ClaimsError`` where the service may not say so, in the log's words."""
+        """Return the user's account and limits. If they are not permitted, raise ``ClaimsError`` with the log text."""
 
 
 @final
 class ConfiguredAuthority(CalloutAuthority):
-    """The service of a configuration: it names the account of a user as the audience of the user's token."""
+    """An auth service defined in the configuration. The audience of each user JWT names the user's account."""
 
     def __init__(self, config: CalloutConfig, accounts: Accounts) -> None:
         account = accounts.get(config.account or GLOBAL)
@@ -77,11 +77,11 @@ class ConfiguredAuthority(CalloutAuthority):
 
 @final
 class ClaimedAuthority(CalloutAuthority):
-    """The service that an account claims for its users: it may put them into the accounts that are claimed as well."""
+    """An auth service defined in an account JWT. The service may also assign users to the JWT's allowed accounts."""
 
     def __init__(self, claims: AccountClaims, claimed: ClaimedAccounts, accounts: Accounts) -> None:
         account = accounts.get(claims.claims.subject)
-        assert account is not None, "an account is there once its claims are known"
+        assert account is not None, "an account must be registered once its claims are loaded"
         self.account = account
         self.issuer = claims.claims.subject
         self.xkey = claims.callout.xkey
@@ -101,7 +101,7 @@ class ClaimedAuthority(CalloutAuthority):
 
 
 def _permit(wanted: str, allowed: tuple[str, ...], account: str) -> None:
-    """Raise ``ClaimsError`` where a user may not be put into ``wanted``; the service's own account is always good."""
+    """Raise ``ClaimsError`` unless ``wanted`` is an allowed account or the auth service's own account."""
     if wanted != account and wanted not in allowed and "*" not in allowed:
         raise ClaimsError(
             f'Account "{wanted}" not permitted as valid account option for auth callout for account "{account}"'

@@ -1,4 +1,4 @@
-"""Authentication where the configuration leaves the decision to a service (PRO-AUT-006)."""
+"""Authentication through an auth callout service that is defined in the configuration (PRO-AUT-006)."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from refjs.wire.connect import ConnectOptions
 
 @final
 class CalloutUsers(Authenticator):
-    """Lets exempt users in as configured, and asks the service about all others.
+    """Authenticates exempt users against the configuration and sends all other logins to the auth service.
 
-    Where accounts are listed, configured users of all others are exempt as well [observed 2.15.1].
+    If ``allowed_accounts`` is set, the configured users of unlisted accounts are also exempt [observed 2.15.1].
     """
 
     def __init__(self, known: StaticUsers, config: CalloutConfig, callout: Callout, accounts: Accounts) -> None:
@@ -41,6 +41,6 @@ class CalloutUsers(Authenticator):
         return self._callout.ask(connection, options, self._callout_authority)
 
     def _is_elsewhere(self, name: str) -> bool:
-        """Tell whether a user is configured in an account that is not delegated."""
+        """Return whether the user is configured in an account that does not use the auth service."""
         account = self._known.account_of(name)
         return bool(self._delegated and account) and account not in self._delegated

@@ -1,7 +1,7 @@
-"""The accounts of operator mode: known once they are asked for, by claims that operators signed (PRO-AUT-004).
+"""Operator-mode accounts, which are loaded on demand from JWTs signed by a trusted operator (PRO-AUT-004).
 
-Every rule about which claims count for an account, and what becomes of its connections when they change or run out,
-lives in this file.
+This module contains all rules for accepting account JWTs. It also handles an account's connections when the account JWT
+changes or expires.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ INVALID: Final = "account validation failed"
 
 @final
 class ClaimedAccounts:
-    """The claims of every account that was asked for."""
+    """The claims of all accounts that have been loaded so far."""
 
     def __init__(self, engine: Engine, trust: Trust, store: ClaimStore) -> None:
         self.trust = trust
@@ -44,22 +44,22 @@ class ClaimedAccounts:
         self._claims: dict[str, AccountClaims] = {}
         self._timers: dict[str, Timer] = {}
         self._renewals: dict[str, Timer] = {}
-        """When an account must look again at its imports, since leave for one of them ends."""
+        """Per-account timers that recheck the imports when an activation token expires."""
         self._temporary = ""
-        """The system account, as long as nothing but its name is known."""
+        """The name of the system account while its JWT has not yet been received."""
         self._faults: dict[str, list[str]] = {}
-        """What was told of the imports of each account that are left out."""
+        """The import errors that have already been logged for each account."""
         self._importers: dict[str, dict[str, None]] = {}
-        """Waits for an account, that one known or not."""
+        """The importers of each exporting account, whether or not the exporter has been loaded."""
 
     def known(self, name: str) -> AccountClaims | None:
-        """Return the claims of an account that is there already, None where it is not."""
+        """Return the claims of an account, or None if the account has not been loaded."""
         return self._claims.get(name)
 
     def find(self, name: str) -> AccountClaims | str:
-        """Return the claims of the account ``name``, or why there are none; it is in the registry on return.
+        """Load and register the account ``name``, and return its claims or an error message.
 
-        Claims that have run out are returned as well, as long as there are no others.
+        Expired claims are returned if no newer valid claims are available.
         """
         known = self._claims.get(name)
         if known is not None and name != self._temporary and not out_of_force(known.claims, self._engine.now):
@@ -74,10 +74,10 @@ class ClaimedAccounts:
         return found
 
     def find_system(self, name: str) -> str:
-        """Make the system account known; return why that cannot be, empty where it is.
+        """Load the system account. Return an error message, or an empty string on success.
 
-        A store that requests may fill can be empty yet: until claims come, users that the account's key signed may
-        bring them (CFG-TOP-013).
+        A writable JWT store may still be empty at startup. Until the system account's JWT arrives, users signed by that
+        account's key may connect in order to upload the JWT (CFG-TOP-013).
         """
         found = self.find(name)
         if found == MISSING and self.store.writable:
@@ -87,7 +87,7 @@ class ClaimedAccounts:
         return found if isinstance(found, str) else ""
 
     def update(self, name: str, token: str) -> str:
-        """Put new claims of a known account in force; return why they are refused, empty where they are not."""
+        """Apply a new JWT to a loaded account. Return an error message, or an empty string on success."""
         found = self._read(name, token)
         if found is None:
             return INVALID
@@ -95,7 +95,7 @@ class ClaimedAccounts:
         return ""
 
     def look_again(self) -> None:
-        """Take what the store holds now of every account that is known; one that is gone loses its connections."""
+        """Refresh every loaded account from the JWT store, and disconnect the clients of deleted accounts."""
         for name in list(self._claims):
             token = self.store.load(name)
             if token and token != self._claims[name].claims.token:
@@ -104,7 +104,10 @@ class ClaimedAccounts:
                 self.forget(name, VIOLATION)
 
     def forget(self, name: str, text: str = EXPIRED) -> None:
-        """Let an account go: its connections are closed with ``text``, and it can be asked for anew (EVT-REQ-006)."""
+        """Unload an account and close its connections with the error ``text`` (EVT-REQ-006).
+
+        The account can be loaded again later.
+        """
         if self._claims.pop(name, None) is None:
             return
         self._set_timer(name, None)
@@ -112,7 +115,7 @@ class ClaimedAccounts:
         if account is not None:
             self._close_all(account, text)
 
-    # -- what claims bring about --------------------------------------------------------------------------------
+    # -- applying claims ----------------------------------------------------------------------------------------
 
     def _read(self, name: str, token: str) -> AccountClaims | None:
         try:
@@ -123,7 +126,7 @@ class ClaimedAccounts:
         return claims if self.trust.accepts(name, claims, self._engine.now) and not faults(claims, verify) else None
 
     def _take(self, name: str, claims: AccountClaims) -> None:
-        """Put ``claims`` in force, for the account and for the connections to it."""
+        """Apply ``claims`` to the account and to its existing connections."""
         before = self._claims.get(name)
         self._claims[name] = claims
         if name == self._temporary and claims.claims.token:
@@ -131,7 +134,7 @@ class ClaimedAccounts:
         self._engine.log(Level.DEBUG, f"Updating account claims: {name}/{claims.claims.name}")
         expires = claims.claims.expires
         self._set_timer(name, end_of_claims(expires, self._engine.now) if expires else None)
-        if self._engine.accounts.get(name) is None:  # it must be there when those it imports from look for it
+        if self._engine.accounts.get(name) is None:  # Register the account before its exporters look it up.
             self._engine.accounts.put(AccountConfig(name, nkey=name))
         for exporter in _exporters(claims):
             self._importers.setdefault(exporter, {})[name] = None
@@ -145,7 +148,7 @@ class ClaimedAccounts:
                 self.put(importer)
 
     def put(self, name: str) -> Account:
-        """Put a known account into the registry as claimed, with the imports that are good now; return it."""
+        """Register a loaded account with only its currently valid imports, and return the account."""
         claims, now = self._claims[name], self._engine.now
         config = account_config(claims)
         if name == self._engine.accounts.system.name:
@@ -160,9 +163,9 @@ class ClaimedAccounts:
         return self._engine.accounts.put(self._with_imports(config))
 
     def saved(self, name: str, token: str) -> None:
-        """Note that the store has a new token: it counts at once for an account in use.
+        """Handle a newly stored JWT, which takes effect immediately if the account is in use.
 
-        One that does not hold is kept all the same, and changes nothing [observed 2.15.1].
+        An invalid JWT remains in the store but has no effect [observed 2.15.1].
         """
         if name in self._claims:
             self.update(name, token)
@@ -170,7 +173,7 @@ class ClaimedAccounts:
             self.find(name)
 
     def _look_again(self, connection: Connection, before: AccountClaims, claims: AccountClaims) -> None:
-        """Close a connection of whose user the account does not want to know any more."""
+        """Close a connection if its user was revoked or its user's signing key was removed or changed."""
         user = connection.admitted.claims if connection.admitted is not None else None
         if user is None:
             return
@@ -182,7 +185,7 @@ class ClaimedAccounts:
             connection.closing = "Authentication Failure"
 
     def _with_imports(self, config: AccountConfig) -> AccountConfig:
-        """Return ``config`` with those imports alone whose exporters are known, and allow them; tell of others once."""
+        """Return ``config`` with only the imports that a known exporter allows. Log each rejected import once."""
         faults: dict[StreamImport | ServiceImport, str] = {}
         imports: list[StreamImport | ServiceImport] = [*config.service_imports, *config.stream_imports]
         for wanted in imports:
@@ -201,7 +204,7 @@ class ClaimedAccounts:
         )
 
     def _fault_of_import(self, importer: AccountConfig, wanted: StreamImport | ServiceImport) -> str:
-        """Say why an import is left out (PRO-AUT-016), nothing where it is not."""
+        """Return the reason for rejecting an import, or an empty string if the import is valid (PRO-AUT-016)."""
         kind = "service" if isinstance(wanted, ServiceImport) else "stream"
         exporter = self.find(wanted.account)
         if isinstance(exporter, str):
@@ -221,7 +224,7 @@ class ClaimedAccounts:
         self._engine.timers.set(timer, deadline)
 
     def expire(self, name: str) -> None:
-        """Close every connection of an account whose claims have run out."""
+        """Close all connections of an account whose JWT has expired."""
         account = self._engine.accounts.get(name)
         if account is not None:
             self._close_all(account, EXPIRED)
@@ -230,7 +233,7 @@ class ClaimedAccounts:
         return [self._engine.router.connections[conn] for conn in account.connections]
 
     def _everybody(self, account: Account) -> list[Connection]:
-        """Return clients and leafs."""
+        """Return the account's client and leaf node connections."""
         leafnodes = [leaf for leaf in account.leafnodes.values() if isinstance(leaf, Connection)]
         return self._connections(account) + leafnodes
 
@@ -246,7 +249,7 @@ class ClaimedAccounts:
 
 @final
 class _Expiry:
-    """Binds an account to its alarm."""
+    """The timer callback that runs when an account JWT expires."""
 
     def __init__(self, accounts: ClaimedAccounts, name: str) -> None:
         self._accounts = accounts
@@ -258,7 +261,7 @@ class _Expiry:
 
 @final
 class _Renewal:
-    """Binds an account to the end of the leave for one of its imports."""
+    """The timer callback that rechecks an account's imports when an activation token expires."""
 
     def __init__(self, accounts: ClaimedAccounts, name: str) -> None:
         self._accounts = accounts
@@ -270,5 +273,5 @@ class _Renewal:
 
 
 def _exporters(claims: AccountClaims) -> list[str]:
-    """Return the accounts that an account imports from."""
+    """Return the names of the accounts from which this account imports."""
     return [each.account for each in claims.stream_imports] + [each.account for each in claims.service_imports]

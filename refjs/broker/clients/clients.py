@@ -1,4 +1,4 @@
-"""The clients of a server: their connections, and what each operation of theirs means (catalogue PRO)."""
+"""Client connections and the handling of client protocol operations (catalogue PRO)."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _DOLLAR: Final = 36
 
 @final
 class Clients:
-    """All client connections."""
+    """The manager of all client connections."""
 
     def __init__(self, engine: Engine, authenticator: Authenticator) -> None:
         self._engine = engine
@@ -57,12 +57,12 @@ class Clients:
         self.reviews = SubscriptionReviews(engine)
         here = Endpoint(engine.options.host, engine.options.port)
         self.announcement = engine.options.announcement or Announcement(here, here)
-        """How the server, and others of its cluster, are reached now."""
+        """The currently advertised addresses of this server and its cluster peers."""
 
-    # -- coming and going ---------------------------------------------------------------------------------------
+    # -- connection lifecycle -----------------------------------------------------------------------------------
 
     def open(self, event: ConnectionOpened) -> None:
-        """Greet a new connection with INFO (PRO-INF-001)."""
+        """Register a new connection and send it INFO (PRO-INF-001)."""
         conn = event.conn
         connection = Connection(conn, event.host, event.port, self._engine.accounts.default, self._engine.now)
         connection.max_payload = self._engine.options.max_payload
@@ -87,16 +87,16 @@ class Clients:
         self._engine.timers.set(timer, self._engine.now + self._ping_interval(connection))
 
     def secured(self, conn: ConnId, tls: TlsState) -> None:
-        """Note that the connection is behind TLS now (PRO-AUT-012)."""
+        """Record that the connection has completed its TLS handshake (PRO-AUT-012)."""
         connection = self._router.connections.get(conn)
         if connection is not None:
             connection.tls = tls
 
     def announce(self, announcement: Announcement) -> None:
-        """Tell all clients that understand it how the server is reached from now on (PRO-INF-007).
+        """Send the updated server addresses to all clients that support asynchronous INFO (PRO-INF-007).
 
-        A client that still waits for its first PONG learns it behind that: some clients take anything else for a
-        failure.
+        A client that is still waiting for its first PONG receives the update after that PONG. Some client libraries
+        treat any other message at that point as a failure.
         """
         self.announcement = announcement
         for connection in self._router.connections.values():
@@ -105,7 +105,7 @@ class Clients:
                 self._router.dirty.append(connection)
 
     def limits_changed(self) -> None:
-        """Hold every client to the limits as they are by now; of too many, the youngest go (CFG-RLD-003)."""
+        """Apply the current limits to all clients, and close the newest clients if there are too many (CFG-RLD-003)."""
         connections = list(self._router.connections.values())
         for connection in connections:
             self.logins.limit_again(connection)
@@ -116,13 +116,13 @@ class Clients:
                 self._router.dirty.append(connection)
 
     def ask_to_leave(self, connection: Connection) -> None:
-        """Tell one client, where it understands it, that it should go elsewhere (EVT-REQ-004)."""
+        """Send a lame duck notice to one client, if the client supports asynchronous INFO (EVT-REQ-004)."""
         if connection.greeted and connection.options.protocol:
             connection.out.append(encode.info(self._info(connection, lame_duck=True)))
             self._router.dirty.append(connection)
 
     def close(self, conn: ConnId, reason: str) -> None:
-        """End a connection and its subscriptions; of what it was the figures stay."""
+        """Close a connection and remove its subscriptions, keeping its statistics for monitoring."""
         connection = self._router.connections.pop(conn, None)
         if connection is None:
             return
@@ -166,13 +166,13 @@ class Clients:
     # -- operations ---------------------------------------------------------------------------------------------
 
     def receive(self, conn: ConnId, operations: list[Operation]) -> None:
-        """Handle the operations of one read, in order; what is published in a row is written and answered together."""
+        """Handle the operations from one read in order. Consecutive publishes are stored and acked as a batch."""
         connection = self._router.connections.get(conn)
         if connection is None:
             return
         self._router.dirty.append(connection)
         self._router.speaker = connection
-        if self.reviews.waiting:  # a client learns what a reload has ended before it is answered
+        if self.reviews.waiting:  # Report subscriptions revoked by a reload before replying to the client.
             self.reviews.go_on_with(conn)
         if connection.barred and self.logins.holds(connection, operations):
             return
@@ -193,13 +193,13 @@ class Clients:
             connection.active = self._engine.now
 
     def password_checked(self, conn: ConnId, *, matches: bool) -> None:
-        """Take the outcome of checking a password."""
+        """Complete a login after its password hash has been checked."""
         granted = self.logins.take_pending_grant(conn)
         if granted is not None:
             self.decide(conn, granted if matches else LoginRefused())
 
     def decide(self, conn: ConnId, verdict: Admitted | LoginRefused) -> None:
-        """Take the verdict on a connection that was undecided, and go on with what it sent meanwhile."""
+        """Complete a pending login, and then process the operations that the client sent in the meantime."""
         connection = self._router.connections.get(conn)
         if connection is not None:
             held = self.logins.decide(connection, verdict)
@@ -282,14 +282,14 @@ class Clients:
             self._send_no_responders(connection, subject, reply)
 
     def _demand_literal(self, connection: Connection, subject: Subject) -> None:
-        """Tell a pedantic client where it publishes on a pattern."""
+        """Send an error to a client in pedantic mode if its publish subject is not a valid literal."""
         if is_valid_literal(subject):
             connection.literal = subject
         else:
             connection.error("Invalid Publish Subject")
 
     def _refuse_publish(self, connection: Connection, asked: Subject, subject: Subject) -> None:
-        """Refuse what a client ``asked`` to publish on, which its account maps to ``subject``."""
+        """Reject a publish. ``asked`` is the original subject, and ``subject`` is the subject after mapping."""
         self._guard.refuse_publish(connection, subject)
         if self._router.trace is not None:
             text = subject.decode("utf-8", "replace")
@@ -299,9 +299,10 @@ class Clients:
     # -- tracing ------------------------------------------------------------------------------------------------
 
     def _begin_trace(self, connection: Connection, message: Message) -> bool:
-        """Follow the message where its headers, or its account, ask for that (PRO-TRC-001).
+        """Start tracing a message if its headers or its account's settings request a trace (PRO-TRC-001).
 
-        Returns False where a client wants the trace where it may not publish itself: then its message goes nowhere.
+        Return False if the client names a trace destination that it may not publish to. The caller then drops the
+        message.
         """
         block = message.headers()
         if not may_be_traced(block):
@@ -316,7 +317,7 @@ class Clients:
         if is_forbidden and target == headers.get(block, message_trace.DEST):
             self._guard.refuse_publish(connection, target)
             return False
-        self._router.propose_deferred()  # messages that came before have no part in this trace
+        self._router.propose_deferred()  # Keep earlier messages out of this trace.
         self._router.trace = MessageTrace(target, block, len(message.body), self._engine.now)
         return True
 
@@ -328,13 +329,13 @@ class Clients:
                 trace.mapped(subject)
 
     def _end_trace(self, connection: Connection) -> None:
-        """Tell where the message went."""
+        """Publish the completed message trace."""
         trace, self._router.trace = self._router.trace, None
         if trace is not None and is_publishable(trace.target):
             self._router.post(connection.account, trace.target, b"", 0, trace.message(self._engine.hooks.describe()))
 
     def _send_no_responders(self, connection: Connection, subject: bytes, reply: bytes) -> None:
-        """Answer a request that had no receiver, on the requester's own subscription (PRO-DLV-008)."""
+        """Send a "no responders" status to the requester's own reply subscription (PRO-DLV-008)."""
         pairs = [(b"Nats-Subject", subject)] if self._engine.profile.no_responders_subject else []
         block = headers.build(b"503", pairs)
         for subscription in connection.account.route(reply).plain:
@@ -350,7 +351,7 @@ class Clients:
         connection.active = self._engine.now
         if not self._guard.may_subscribe(connection, operation):
             return
-        if operation.sid in connection.subs:  # the first one stays, whatever the second asks for (PRO-OPS-014)
+        if operation.sid in connection.subs:  # A duplicate SID leaves the first subscription in place (PRO-OPS-014).
             connection.acknowledge()
             return
         if not is_valid_pattern(subject):
@@ -385,7 +386,7 @@ class Clients:
         return (options.websocket_ping_interval if by_websocket else 0) or options.ping_interval
 
     def ping(self, connection: Connection) -> None:
-        """Ask a connection whether it lives, or close it where it did not answer (PRO-LIV-001)."""
+        """Send a PING, or close the connection as stale if too many PINGs are unanswered (PRO-LIV-001)."""
         engine = self._engine
         self._router.dirty.append(connection)
         if connection.pings_out >= engine.options.ping_max:
@@ -399,7 +400,7 @@ class Clients:
 
 @final
 class _Pinger:
-    """Binds a connection to its alarm."""
+    """The timer callback that pings one connection."""
 
     def __init__(self, clients: Clients, connection: Connection) -> None:
         self._clients = clients
@@ -410,19 +411,19 @@ class _Pinger:
 
 
 _BARE_REPLIES: Final = (b"$JS.", b"_GR_.")
-"""What nats-server lets pass, though nothing can be sent there [observed 2.15.3]."""
+"""Reply subjects that nats-server accepts even though no message can be sent to them [observed 2.15.3]."""
 
 
 def _is_reserved(subject: bytes) -> bool:
     first = subject[0]
-    if first != _UNDERSCORE and first != _DOLLAR:  # noqa: PLR1714 (compiled ten times as fast)
+    if first != _UNDERSCORE and first != _DOLLAR:  # noqa: PLR1714 (ten times faster under mypyc)
         return False
-    return subject.startswith(b"_GR_.") or subject.startswith(b"$NRG.")  # noqa: PIE810 (compiled twice as fast)
+    return subject.startswith(b"_GR_.") or subject.startswith(b"$NRG.")  # noqa: PIE810 (twice as fast under mypyc)
 
 
 def _is_reserved_reply(reply: bytes) -> bool:
     first = reply[0]
-    if first != _UNDERSCORE and first != _DOLLAR:  # noqa: PLR1714 (compiled ten times as fast)
+    if first != _UNDERSCORE and first != _DOLLAR:  # noqa: PLR1714 (ten times faster under mypyc)
         return False
     is_ours = reply.startswith(b"$JS.") or reply.startswith(b"_R_.") or reply.startswith(b"_GR_.")  # noqa: PIE810
     return is_ours and reply not in _BARE_REPLIES

@@ -1,4 +1,4 @@
-"""How many clients an account may have, where that is less than there are (PRO-ACC-006)."""
+"""Enforcement of an account's connection limit on clients that are already connected (PRO-ACC-006)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ TOO_MANY: Final = "maximum account active connections exceeded"
 
 
 def close_too_many(engine: Engine, account: Account) -> None:
-    """Close the youngest clients where there are more than ``account`` may have."""
+    """Close the newest clients of ``account`` until the account is within its connection limit."""
     limit = account.config.limits.max_connections
     if limit <= NO_LIMIT:
         return

@@ -1,4 +1,4 @@
-"""How subscriptions end when a client has left: some at a time, so that one that had very many holds no other up."""
+"""Incremental removal of a closed connection's subscriptions, so that a large cleanup does not stall other clients."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from refjs.engine.timers import Timer
 from refjs.types.units import Nanos
 
 _AT_ONCE: Final = 2000
-"""Takes some milliseconds."""
+"""The number of subscriptions removed per turn. Removing one batch takes a few milliseconds."""
 
 
 @final
 class GradualUnsubscribe:
-    """Ends the first subscriptions at once, and the others in turns of their own, a nanosecond apart.
+    """Removes the first batch of subscriptions immediately and each further batch in its own turn, 1 ns later.
 
-    What is delivered to the others meanwhile is lost, as all is that was on its way to a client that has left.
+    Messages delivered to a subscription that awaits removal are lost, like any message in flight to a disconnected
+    client.
     """
 
     def __init__(self, engine: Engine) -> None:
@@ -28,7 +29,7 @@ class GradualUnsubscribe:
         self._left: deque[tuple[Account, list[Subscription]]] = deque()
 
     def end(self, account: Account, subscriptions: list[Subscription]) -> None:
-        """End ``subscriptions``, all in ``account``."""
+        """Remove ``subscriptions``, which must all belong to ``account``."""
         account.unsubscribe_all(subscriptions[:_AT_ONCE])
         if len(subscriptions) > _AT_ONCE:
             self._left.append((account, subscriptions[_AT_ONCE:]))

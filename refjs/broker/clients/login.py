@@ -1,6 +1,6 @@
-"""The logins of clients: the time for CONNECT, what decides about it, what becomes of it then (catalogue PRO-CON).
+"""Client logins, covering the CONNECT timeout, authentication and account assignment (catalogue PRO-CON).
 
-Every rule that changes whose a connection is lives in this file.
+This module contains every rule that changes the user or account of a connection.
 """
 
 from __future__ import annotations
@@ -31,30 +31,30 @@ _EXPIRED: Final = "User Authentication Expired"
 _PROTOCOLS: Final = (0, 1)
 _HELD_BYTES: Final = 8 << 20
 _HELD_MAX: Final = 1 << 16
-"""How much may wait, in bytes and in operations, of a client about which nothing is decided."""
+"""The limits, in bytes and in operations, on the input buffered for a client whose login is pending."""
 
 
 @final
 class Logins:
-    """The logins of all clients."""
+    """The login state of all client connections."""
 
     def __init__(self, engine: Engine, authenticator: Authenticator) -> None:
         self._engine = engine
         self._timers: dict[ConnId, Timer] = {}
         self._pending_grants: dict[ConnId, Admitted] = {}
-        """What those are granted whose password is being checked."""
+        """For each connection with a password check in progress, the login to grant if the check succeeds."""
         self.authenticator = authenticator
         self.of_websockets: StaticUsers | None = None
-        """What decides about clients that come by WebSocket, where they have users of their own (CFG-WS-005)."""
+        """The authenticator for WebSocket clients, if the WebSocket listener has its own users (CFG-WS-005)."""
 
     def authenticator_of(self, connection: Connection) -> Authenticator:
-        """Return what decides about ``connection``."""
+        """Return the authenticator that is responsible for ``connection``."""
         if connection.kind is ConnectionKind.WEBSOCKET and self.of_websockets is not None:
             return self.of_websockets
         return self.authenticator
 
     def welcome(self, connection: Connection) -> None:
-        """Prepare a new connection for its CONNECT, which may have to come soon (PRO-CON-010)."""
+        """Prepare a new connection for CONNECT, and start the authentication timeout if required (PRO-CON-010)."""
         self._limit(connection, None)
         authenticator = self.authenticator_of(connection)
         if authenticator.nonce:
@@ -66,7 +66,7 @@ class Logins:
             self._engine.timers.set(timer, self._engine.now + self._engine.options.security.timeout)
 
     def forget(self, connection: Connection) -> None:
-        """Take note that a connection is gone."""
+        """Discard the login state of a closed connection."""
         self._pending_grants.pop(connection.id, None)
         self._forget_timer(connection)
         connection.account.connections.pop(connection.id, None)
@@ -77,7 +77,10 @@ class Logins:
             self._engine.timers.drop(timer)
 
     def holds(self, connection: Connection, operations: list[Operation]) -> bool:
-        """Tell whether ``operations`` of a barred connection go no further: they wait, or came before CONNECT."""
+        """Return whether an unauthenticated connection's ``operations`` must not be processed now.
+
+        Operations are buffered while a login is pending. Operations sent before a required CONNECT are rejected.
+        """
         if connection.held is not None:
             connection.held += operations
             connection.held_size += sum(len(each.body) for each in operations if isinstance(each, Message))
@@ -96,7 +99,7 @@ class Logins:
         return connection.barred
 
     def connect(self, connection: Connection, operation: Connect) -> None:
-        """Take a CONNECT; afterwards the connection is closing, barred (undecided), or in its account."""
+        """Handle CONNECT. Afterwards, the connection is either logged in, awaiting a login result or closing."""
         options = parse_connect(operation.options, connection.options if connection.connected else None)
         if options is not None and connection.cookies is not None:
             _fill_in(options, connection.cookies)
@@ -109,7 +112,7 @@ class Logins:
             self._acknowledge(connection)
 
     def decide(self, connection: Connection, verdict: Admitted | LoginRefused) -> list[Operation]:
-        """Take the verdict on a connection that was undecided; return the operations that waited for it."""
+        """Complete a pending login, and return the operations that were buffered in the meantime."""
         held, options = connection.held, connection.asked
         if held is None or options is None or connection.closing:
             return []
@@ -120,18 +123,18 @@ class Logins:
         return [] if connection.barred else held
 
     def refuse_unauthenticated(self, connection: Connection) -> None:
-        """Close a connection that is not, or no longer, let in (PRO-AUT-008)."""
+        """Close a connection that is not authorized or is no longer authorized (PRO-AUT-008)."""
         self._refuse(connection, connection.options, LoginRefused())
 
     def cancel_auth_timeout(self, connection: Connection) -> None:
-        """Expect no CONNECT any more of a connection that has not got in: nothing is asked now."""
+        """Stop waiting for CONNECT on a connection, because authentication is no longer required."""
         connection.barred = False
         timer = self._timers.pop(connection.id, None)
         if timer is not None:
             self._engine.timers.set(timer, None)
 
     def grant(self, connection: Connection, admitted: Admitted, lists: SubjectLists | None = None) -> None:
-        """Let a connection have the rights and limits of ``admitted``, whose ``lists`` others may have, too."""
+        """Apply the permissions and limits in ``admitted``. The compiled ``lists`` may be shared by connections."""
         connection.admitted = admitted
         permissions = admitted.permissions
         connection.rights = None if permissions is None else CompiledPermissions(permissions, self._engine.time, lists)
@@ -139,7 +142,7 @@ class Logins:
         self._limit(connection, admitted)
 
     def limit_again(self, connection: Connection) -> None:
-        """Hold a connection to the limits of the server as they are by now (CFG-RLD-003)."""
+        """Apply the server's current limits to a connection (CFG-RLD-003)."""
         self._limit(connection, connection.admitted)
 
     def _acknowledge(self, connection: Connection) -> None:
@@ -153,7 +156,7 @@ class Logins:
             case LoginRefused():
                 self._refuse(connection, options, verdict)
             case Undecided():
-                self._forget_timer(connection)  # the service that is asked has a time limit of its own
+                self._forget_timer(connection)  # The auth callout has its own timeout.
                 self._hold(connection, options)
             case Hashed():
                 self._check(connection, options, verdict)
@@ -167,7 +170,7 @@ class Logins:
         connection.asked = options
 
     def _check(self, connection: Connection, options: ConnectOptions, hashed: Hashed) -> None:
-        """Have a password checked, elsewhere if that is to be had (PRO-AUT-002)."""
+        """Check a hashed password, delegating the check to the embedder if that option is enabled (PRO-AUT-002)."""
         engine = self._engine
         if engine.options.passwords_outside:
             self._hold(connection, options)
@@ -177,11 +180,11 @@ class Logins:
             self._authenticate(connection, options, resolved(hashed, engine.crypto))
 
     def being_checked(self) -> list[tuple[ConnId, Admitted]]:
-        """Return the connections whose password is being checked, each with what it is granted if that is right."""
+        """Return each connection with a password check in progress, paired with the login to grant on success."""
         return list(self._pending_grants.items())
 
     def take_pending_grant(self, conn: ConnId) -> Admitted | None:
-        """Return, once, what a connection is granted if its password is right."""
+        """Remove and return the login that a connection will be granted if its password is correct."""
         return self._pending_grants.pop(conn, None)
 
     def _admit(self, connection: Connection, options: ConnectOptions, admitted: Admitted) -> None:
@@ -207,8 +210,8 @@ class Logins:
             self._enter(connection, options, account, admitted)
 
     def _enter(self, connection: Connection, options: ConnectOptions, account: Account, admitted: Admitted) -> None:
-        """Make the connection one of ``account``."""
-        if connection.connected or account is not connection.account:  # the subscriptions go (PRO-CON-009)
+        """Move the connection into ``account`` and complete its login."""
+        if connection.connected or account is not connection.account:  # Drop all subscriptions (PRO-CON-009).
             for subscription in list(connection.subs.values()):
                 self._engine.router.end(connection, subscription)
         connection.account.connections.pop(connection.id, None)
@@ -224,14 +227,14 @@ class Logins:
             self._engine.hooks.connected(connection)
 
     def _set_timer(self, connection: Connection, admitted: Admitted) -> None:
-        """See to it that the connection ends when its leave does, and not because CONNECT was late."""
+        """Cancel the authentication timeout, and schedule a disconnect if the login has an expiry time."""
         self._forget_timer(connection)
         if admitted.expires is not None:
             self._timers[connection.id] = Timer(_AuthExpiry(connection, self._engine).on_timeout)
             self._engine.timers.set(self._timers[connection.id], admitted.expires)
 
     def _limit(self, connection: Connection, admitted: Admitted | None) -> None:
-        """Set what the server, the account and the user allow, whichever is least (PRO-ACC-006, PRO-LIV-005)."""
+        """Apply the lowest of the server, account and user limits to a connection (PRO-ACC-006, PRO-LIV-005)."""
         options = self._engine.options
         payload, subscriptions = max(options.max_payload, NO_LIMIT), options.max_subscriptions or NO_LIMIT
         if admitted is not None:
@@ -244,23 +247,23 @@ class Logins:
     def _refuse(self, connection: Connection, options: ConnectOptions, refused: LoginRefused) -> None:
         if refused.warning:
             self._engine.log(Level.WARN, refused.warning)
-        connection.options = options  # monitoring tells which user it was
+        connection.options = options  # Keep the options so that monitoring can show the rejected user.
         self._engine.log_client_error(connection, refused.reason or f"authentication error{who(options)}")
         connection.fail(refused.text)
 
     def _close_with_error(self, connection: Connection, text: str) -> None:
-        """Close with ``text``, which the operator reads as well."""
+        """Log the error ``text``, send it to the client and close the connection."""
         self._engine.log_client_error(connection, text)
         connection.fail(text)
 
 
 def _lower(limit: int, other: int) -> int:
-    """Return the lower of two limits, each of which may not be set."""
+    """Return the lower of two limits, either of which may be unset."""
     return other if other > NO_LIMIT and (other < limit or limit <= NO_LIMIT) else limit
 
 
 def _fill_in(options: ConnectOptions, cookies: Cookies) -> None:
-    """Let cookies say what CONNECT does not (CFG-WS-004)."""
+    """Fill in the credentials that CONNECT omits from the WebSocket cookies (CFG-WS-004)."""
     options.user = options.user or cookies.user
     options.password = options.password or cookies.password
     options.auth_token = options.auth_token or cookies.token
@@ -268,7 +271,7 @@ def _fill_in(options: ConnectOptions, cookies: Cookies) -> None:
 
 
 def who(options: ConnectOptions) -> str:
-    """Return which user was not let in, as far as a log may tell."""
+    """Return the log suffix that identifies a rejected user, with any auth token redacted."""
     if options.nkey:
         return f" - Nkey {go_quote(options.nkey)}"
     if options.user:
@@ -277,7 +280,7 @@ def who(options: ConnectOptions) -> str:
 
 
 def _label(account: Account, options: ConnectOptions, admitted: Admitted) -> str:
-    """Return what a CONNECT adds to the name by which log lines call a connection."""
+    """Return the client and user details that are appended to a connection's log label after CONNECT."""
     version = f"v{options.version}" if options.version else ""
     client = ":".join(part for part in (version, options.lang, options.name) if part)
     user = f"nkey:{options.nkey}" if options.nkey else f"user:{options.user}" if options.user else ""
@@ -289,7 +292,7 @@ def _label(account: Account, options: ConnectOptions, admitted: Admitted) -> str
 
 @final
 class _Timeout:
-    """Ends when its connection has not got in."""
+    """The timer callback that closes a connection that has not logged in within the timeout."""
 
     def __init__(self, connection: Connection, engine: Engine) -> None:
         self._connection = connection
@@ -303,7 +306,7 @@ class _Timeout:
 
 @final
 class _AuthExpiry:
-    """Ends its connection when the leave of its user does (PRO-AUT-004)."""
+    """The timer callback that closes a connection when its login expires (PRO-AUT-004)."""
 
     def __init__(self, connection: Connection, engine: Engine) -> None:
         self._connection = connection

@@ -1,7 +1,7 @@
-"""Authentication in operator mode: users are known by signed claims (PRO-AUT-004).
+"""Authentication in operator mode, where users are identified by signed JWTs (PRO-AUT-004).
 
-Every rule about a user's claims, and their order, lives in this file.  The account's claims are looked after by
-``broker.claimed_accounts``; where an account has a service decide about its users, that is asked (PRO-AUT-006).
+This module defines all checks on a user JWT and the order of those checks. ``claimed_accounts`` manages the account
+JWTs. If an account uses auth callout, the login is passed on to the auth service (PRO-AUT-006).
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from refjs.wire.connect import ConnectOptions
 
 @final
 class OperatorUsers(Authenticator):
-    """Believes tokens of users."""
+    """Authenticates clients by their user JWTs."""
 
     def __init__(self, engine: Engine, accounts: ClaimedAccounts, config: TrustConfig, callout: Callout) -> None:
         self.required = self.announced = self.nonce = True
@@ -79,7 +79,7 @@ class OperatorUsers(Authenticator):
         self._engine.log(level, f"{connection.label} - {reason}")
         return LoginRefused()
 
-    # -- checks, in their order: each returns what is wrong, empty for nothing ------------------------------------
+    # -- checks, in order (each returns an error message or an empty string) --------------------------------------
 
     def _fault_of_claims(self, user: UserClaims) -> str:
         faults = user_faults(user, self._zones, self._engine.now)
@@ -99,7 +99,7 @@ class OperatorUsers(Authenticator):
     def _fault_of_proof(
         self, connection: Connection, options: ConnectOptions, user: UserClaims, limits: UserLimits
     ) -> str:
-        """Say what is wrong with the kind of connection, or the signature of its nonce (PRO-AUT-003, PRO-AUT-009)."""
+        """Check the connection type and the nonce signature, and return any error (PRO-AUT-003, PRO-AUT-009)."""
         if not is_kind_claimed(connection.kind, limits.connection_types):
             return "Connection type not allowed"
         if limits.bearer:
@@ -121,7 +121,7 @@ class OperatorUsers(Authenticator):
             return f"Bad src Ip {connection.host}"
         return "Outside connect times" if is_outside(limits, self._zones, self._engine.now) else ""
 
-    # -- the verdict --------------------------------------------------------------------------------------------
+    # -- granting the login -------------------------------------------------------------------------------------
 
     def _admit(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> Admitted:
         permissions = limits.permissions

@@ -1,7 +1,8 @@
-"""What a client may not do: permissions and limits, with the words in which that is refused (PRO-PRM, PRO-LIV-004).
+"""Enforcement of client permissions and limits, with nats-server's error messages (PRO-PRM, PRO-LIV-004).
 
-Asked in nats-server's order [observed 2.15.1]: for a subscription the reserved queue, permissions, its number of
-tokens, the limit of their number, and only then what the subscription itself is.
+The checks run in the same order as in nats-server [observed 2.15.1]. A subscription is checked first for the reserved
+queue name, then for permissions, then for the subject token limit, and then for the subscription limit. The
+subscription itself is validated last.
 """
 
 from __future__ import annotations
@@ -19,12 +20,12 @@ from refjs.wire.operations import Subscribe
 _RESERVED_QUEUE: Final = b"_sys_"
 _MAX_SUBSCRIPTIONS: Final = "maximum subscriptions exceeded"
 _SAID_AGAIN: Final[Nanos] = 2 * SECOND
-"""How often at most the operator is told that an account's clients want more subscriptions than they may have."""
+"""The minimum interval between log lines reporting that an account's clients exceeded the subscription limit."""
 
 
 @final
 class Refusals:
-    """Refuses, and tells client and operator."""
+    """Rejects forbidden operations, and reports each rejection to the client and in the server log."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -33,7 +34,7 @@ class Refusals:
     # -- publishing -----------------------------------------------------------------------------------------------
 
     def within_payload(self, connection: Connection, message: Message) -> bool:
-        """Tell whether a message is small enough for this client; one that is not ends it (PRO-LIV-005)."""
+        """Return whether a message is within the client's payload limit, and disconnect it if not (PRO-LIV-005)."""
         size = len(message.body)
         if size <= connection.max_payload or connection.max_payload <= NO_LIMIT:
             return True
@@ -42,19 +43,19 @@ class Refusals:
         return False
 
     def refuse_publish(self, connection: Connection, subject: Subject) -> None:
-        """Say that nothing may be published on ``subject`` (PRO-PRM-002)."""
+        """Report a permissions violation for a publish on ``subject`` (PRO-PRM-002)."""
         connection.error(f"Permissions Violation for Publish to {_quoted(subject)}")
         self._engine.log_client_error(connection, f"Publish Violation - Subject {_quoted(subject)}")
 
     def refuse_reply(self, connection: Connection, reply: Subject) -> None:
-        """Say that no answer may be asked for on ``reply`` (PRO-SUB-007)."""
+        """Report a permissions violation for a publish with a reserved reply subject (PRO-SUB-007)."""
         connection.error(f"Permissions Violation for Publish with Reply of {_quoted(reply)}")
         self._engine.log_client_error(connection, f"Publish Violation - Reply {_quoted(reply)}")
 
     # -- subscribing ----------------------------------------------------------------------------------------------
 
     def may_subscribe(self, connection: Connection, operation: Subscribe) -> bool:
-        """Tell whether a subscription is allowed; where it is not, the client knows on return."""
+        """Return whether a subscription is allowed, and send the client an error if it is not."""
         subject, queue = operation.subject, operation.queue
         rights = connection.rights
         if queue == _RESERVED_QUEUE or (rights is not None and not rights.may_subscribe(subject, queue)):
@@ -86,7 +87,7 @@ class Refusals:
         )
 
     def _say_once(self, connection: Connection) -> None:
-        """Tell the operator, but not for every client of an account, and not all the time."""
+        """Log that the subscription limit was exceeded, with rate limiting per account."""
         account, now = connection.account.name, self._engine.now
         last = self._said.get(account)
         if last is None or now - last >= _SAID_AGAIN:

@@ -1,8 +1,8 @@
-"""Another security configuration comes into force while clients are connected (PRO-AUT-008, CFG-RLD-002).
+"""Reloading of the security configuration while clients are connected (PRO-AUT-008, CFG-RLD-002).
 
-A connection whose user exists no more, or belongs to another account now, is closed without a word; one whose password
-is another is refused; the others have the new permissions and limits at once.  One whose user and limits are as before
-costs next to nothing.
+A connection is closed silently if its user was removed or moved to another account. A connection whose password has
+changed is closed with an authorization error. All other connections get their new permissions and limits immediately.
+Connections whose user and limits are unchanged add almost no cost to a reload.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _REVOKED: Final = "Credentials Revoked"
 
 @final
 class SecurityReload:
-    """Puts a configuration of users and accounts into the place of the one that is in force."""
+    """Replaces the active configuration of users and accounts with a new configuration."""
 
     def __init__(self, engine: Engine, logins: Logins, reviews: SubscriptionReviews, users: StaticUsers) -> None:
         self._engine = engine
@@ -36,16 +36,16 @@ class SecurityReload:
         self._reviews = reviews
         self._users = users
         self._kept: set[str] = set()
-        """The accounts that are there after the reload."""
+        """The names of the accounts that exist after the reload."""
         self._limited: dict[str, Account] = {}
-        """The accounts whose limits are others."""
+        """The accounts whose limits have changed."""
         self._regranted: dict[str, Account] = {}
-        """The accounts in which a client has other permissions."""
+        """The accounts in which at least one client's permissions have changed."""
         self._lists: dict[str, SubjectLists] = {}
-        """By user, for all of its connections."""
+        """The compiled permission lists of each user, shared by all of that user's connections."""
 
     def apply(self, security: SecurityConfig) -> None:
-        """Let ``security`` decide from now on; accounts that it does not know are gone on return."""
+        """Apply ``security``, and remove the accounts that the new configuration does not define."""
         engine = self._engine
         self._put_accounts(security)
         self._users.reload(security)
@@ -55,19 +55,20 @@ class SecurityReload:
             admitted = connection.admitted
             if admitted is None or admitted.account in limited or not stands(admitted):
                 self._look_again(connection)
-            if connection.responder is not None:  # whether its permissions are others or not
+            if connection.responder is not None:  # A reload revokes reply permissions even if nothing else changed.
                 connection.responder.forget_replies()
         self._refuse_outdated_logins()
         for account in self._regranted.values():
             self._forget_routes_to(account)
         self._reviews.go_on()
-        for account in [engine.accounts.default, *limited.values()]:  # who has not logged in counts in the first
+        # The default account holds unauthenticated clients.
+        for account in [engine.accounts.default, *limited.values()]:
             close_too_many(engine, account)
         for name in [name for name in engine.accounts.by_name if name not in self._kept]:
             engine.accounts.remove(name)
 
     def _reload_websockets(self, security: SecurityConfig) -> None:
-        """Let WebSocket know the new users, too, where it has no more of its own than a ``no_auth_user``."""
+        """Reload the WebSocket users as well, if the WebSocket listener overrides only ``no_auth_user``."""
         own, users = self._engine.options.websocket_security, self._logins.of_websockets
         if own is not None and users is not None and own.no_auth_user:
             users.reload(replace(security, no_auth_user=own.no_auth_user))
@@ -85,7 +86,7 @@ class SecurityReload:
         accounts.system = accounts.by_name[security.system_account]
 
     def _refuse_outdated_logins(self) -> None:
-        """Refuse a client that logs in a second time, where its password is being checked for what a user was."""
+        """Reject clients that are logging in again if their pending password check uses an outdated user entry."""
         router = self._engine.router
         for conn, granted in self._logins.being_checked():
             connection = router.connections[conn]
@@ -94,7 +95,7 @@ class SecurityReload:
                 self._logins.refuse_unauthenticated(connection)
 
     def _forget_routes_to(self, account: Account) -> None:
-        """Forget the routes that have subscriptions of ``account``: its own, and those of accounts it imports from."""
+        """Clear the route caches of ``account`` and of all accounts from which it imports streams."""
         account.forget_routes()
         for item in account.config.stream_imports:
             exporter = self._engine.accounts.get(item.account)
@@ -123,7 +124,7 @@ class SecurityReload:
                 self._logins.refuse_unauthenticated(connection)
 
     def _follow(self, connection: Connection, before: Admitted, now: Admitted) -> None:
-        """Grant what a user may do now."""
+        """Apply a user's new permissions and limits to a connection."""
         permissions, rights = now.permissions, connection.rights
         if permissions is before.permissions:
             connection.admitted = now
@@ -135,13 +136,13 @@ class SecurityReload:
             self._reviews.begin(connection, now.user, rights)
             self._regranted[now.account] = connection.account
         if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
-            self._reviews.finish(connection.id)  # those that are forbidden do not count
+            self._reviews.finish(connection.id)  # Forbidden subscriptions do not count toward the limit.
         if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
             self._engine.log_client_error(connection, _MAX_SUBSCRIPTIONS)
             connection.fail(_MAX_SUBSCRIPTIONS)
 
     def _keep_guest(self, connection: Connection, account: str) -> None:
-        """Leave a client that a service has let in as it is, unless configured logins have changed (CFG-RLD-005)."""
+        """Keep a client that was admitted by auth callout, unless the configured logins changed (CFG-RLD-005)."""
         is_kept = account in self._kept and self._users.same_logins
         if not is_kept:
             connection.closing = _REVOKED

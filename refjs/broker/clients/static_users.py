@@ -1,4 +1,4 @@
-"""Authentication by what the configuration lists: one user without a name, a token, users, keys (PRO-AUT-001)."""
+"""Authentication against the configuration, by default user, token, password or nkey (PRO-AUT-001)."""
 
 from __future__ import annotations
 
@@ -28,33 +28,33 @@ REDACTED: Final = "[REDACTED]"
 _BCRYPT: Final = re.compile(r"\$2[abxy]\$\d{2}\$")
 
 _ANYBODY: Final = "nats-anybody"
-"""What monitoring calls clients that need no user, where nats-server makes up a name."""
+"""The user name that monitoring shows for clients that need no login. nats-server generates a random name instead."""
 
 
 def is_hashed(password: str) -> bool:
-    """Tell whether a configured password or token is a bcrypt hash (PRO-AUT-002)."""
+    """Return whether a configured password or token is a bcrypt hash (PRO-AUT-002)."""
     return _BCRYPT.match(password) is not None
 
 
 def check_secret(configured: str, given: str, granted: Admitted) -> Verdict:
-    """Return the verdict on a password or token, by the configured one, plain or hashed (PRO-AUT-002)."""
+    """Check a password or token against the configured value, which may be plain text or hashed (PRO-AUT-002)."""
     wanted, offered = configured.encode("utf-8", "surrogateescape"), given.encode("utf-8", "surrogateescape")
     if is_hashed(configured):
         return Hashed(wanted, offered, granted)
-    import hmac  # noqa: PLC0415 - brings OpenSSL, which a server without passwords does not need
+    import hmac  # noqa: PLC0415 - loads OpenSSL, which is unnecessary without passwords
 
     return granted if hmac.compare_digest(wanted, offered) else LoginRefused()
 
 
 def resolved(verdict: Verdict, crypto: Crypto) -> Admitted | LoginRefused | Undecided:
-    """Return ``verdict``, the password checked on the spot if it depends on one."""
+    """Return the final login result, running any pending bcrypt check synchronously."""
     if isinstance(verdict, Hashed):
         return verdict.granted if crypto.password_matches(verdict.digest, verdict.password) else LoginRefused()
     return verdict
 
 
 def _knows_the_system_only(security: SecurityConfig) -> bool:
-    """Tell whether only users that watch the server are configured, so that any client may use it (PRO-ACC-015)."""
+    """Return whether only system account users are configured, in which case any client may connect (PRO-ACC-015)."""
     names = [account.name for account in security.accounts]
     plain = SecurityConfig(accounts=security.accounts, system_account=security.system_account)
     return names == [security.system_account] and security == plain
@@ -62,7 +62,7 @@ def _knows_the_system_only(security: SecurityConfig) -> bool:
 
 @final
 class _User:
-    """A user, and its account."""
+    """A configured user and the account to which it belongs."""
 
     __slots__ = ("_admitted", "account", "config", "default", "permissions")
 
@@ -71,17 +71,17 @@ class _User:
         self.config = config
         self.default = default
         self.permissions = config.permissions if config.permissions is not None else default
-        """Its own, else the default ones of its account (PRO-PRM-008)."""
+        """The user's own permissions, or the account's default permissions if the user has none (PRO-PRM-008)."""
         self._admitted: Admitted | None = None
 
     def is_of(self, account: str, config: UserConfig, default: Permissions | None) -> bool:
-        """Tell whether the same user would be made of this."""
+        """Return whether the given account, configuration and default permissions describe this same user."""
         if self.account != account or (self.config is not config and self.config != config):
             return False
         return self.default is default or self.default == default
 
     def logs_in_like(self, other: _User | None) -> bool:
-        """Tell whether ``other`` has the same account, password and listeners."""
+        """Return whether ``other`` has the same account, password and allowed connection types as this user."""
         if other is None or other.account != self.account or other.config.password != self.config.password:
             return False
         return other.config.connection_types == self.config.connection_types
@@ -91,12 +91,12 @@ class _User:
         return self.config.name or self.config.nkey
 
     def may_connect_by(self, kind: ConnectionKind) -> bool:
-        """Tell whether the user may use this kind of listener (PRO-AUT-009)."""
+        """Return whether the user may use this connection type (PRO-AUT-009)."""
         allowed = self.config.connection_types
         return not allowed or TYPES[kind] in allowed
 
     def admitted(self) -> Admitted:
-        """Return what the user is granted: one object for all of its connections."""
+        """Return the user's login result, which is a single object shared by all of the user's connections."""
         if self._admitted is None:
             self._admitted = Admitted(self.account, self.name, permissions=self.permissions)
         return self._admitted
@@ -104,7 +104,7 @@ class _User:
 
 @final
 class StaticUsers(Authenticator):
-    """Knows the users of a configuration; without any, every client is in ``$G`` (PRO-ACC-008)."""
+    """Authenticates the configured users. If there are no users, every client joins ``$G`` (PRO-ACC-008)."""
 
     def __init__(self, security: SecurityConfig, crypto: Crypto) -> None:
         self._security = security
@@ -114,14 +114,14 @@ class StaticUsers(Authenticator):
         self._anonymous: _User | None = None
         self.required = self.announced = self.nonce = False
         self._new_passwords: set[str] = set()
-        """The users that have not had their password before the last ``reload``."""
+        """The users whose password was added or changed by the last ``reload``."""
         self._same_token = True
         self.same_logins = True
-        """Whether the last ``reload`` has left each user its password, account and listeners."""
+        """Whether the last ``reload`` left every user's password, account and connection types unchanged."""
         self.reload(security)
 
     def reload(self, security: SecurityConfig) -> None:
-        """Know the users of ``security`` and no others; those that are as before stay the same objects."""
+        """Replace all users with the users in ``security``, reusing the objects of unchanged users."""
         users, keys = self._users, self._keys
         self._same_token = security.token == self._security.token
         self._security, self._users, self._keys = security, {}, {}
@@ -147,7 +147,7 @@ class StaticUsers(Authenticator):
         users: dict[str, _User],
         keys: dict[str, _User],
     ) -> None:
-        """Know the users of an account; ``users`` and ``keys`` are all that were known before."""
+        """Add the users of one account. ``users`` and ``keys`` hold the users from before the reload."""
         for config in configs:
             user = keys.get(config.nkey) if config.nkey else users.get(config.name)
             if user is None or not user.is_of(account, config, default):
@@ -158,7 +158,7 @@ class StaticUsers(Authenticator):
                 self._users[config.name] = user
 
     def _succeed(self, before: _User | None, user: _User) -> _User:
-        """Return ``user``, which takes the place of the one ``before``, and note what differs."""
+        """Record how ``user`` differs from the previous entry ``before``, and return ``user``."""
         callout, config = self._security.callout, user.config
         if callout is not None and not callout.allowed_accounts and callout.account == user.account:
             user.permissions = (user.permissions or Permissions()).without(publish=(CALLOUT_REQUESTS,))
@@ -169,19 +169,19 @@ class StaticUsers(Authenticator):
         return user
 
     def is_still_valid(self, admitted: Admitted) -> bool:
-        """Tell whether ``admitted`` was granted to a user of which no reload has changed anything since."""
+        """Return whether the user to whom ``admitted`` was granted is unchanged since that login."""
         user = self._users.get(admitted.user) or self._keys.get(admitted.user)
         return user is not None and user.admitted() is admitted
 
     def account_of(self, name: str) -> str:
-        """Return the account of the user, or the key, ``name``; empty where it is none."""
+        """Return the account for a user name or nkey, or an empty string if the user is unknown."""
         if (name == REDACTED and self._security.token) or (name == _ANYBODY and self.still(name) is not None):
             return GLOBAL
         user = self._users.get(name) or self._keys.get(name)
         return "" if user is None else user.account
 
     def still(self, name: str) -> Admitted | None:
-        """Return what a connected user is granted after a reload; None where the password is another one."""
+        """Return a connected user's login after a reload, or None if the user is gone or its password changed."""
         if name == _ANYBODY and self._anonymous is not None and self._anonymous.name == name:
             return self._anonymous.admitted()
         if name == REDACTED:
@@ -213,7 +213,7 @@ class StaticUsers(Authenticator):
         return check_secret(self._security.token, options.auth_token, granted) if options.auth_token else LoginRefused()
 
     def _find(self, connection: Connection, options: ConnectOptions) -> _User | None:
-        """Return the user that a client names: by certificate, by key, by name, or by none of them, in this order."""
+        """Look up the client's user by certificate, then by nkey, then by name, and finally use the default user."""
         if self._security.verify_and_map:
             return self._by_certificate(connection.tls)
         if options.nkey and self._keys:
@@ -223,14 +223,14 @@ class StaticUsers(Authenticator):
         return None if options.password or options.auth_token else self._nobody(options)
 
     def _nobody(self, options: ConnectOptions) -> _User | None:
-        """Return the user of a client that names none; from then on it is as if it had [observed 2.15.1]."""
+        """Return the default user, and copy its credentials into the client's options [observed 2.15.1]."""
         nobody = self._anonymous
         if nobody is not None and nobody.config.name in self._users:
             options.user, options.password = nobody.config.name, nobody.config.password
         return nobody
 
     def _by_key(self, nonce: str, options: ConnectOptions) -> _User | None:
-        """Return the user that signed the challenge (PRO-AUT-003)."""
+        """Return the user whose nkey signed the nonce (PRO-AUT-003)."""
         user = self._keys.get(options.nkey)
         signature = decode_signature(options.sig)
         if user is None or signature is None:
@@ -242,7 +242,7 @@ class StaticUsers(Authenticator):
         return user if self._crypto.signature_matches(key, nonce.encode(), signature) else None
 
     def _by_certificate(self, tls: TlsState | None) -> _User | None:
-        """Return the user that the verified certificate names (PRO-AUT-005)."""
+        """Return the user identified by the verified client certificate (PRO-AUT-005)."""
         if tls is None:
             return None
         for name in candidates(tls):

@@ -1,7 +1,8 @@
-"""How the subscriptions of clients are held to other permissions: some at a time, for there may be very many.
+"""Incremental rechecking of client subscriptions after a reload changes permissions.
 
-The permissions count at once all the same.  Until its turn has come, a subscription is asked whether it is allowed
-whenever a route to it is looked for (``Subscription.receives``); only its end, and the word of it, come later.
+A client can have very many subscriptions, so they are rechecked in batches. The new permissions still take effect
+immediately, because ``Subscription.receives`` checks them on each route lookup until the subscription has been
+rechecked. Only the removal of a forbidden subscription and the error sent to its client are delayed.
 """
 
 from __future__ import annotations
@@ -20,15 +21,15 @@ from refjs.types.quoting import go_quote
 from refjs.types.units import ConnId, Nanos
 
 _PART: Final = 96
-"""How many subscriptions are looked at before others have their turn."""
+"""The number of subscriptions rechecked per turn."""
 _CONNECTION: Final = 4
-"""To compile the permissions of a connection, and to free those before, costs as much as so many subscriptions."""
+"""The cost of compiling a connection's new permissions and freeing the old ones, measured in subscription checks."""
 _ALL: Final = 1 << 60
 
 
 @final
 class _Review:
-    """The subscriptions that a connection had when it got its rights; those before ``next`` were looked at."""
+    """A connection's subscriptions at the time its permissions changed. ``next`` indexes the first unchecked entry."""
 
     __slots__ = ("before", "connection", "next", "rights", "subscriptions", "user")
 
@@ -37,14 +38,14 @@ class _Review:
         self.user = user
         self.rights = connection.rights
         self.before = before
-        """Kept so that it is freed in a part, too."""
+        """The previous permissions, retained so that freeing them is also spread over several turns."""
         self.subscriptions = list(connection.subs.values())
         self.next = 0
 
 
 @final
 class SubscriptionReviews:
-    """Ends the subscriptions that a reload has forbidden (PRO-AUT-008), in turns a nanosecond apart."""
+    """Removes the subscriptions that a reload has forbidden, in turns that are 1 ns apart (PRO-AUT-008)."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -52,9 +53,9 @@ class SubscriptionReviews:
         self.waiting: OrderedDict[ConnId, _Review] = OrderedDict()
 
     def begin(self, connection: Connection, user: str, before: CompiledPermissions | None) -> None:
-        """Let ``connection`` receive by the rights that it has in the place of ``before``, once routes are forgotten.
+        """Schedule a recheck of a connection's subscriptions against the permissions that replaced ``before``.
 
-        ``go_on`` is to be called in the same turn.
+        In the same turn, the caller must clear the route caches and call ``go_on``.
         """
         self.finish(connection.id)
         review, rights = _Review(connection, user, before), connection.rights
@@ -65,7 +66,7 @@ class SubscriptionReviews:
             subscription.rights = rights
 
     def go_on(self) -> None:
-        """Look at a part of what waits, and leave the rest for later; at all of it where nothing is done in parts."""
+        """Recheck one batch of pending subscriptions, or all of them if incremental work is disabled."""
         left = _PART if self._engine.incremental else _ALL
         while self.waiting and left > 0:
             left -= self._look(next(iter(self.waiting)), left) + _CONNECTION
@@ -76,15 +77,15 @@ class SubscriptionReviews:
         self.go_on()
 
     def go_on_with(self, conn: ConnId) -> None:
-        """Look at a part of what waits of one connection, before its turn has come."""
+        """Recheck one batch of a connection's pending subscriptions ahead of schedule."""
         self._look(conn, _PART)
 
     def finish(self, conn: ConnId) -> None:
-        """Look at all that waits of one connection."""
+        """Recheck all pending subscriptions of one connection."""
         self._look(conn, _ALL)
 
     def _look(self, conn: ConnId, most: int) -> int:
-        """Look at ``most`` subscriptions of a connection, or fewer; return how many they were."""
+        """Recheck up to ``most`` subscriptions of a connection, and return the number checked."""
         review = self.waiting.get(conn)
         if review is None:
             return 0

@@ -1,1 +1,1 @@
-"""What accounts share: exports and imports of streams and services."""
+"""Exports and imports of streams and services between accounts."""

@@ -1,7 +1,7 @@
-"""What accounts make of their messages and share with each other, as their configurations say (PRO-ACC-002).
+"""Installation of each account's subject mappings, imports and exports in the router (PRO-ACC-002).
 
-An import counts only where the export it needs is there and meant for the importer.  When imports or exports change,
-those ways between accounts are laid anew that are not the same afterwards.
+An import is active only if a matching export exists and authorizes the importer. When imports or exports change, only
+the affected routes between accounts are rebuilt.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ from refjs.subject.interest import Interest
 from refjs.types.units import Subject
 
 _Stream: TypeAlias = tuple[Account, StreamImport]
-"""An import of messages that counts, with its exporter."""
+"""An active stream import, paired with its exporting account."""
 _Service: TypeAlias = tuple[Account, ServiceExport, ServiceImport]
-"""An import of a service that counts, with its exporter and what that offers."""
+"""An active service import, with its exporting account and the matching export."""
 
 
 @final
 class _Wiring:
-    """What is laid for one account, by ``config``."""
+    """The import and export routes that are currently installed for one account."""
 
     def __init__(self, account: Account) -> None:
         self.account = account
@@ -45,14 +45,14 @@ class _Wiring:
         self.watch: _ImporterWatch | None = None
         self.services: list[_Service] = []
         self.callers = 0
-        """How many imports lead to its services."""
+        """The number of active imports of this account's services."""
         self.shadows: list[Subscription] = []
-        """One for each of its ``service_routes``."""
+        """One shadow subscription for each of the account's service routes."""
 
 
 @final
 class Sharing(AccountWatcher):
-    """Carries the configuration of each account into what the router does with its messages."""
+    """Keeps the router's mappings and cross-account routes in sync with the account configurations."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -60,33 +60,34 @@ class Sharing(AccountWatcher):
         self._wiring: dict[str, _Wiring] = {}
         self._attractions: dict[str, Subscription] = {}
         self._exporters: set[str] = set()
-        """The accounts that are imported from, whether they are there or not, and some that were."""
+        """The names of all accounts that an import refers to, including missing accounts and some former exporters."""
         self._made: dict[str, list[ServiceImport]] = {}
-        """The imports of services that have their routes; those of claims are checked nowhere else."""
+        """The installed service imports, used to detect cycles. Imports from JWTs get no other cycle check."""
         self._changed: dict[str, _Wiring] = {}
-        """Of the accounts that came, went, or share otherwise since ways were laid."""
+        """The accounts that were added, were removed, or changed their imports or exports since the last route update.
+        """
         self._is_waiting = True
         engine.shutdown_hooks.append(self.answers.requester_gone)
         engine.accounts.watch(self)
         self.go_on()
 
     def wait(self) -> None:
-        """Lay no ways until ``go_on``: many accounts may change, and nothing is published meanwhile."""
+        """Suspend route updates until ``go_on``, so that many accounts can change while nothing is published."""
         self._is_waiting = True
 
     def go_on(self) -> None:
-        """Follow what has changed since ``wait``, and from now on each change at once."""
+        """Apply the changes made since ``wait``, and resume updating routes immediately after each change."""
         self._is_waiting = False
         self._update_wiring()
 
     def account_added(self, account: Account) -> None:
-        if account.name not in self._wiring:  # else it was here before
+        if account.name not in self._wiring:  # A re-added account reuses its existing entry.
             self._wiring[account.name] = _Wiring(account)
         self._map(account)
         self._follow(account)
 
     def cluster_named(self) -> None:
-        """Follow the cluster's name, to which mappings may be bound."""
+        """Rebuild the subject mappings after the cluster name changes, because mappings can depend on that name."""
         for account in self._engine.accounts.by_name.values():
             self._map(account)
 
@@ -109,7 +110,7 @@ class Sharing(AccountWatcher):
             self._update_wiring()
 
     def _mappings_of(self, account: Account) -> list[MappingConfig]:
-        """Return the mappings that an account has, by itself and by the domains of the server."""
+        """Return an account's configured subject mappings and the mappings for the server's JetStream domains."""
         options = self._engine.options
         configs = list(account.config.mappings)
         if options.jetstream and options.domain and account is not self._engine.accounts.system:
@@ -119,10 +120,10 @@ class Sharing(AccountWatcher):
                 configs.append(default_domain_mapping(domain))
         return configs
 
-    # -- ways ---------------------------------------------------------------------------------------------------
+    # -- cross-account routes -----------------------------------------------------------------------------------
 
     def _update_wiring(self) -> None:
-        """Let the ways be what the configurations say."""
+        """Update the cross-account routes to match the account configurations."""
         old_watches: list[_ImporterWatch] = []
         opened: dict[_Wiring, None] = {}
         for wiring in self._take_concerned():
@@ -139,11 +140,11 @@ class Sharing(AccountWatcher):
                 wiring.services = services
         for wiring in opened:
             self._open_services(wiring)
-        for watch in old_watches:  # after the new ones began, so that what both want never ends
+        for watch in old_watches:  # End the old watches last, so that unchanged interest is never withdrawn.
             watch.end()
 
     def _take_concerned(self) -> list[_Wiring]:
-        """Return, once, the accounts that have changed; all of them where others may depend on one of those."""
+        """Return and reset the list of changed accounts. Return all accounts if a change may affect other accounts."""
         changed, self._changed = self._changed, {}
         for name, wiring in changed.items():
             self._made.pop(name, None)
@@ -158,7 +159,7 @@ class Sharing(AccountWatcher):
         ]
 
     def _concerns_others(self, config: AccountConfig) -> bool:
-        """Tell whether an account is imported from, or may be in a cycle, where the order of accounts decides."""
+        """Return whether an account has importers or may be part of an import cycle, where account order matters."""
         if config.name in self._exporters:
             return True
         return any(closes_cycle(config.name, item, self._made) for item in config.service_imports)
@@ -186,7 +187,7 @@ class Sharing(AccountWatcher):
         return _ImporterWatch(self._engine, importer, links) if links else None
 
     def _services_of(self, importer: Account) -> list[_Service]:
-        """Return the imports of services that count, and note them as made."""
+        """Return the account's valid service imports, and record them for cycle detection."""
         found: list[_Service] = []
         for item in importer.config.service_imports:
             exporter = self._engine.accounts.get(item.account)
@@ -199,7 +200,7 @@ class Sharing(AccountWatcher):
         return found
 
     def _count_callers(self, services: list[_Service], delta: int, opened: dict[_Wiring, None]) -> None:
-        """Count imports at their exporters; ``opened`` gets those that have their first caller, or none any more."""
+        """Update the exporters' import counts, and add to ``opened`` each exporter whose count leaves or hits 0."""
         for exporter, _, _ in services:
             wiring = self._wiring[exporter.name]
             if 0 in (wiring.callers, wiring.callers + delta):
@@ -207,7 +208,7 @@ class Sharing(AccountWatcher):
             wiring.callers += delta
 
     def _open_services(self, wiring: _Wiring) -> None:
-        """Open the ways to the services that an account imports, and for the answers that pass through it."""
+        """Install the routes for an account's service imports and for the replies that pass through the account."""
         account, old_shadows = wiring.account, wiring.shadows
         account.service_routes, wiring.shadows = None, []
         for exporter, export, item in wiring.services:
@@ -227,9 +228,8 @@ class Sharing(AccountWatcher):
         service_route = self.answers.of(account)
         self._insert(account, service_route.pattern, service_route)
         if not self._engine.cluster_view.is_standalone and account.name not in self._attractions:
-            subscription = Subscription(
-                service_route.pattern, sink=lambda *_: False
-            )  # so that other servers send answers here
+            # This subscription makes other servers forward replies to this server.
+            subscription = Subscription(service_route.pattern, sink=lambda *_: False)
             self._attractions[account.name] = subscription
             account.subscribe(subscription)
 
@@ -245,19 +245,19 @@ class Sharing(AccountWatcher):
 
 
 def _exporters_of(config: AccountConfig) -> list[str]:
-    """Return the accounts that one imports from."""
+    """Return the names of the accounts from which this account imports."""
     return [item.account for item in config.stream_imports] + [item.account for item in config.service_imports]
 
 
 def _share_alike(one: AccountConfig, other: AccountConfig) -> bool:
-    """Tell whether two configurations export and import the same."""
+    """Return whether two account configurations have the same exports and imports."""
     same_exports = one.stream_exports == other.stream_exports and one.service_exports == other.service_exports
     return same_exports and one.stream_imports == other.stream_imports and one.service_imports == other.service_imports
 
 
 @final
 class _ImporterWatch:
-    """Tells exporters what an importer's subscriptions want of them."""
+    """Mirrors an importer's subscriptions as shadow subscriptions in the exporting accounts."""
 
     def __init__(self, engine: Engine, importer: Account, links: list[tuple[Account, StreamLink]]) -> None:
         self._importer = importer
@@ -275,10 +275,10 @@ class _ImporterWatch:
         importer.observers.append(self._changed)
 
     def end(self) -> None:
-        """Take the links away, and want nothing any more."""
+        """Remove the stream links and their shadow subscriptions from the exporting accounts."""
         self._importer.observers.remove(self._changed)
         for index, (exporter, link) in enumerate(self._links):
-            assert exporter.links is not None, "it has this link"
+            assert exporter.links is not None, "the exporting account must still hold this stream link"
             exporter.links.remove(link.source, link)
             if not len(exporter.links):
                 exporter.links = None
@@ -290,7 +290,7 @@ class _ImporterWatch:
         self._follow(subscription)
 
     def _follow(self, subscription: Subscription) -> None:
-        """Let the shadows be those of ``subscription`` as it is now; services of the account have none."""
+        """Update the shadow subscriptions for ``subscription``. Built-in services have no shadow subscriptions."""
         if subscription.sink is not None and subscription.local:
             return
         for pattern in self._patterns.patterns_colliding(subscription.subject):
@@ -298,7 +298,7 @@ class _ImporterWatch:
                 self._cast(position, subscription)
 
     def _cast(self, position: int, subscription: Subscription) -> None:
-        """Let ``subscription`` have its shadow by the link at ``position``, as long as it is there."""
+        """Create, replace or remove the shadow of ``subscription`` for the stream link at ``position``."""
         exporter, link = self._links[position]
         exporter.forget_routes()
         wanted = link.interest(subscription.subject)

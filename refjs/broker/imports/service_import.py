@@ -1,4 +1,4 @@
-"""An imported service: requests that go into the account that exports it (PRO-ACC-003)."""
+"""Service imports, which forward requests to the exporting account (PRO-ACC-003)."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from refjs.types.units import Subject
 
 @final
 class ServiceImportRoute(ServiceRoute):
-    """One import of ``importer``; its pattern is the transform's source."""
+    """The route for one service import. The route's subject pattern is the source of its transform."""
 
-    def __init__(  # noqa: PLR0913 - an import has many sides
+    def __init__(  # noqa: PLR0913 - needs both accounts and the export's settings
         self,
         engine: Engine,
         replies: ServiceReplies,
@@ -56,7 +56,7 @@ class ServiceImportRoute(ServiceRoute):
         return there if mappings is None else mappings.apply(there, self._engine.rng)
 
     def carry(self, message: Message) -> bool:
-        """Let the request through, unless it has come through this import before, or is an answer."""
+        """Forward a request, unless the message is a reply or has already passed through this import."""
         if self._entered or self._replies.answering:
             return False
         before = self._engine.router.requester
@@ -80,7 +80,7 @@ class ServiceImportRoute(ServiceRoute):
             self._engine.router.requester = before
 
     def _send_traced(self, trace: MessageTrace, request: Message) -> bool:
-        """Send a message of which the exporter tells no more, unless it allows that (CFG-TOP-006)."""
+        """Forward a traced request. The trace omits the exporting account unless it allows tracing (CFG-TOP-006)."""
         if self._export.allow_trace:
             return self._send(request)
         trace.hidden += 1
@@ -90,9 +90,10 @@ class ServiceImportRoute(ServiceRoute):
 
     def _send(self, request: Message) -> bool:
         info = self._engine.router.requester
-        assert info is not None, "a request is on its way"
+        assert info is not None, "the requester must be set while a request is forwarded"
         requester = RequestInfo(request.origin, info.account, self._engine.options.server_name, share=self._share)
-        latency = None if is_metric(request.payload()) else self._export.latency  # else one would follow the other
+        # Do not measure latency metrics, which would cause an endless loop.
+        latency = None if is_metric(request.payload()) else self._export.latency
         probe = start_probe(self._engine, self._exporter, latency, requester, request.headers())
         reply, request = request.reply, request.with_headers(with_request_info(info, request.headers()))
         router = self._engine.router

@@ -1,4 +1,4 @@
-"""How long an exported service takes: the metric ``io.nats.server.metric.v1.service_latency`` (EVT-SYS-008)."""
+"""Latency tracking for exported services, published as ``io.nats.server.metric.v1.service_latency`` (EVT-SYS-008)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _PERCENT: Final = 100
 
 @final
 class LatencyProbe:
-    """The measurement of one request, which is told of once."""
+    """Measures the latency of one service request and publishes the result."""
 
     def __init__(self, engine: Engine, exporter: Account, subject: str, requester: RequestInfo, traced: str) -> None:
         self.requester = requester
@@ -45,7 +45,10 @@ class LatencyProbe:
         self._asked = engine.now
 
     def answered(self, responder: Client | None) -> None:
-        """Tell of an answer of ``responder``, None where no client gave it."""
+        """Publish the latency of a successful request.
+
+        ``responder`` is None if the reply did not come from a client.
+        """
         now, rtt = self._engine.now, self.requester.rtt
         theirs = responder.rtt if isinstance(responder, Connection) else 0
         service = max(now - self._asked - theirs, 0)
@@ -53,7 +56,7 @@ class LatencyProbe:
         self._publish_latency(OK, who, service, service + rtt + theirs)
 
     def failed(self, status: int) -> None:
-        """Tell that there is no answer."""
+        """Publish a latency metric for a request that received no reply."""
         self._publish_latency(status, "", 0, 0)
 
     def _publish_latency(self, status: int, responder: str, service: Nanos, total: Nanos) -> None:
@@ -71,14 +74,14 @@ class LatencyProbe:
 
 
 def is_metric(payload: bytes) -> bool:
-    """Tell whether a message tells itself how long a service took."""
+    """Return whether a message is itself a service latency metric."""
     return payload.startswith(_BEGINNING)
 
 
 def start_probe(
     engine: Engine, exporter: Account, config: LatencyConfig | None, requester: RequestInfo, block: bytes
 ) -> LatencyProbe | None:
-    """Return the probe of a request with the headers ``block``, None where it is not among those measured."""
+    """Return a latency probe for a request with the header ``block``, or None if the request is not sampled."""
     if config is None:
         return None
     if config.sampling == 0:
@@ -90,7 +93,7 @@ def start_probe(
 
 
 def _traced(block: bytes) -> str:
-    """Return, as JSON, the headers by which a request asks to be traced; empty where it does not."""
+    """Return a request's tracing headers as JSON, or an empty string if the headers do not request tracing."""
     given: dict[str, list[str]] = {}
     for name, value in headers.parse(block):
         words = [word.capitalize() for word in name.decode("utf-8", "replace").split("-")]
@@ -134,5 +137,5 @@ def _w3c_asks(given: dict[str, list[str]]) -> bool:
 
 
 def _is_odd(flags: str) -> bool:
-    """Tell whether the last bit of a hexadecimal number is set."""
+    """Return whether the lowest bit of a hexadecimal number is set."""
     return flags[-1:] in tuple("13579bdfBDF")

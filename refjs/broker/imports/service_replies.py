@@ -1,7 +1,7 @@
-"""The way back from a service: answers on ``_R_.<prefix>.<token>`` go to the account that asked (PRO-ACC-003).
+"""Routing of service replies on ``_R_.<prefix>.<token>`` back to the requesting account (PRO-ACC-003).
 
-A single answer ends the expectation; a stream or the chunks of one answer end with an empty message; and each ends when
-nothing came for as long as the export allows.
+A singleton response ends after one message. A streamed or chunked response ends with an empty message. Any pending
+response times out if no message arrives within the export's response threshold.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ _ACKS: Final = b"$JS.ACK."
 
 @final
 class ExpectedReply:
-    """An answer that is waited for: its receiver, and until when."""
+    """A pending service reply, with its destination and timeout."""
 
     __slots__ = ("heard", "kind", "owner", "probe", "reply", "subject", "threshold", "timer")
 
     def __init__(self, owner: Account, reply: Subject, kind: ResponseType, threshold: Nanos) -> None:
         self.owner = owner
-        """The account that asked; ``reply`` is where in it."""
+        """The requesting account. ``reply`` is the original reply subject in that account."""
         self.reply = reply
         self.kind = kind
         self.threshold = threshold
@@ -38,11 +38,11 @@ class ExpectedReply:
         self.subject: Subject = b""
         self.timer: Timer | None = None
         self.heard: Nanos = 0
-        """When the last answer came."""
+        """The time of the most recent reply message, or the time of the request if there has been no reply."""
 
 
 class ServiceReplies:
-    """The ways by which answers leave the accounts, by name."""
+    """The service reply routes of all accounts, keyed by account name."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -50,10 +50,10 @@ class ServiceReplies:
         self._measured: dict[ConnId, dict[ExpectedReply, ServiceReplyRoute]] = {}
         self._hash = b""
         self.answering = False
-        """Whether the message at hand is an answer, which is no request however its subject looks."""
+        """Whether the current message is a service reply, which must not be treated as a request on any subject."""
 
     def of(self, account: Account) -> ServiceReplyRoute:
-        """Return the way by which answers leave ``account``, made where it is missing."""
+        """Return the route through which replies leave ``account``, creating the route if necessary."""
         route = self._routes.get(account.name)
         if route is None:
             prefix = b"_R_.%b." % self._engine.secrets.token(_TOKEN_SIZE)
@@ -62,17 +62,17 @@ class ServiceReplies:
         return route
 
     def mark(self) -> bytes:
-        """Return what stands behind the subject of an answer that is measured."""
+        """Return the suffix that marks the reply subject of a latency-tracked request."""
         self._hash = self._hash or self._engine.rng.token(_HASH_SIZE)
         return b".%b.T" % self._hash
 
     def note(self, expected: ExpectedReply, route: ServiceReplyRoute) -> None:
-        """Watch for the end of the client that asked, as long as the answer is measured."""
+        """Register a latency-tracked request so that it can be cancelled if the requester disconnects."""
         if expected.probe is not None and expected.probe.requester.connection is not None:
             self._measured.setdefault(expected.probe.requester.connection.id, {})[expected] = route
 
     def forget(self, expected: ExpectedReply) -> None:
-        """Undo ``note``."""
+        """Unregister a request that ``note`` registered."""
         if expected.probe is not None and expected.probe.requester.connection is not None:
             conn = expected.probe.requester.connection.id
             waiting = self._measured.get(conn, {})
@@ -81,14 +81,14 @@ class ServiceReplies:
                 self._measured.pop(conn, None)
 
     def requester_gone(self, conn: ConnId) -> None:
-        """Wait no more for what a client asked that is gone, where that is measured."""
+        """Cancel the latency-tracked requests of a client that has disconnected."""
         for expected, route in list(self._measured.get(conn, {}).items()):
             route.give_up(expected, REQUEST_TIMEOUT)
 
 
 @final
 class ServiceReplyRoute(ServiceRoute):
-    """The expectations of one account's services."""
+    """The route for the pending replies of one account's services."""
 
     answers = True
 
@@ -101,14 +101,14 @@ class ServiceReplyRoute(ServiceRoute):
 
     @property
     def pattern(self) -> Subject:
-        """What answers are published on."""
+        """The wildcard subject that matches all reply subjects of this route."""
         return self._prefix + b">"
 
     def __len__(self) -> int:
         return len(self._expected)
 
     def expect(self, expected: ExpectedReply) -> Subject:
-        """Wait for an answer; return the subject for it."""
+        """Register a pending reply, and return the subject on which the service should reply."""
         subject = self._prefix + self._engine.secrets.token(_TOKEN_SIZE)
         if expected.probe is not None:
             subject += self._replies.mark()
@@ -121,12 +121,12 @@ class ServiceReplyRoute(ServiceRoute):
         return subject
 
     def withdraw(self, expected: ExpectedReply) -> None:
-        """Wait no more: the request had no receiver."""
+        """Cancel a pending reply because the request had no responders."""
         if expected.subject in self._expected:
             self.give_up(expected, UNAVAILABLE)
 
     def give_up(self, expected: ExpectedReply, status: int) -> None:
-        """Wait no more, and tell why where that is measured."""
+        """Cancel a pending reply, and report ``status`` if the request's latency is tracked."""
         self._end(expected)
         if expected.probe is not None:
             expected.probe.failed(status)
@@ -134,11 +134,11 @@ class ServiceReplyRoute(ServiceRoute):
     def _end(self, expected: ExpectedReply) -> None:
         del self._expected[expected.subject]
         self._replies.forget(expected)
-        assert expected.timer is not None, "who is expected has an alarm"
+        assert expected.timer is not None, "a pending reply must have a timer"
         self._engine.timers.drop(expected.timer)
 
     def on_timeout(self, expected: ExpectedReply) -> None:
-        """Wait no more where nothing came since the last ring, which the threshold lies back [observed 2.15.1]."""
+        """Cancel a pending reply that was idle for the response threshold, or restart its timer [observed 2.15.1]."""
         now = self._engine.now
         if now - expected.heard >= expected.threshold:
             self.give_up(expected, SERVICE_TIMEOUT)
@@ -177,7 +177,7 @@ class ServiceReplyRoute(ServiceRoute):
 
 @final
 class _Timeout:
-    """Ends when an answer did not come."""
+    """The timer callback that checks whether a pending reply has timed out."""
 
     def __init__(self, route: ServiceReplyRoute, expected: ExpectedReply) -> None:
         self._route = route

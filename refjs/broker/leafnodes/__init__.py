@@ -1,1 +1,1 @@
-"""Leaf nodes of a server."""
+"""The leaf node connections of a server."""

@@ -1,7 +1,7 @@
-"""The leaf nodes of a server: those that come to it and the hubs that it goes to (catalogue LEAF-CON).
+"""Inbound connections from leaf nodes and outbound connections to hubs (catalogue LEAF-CON).
 
-Every rule about the life of such a connection lives in this file and in ``leafnode_login``; what crosses it is the
-business of ``leafnode_link``.
+This module and ``leafnode_login`` implement the lifecycle of a leaf node connection. ``leafnode_link`` handles the
+interest and messages that cross the connection.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _OF_SYSTEM: Final = (b"$SYS.REQ.", b"$SYS.DEBUG.")
 
 @final
 class LeafConnections:
-    """All leaf node connections, by the number of the connection."""
+    """The manager of all leaf node connections, keyed by connection ID."""
 
     def __init__(self, engine: Engine, authenticator: Authenticator) -> None:
         self._engine = engine
@@ -52,10 +52,10 @@ class LeafConnections:
         self._timers: dict[ConnId, Timer] = {}
         self._loops = LoopDetection(engine.rng)
 
-    # -- coming and going ---------------------------------------------------------------------------------------
+    # -- connection lifecycle -----------------------------------------------------------------------------------
 
     def opened(self, event: LeafOpened) -> None:
-        """Greet a server that came (LEAF-CON-001)."""
+        """Register an inbound leaf node connection and send it INFO (LEAF-CON-001)."""
         connection = self._enter(Connection(event.conn, event.host, event.port, self._default(), self._engine.now))
         connection.kind = event.kind
         connection.tls = event.tls
@@ -65,7 +65,7 @@ class LeafConnections:
         self._log(Level.INFO, connection, "Leafnode connection created ")
 
     def reached(self, event: HubReached) -> None:
-        """Answer a hub's greeting with CONNECT (LEAF-CON-002)."""
+        """Respond to a hub's INFO with CONNECT (LEAF-CON-002)."""
         wanted = event.remote.account
         account = self._engine.accounts.get(wanted) if wanted else self._default()
         belongs_to = account if account is not None else self._default()
@@ -86,13 +86,13 @@ class LeafConnections:
             self._set_timer(connection, self._engine.options.leaf.auth_timeout)
 
     def secured(self, conn: ConnId, tls: TlsState) -> None:
-        """Note that the connection is behind TLS now."""
+        """Record that the connection has completed its TLS handshake."""
         connection = self._connections.get(conn)
         if connection is not None:
             connection.tls = tls
 
     def close(self, conn: ConnId, reason: str) -> None:
-        """Forget a connection, and with it all interest behind it."""
+        """Remove a leaf node connection and all of its remote subscriptions."""
         connection = self._connections.pop(conn, None)
         if connection is None:
             return
@@ -111,7 +111,10 @@ class LeafConnections:
         self._log(Level.INFO, connection, f"Leafnode connection closed: {reason}{name}")
 
     def retry_after(self, connection: Connection) -> Nanos:
-        """Return how long a hub is left alone that is closed now: a loop or an old version does not go by itself."""
+        """Return the extra delay before reconnecting to a hub.
+
+        Loops and version errors persist, so they get a delay.
+        """
         if connection.closing.startswith(ERROR_TEXT):
             return RETRY_DELAY
         return OLD_VERSION_DELAY if connection.closing.startswith(_OLD_VERSION_TEXT) else 0
@@ -136,7 +139,7 @@ class LeafConnections:
         self._engine.lines.append(LogLine(level, f"{name} - {text}"))
 
     def _fail(self, connection: Connection, text: str) -> None:
-        """Close for a fault that the operator should know of as well."""
+        """Log an error, send it to the remote server and close the connection."""
         if text:
             self._log(Level.ERROR, connection, text)
         connection.fail(text)
@@ -144,7 +147,7 @@ class LeafConnections:
     # -- operations ---------------------------------------------------------------------------------------------
 
     def receive(self, conn: ConnId, operations: list[LeafOperation]) -> None:
-        """Handle the operations of one read, in order."""
+        """Handle the operations from one read, in order."""
         connection = self._connections.get(conn)
         if connection is None:
             return
@@ -189,28 +192,26 @@ class LeafConnections:
     # -- the handshake ------------------------------------------------------------------------------------------
 
     def _connect(self, connection: Connection, operation: Connect) -> None:
-        """Let a server that came in, or not (LEAF-CON-004, LEAF-AUT-001)."""
+        """Handle CONNECT from an inbound leaf node, and accept or reject the leaf node (LEAF-CON-004, LEAF-AUT-001)."""
         if connection.kind is ConnectionKind.LEAF_REMOTE:
             return
         if self._logins.is_asked(connection):
-            connection.fail("")  # a leaf node that says it again does not wait for the answer
+            connection.fail("")  # The leaf node sent a second CONNECT while its login was pending.
             return
         checked = self._logins.check_connect(connection, operation.options)
         if isinstance(checked, Undecided):
-            self._engine.timers.set(
-                self._timers[connection.id], None
-            )  # the service that is asked has a time limit of its own
+            self._engine.timers.set(self._timers[connection.id], None)  # The auth callout has its own timeout.
         else:
             self._accept_leaf(connection, checked)
 
     def password_checked(self, conn: ConnId, *, matches: bool) -> None:
-        """Take the outcome of checking the password of a leaf."""
+        """Complete a leaf node's login after its password hash has been checked."""
         granted = self._logins.take_pending_grant(conn)
         if granted is not None:
             self.decide(conn, granted if matches else LoginRefused())
 
     def decide(self, conn: ConnId, verdict: Admitted | LoginRefused) -> None:
-        """Take the verdict on a leaf that was undecided."""
+        """Complete the pending login of a leaf node."""
         connection = self._connections.get(conn)
         checked = self._logins.decided(connection, verdict) if connection is not None else None
         if connection is not None and checked is not None and not connection.closing:
@@ -238,7 +239,7 @@ class LeafConnections:
             self._engine.hooks.connected(connection)
 
     def reconsider(self) -> None:
-        """Close those that would not be accepted now as they were: another configuration is in force (PRO-AUT-008)."""
+        """After a reload, close the leaf nodes whose credentials, account or permissions changed (PRO-AUT-008)."""
         for link in list(self.links.values()):
             if not self._logins.still(link.connection):
                 self._router.dirty.append(link.connection)
@@ -254,7 +255,7 @@ class LeafConnections:
         return neighbour
 
     def _close_twins(self, connection: Connection, said: LeafConnect) -> None:
-        """Close older connections of the same server for the same accounts: they are dead, whatever it seems."""
+        """Close older connections from the same server for the same accounts, because they must be stale."""
         for link in list(self.links.values()):
             known = link.neighbour
             same = (known.name, known.account) == (said.name, said.remote_account)
@@ -263,7 +264,7 @@ class LeafConnections:
                 self._fail(link.connection, _DUPLICATE)
 
     def announce(self, urls: tuple[str, ...]) -> None:
-        """Tell the leaf nodes that came here where else they can go, where that has changed (LEAF-RMT-001)."""
+        """Send the leaf node URLs to all inbound leaf nodes if the URLs have changed (LEAF-RMT-001)."""
         options = self._engine.options
         if urls == options.leaf.urls:
             return
@@ -274,7 +275,7 @@ class LeafConnections:
                 self._router.dirty.append(link.connection)
 
     def _info(self, connection: Connection, operation: InfoGiven) -> None:
-        """Begin the link where the hub confirms it; later ones tell nothing that we use."""
+        """Start the link when the hub's INFO confirms the login. Later INFO messages are ignored."""
         info = parse_info(operation.record)
         if info is None:
             connection.fail("")
@@ -306,13 +307,13 @@ class LeafConnections:
         return link
 
     def _services(self, account: Account) -> tuple[Subject, ...]:
-        """Return how the subjects begin that this server serves for leaf nodes too (LEAF-DOM-001, LEAF-DOM-002)."""
+        """Return the subject prefixes of the built-in services offered to leaf nodes (LEAF-DOM-001, LEAF-DOM-002)."""
         domain = self._engine.options.domain
         services = [f"$JS.{domain}.API.".encode()] if domain and self._engine.options.jetstream else []
         return (*services, *(_OF_SYSTEM if account is self._engine.accounts.system else ()))
 
     def _begin(self, link: LeafLink) -> None:
-        """Tell our interest, the subject that finds loops among it, and see how fast the other side answers."""
+        """Send the local interest, including the loop detection subject, and measure the round-trip time."""
         account = link.connection.account
         self._loops.watch(account)
         self._log_jetstream_domains(link)
@@ -320,7 +321,7 @@ class LeafConnections:
         self.ping(link.connection)
 
     def _log_jetstream_domains(self, link: LeafLink) -> None:
-        """Tell the operator how the JetStreams of both sides stand to one another (LEAF-RMT-002)."""
+        """Log how the local and remote JetStream domains relate to each other (LEAF-RMT-002)."""
         here, there = self._engine.options.domain, link.neighbour
         if link.connection.account is self._engine.accounts.system:
             whose = f"{there.name}/{there.cluster}" if there.cluster else there.name
@@ -339,7 +340,7 @@ class LeafConnections:
             )
 
     def _log_remote_error(self, connection: Connection, text: str) -> None:
-        """Log what the other side complains about; it closes by itself, and we come back later where it says so."""
+        """Log an error from the remote server. A loop or version error also delays the next reconnect attempt."""
         self._log(Level.ERROR, connection, f"Leafnode Error '{text}'")
         if text.startswith(ERROR_TEXT):
             connection.closing = text
@@ -348,10 +349,10 @@ class LeafConnections:
             self._log(Level.ERROR, connection, f"{why}. Delaying attempt to reconnect for 5s")
             connection.closing = text
 
-    # -- what crosses -------------------------------------------------------------------------------------------
+    # -- interest and messages ----------------------------------------------------------------------------------
 
     def _interest(self, connection: Connection, operation: InterestBegan) -> None:
-        """Note interest of the other side; our own, come back to us, is a loop (LEAF-LOP-001, LEAF-PRM-001)."""
+        """Record a remote subscription after checking it for loops and permissions (LEAF-LOP-001, LEAF-PRM-001)."""
         link = self.links.get(connection.id)
         subject = operation.subject
         if link is None:
@@ -366,7 +367,7 @@ class LeafConnections:
             link.heard(operation)
 
     def _message(self, connection: Connection, operation: LeafMessage) -> None:
-        """Deliver a message of the other side; a leaf that sends what it may not is closed (LEAF-PRM-001)."""
+        """Deliver a remote message, or disconnect a leaf node that publishes on a forbidden subject (LEAF-PRM-001)."""
         link = self.links.get(connection.id)
         subject = operation.subject
         if link is None or stays_here(subject):
@@ -386,7 +387,7 @@ class LeafConnections:
     # -- liveness -----------------------------------------------------------------------------------------------
 
     def on_timeout(self, connection: Connection) -> None:
-        """Ask a link whether it lives, or close a connection that has not become one in time."""
+        """Ping an established link, or close a connection that timed out, expired or became stale."""
         self._router.dirty.append(connection)
         ends = _end_of_leave(connection)
         if connection.id not in self.links:
@@ -399,14 +400,14 @@ class LeafConnections:
             self.ping(connection)
 
     def ping(self, connection: Connection) -> None:
-        """Send PING, and look for the answer when the next one is due."""
+        """Send a PING and schedule the next liveness check."""
         connection.pings_out += 1
         connection.pinged = self._engine.now
         connection.out.append(encode.PING)
         self._set_timer(connection, self._engine.options.ping_interval)
 
     def reason(self, connection: Connection) -> str:
-        """Return monitoring's word for why a connection is closed."""
+        """Return the close reason that monitoring shows for a leaf node connection."""
         text = connection.closing
         if text.startswith((ERROR_TEXT, "Permissions Violation")):
             return "Protocol Violation"
@@ -415,7 +416,7 @@ class LeafConnections:
 
 @final
 class _Watch:
-    """Binds a connection to its alarm."""
+    """The timer callback for one leaf node connection."""
 
     def __init__(self, leafnodes: LeafConnections, connection: Connection) -> None:
         self._leafnodes = leafnodes
@@ -426,7 +427,7 @@ class _Watch:
 
 
 def _end_of_leave(connection: Connection) -> Nanos | None:
-    """Return when the credentials of a leaf expire (PRO-AUT-004)."""
+    """Return the time at which a leaf node's credentials expire, if they do (PRO-AUT-004)."""
     return connection.admitted.expires if connection.admitted is not None else None
 
 

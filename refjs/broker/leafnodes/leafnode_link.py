@@ -1,7 +1,8 @@
-"""A leaf node connection that is up: whose interest each side knows, what crosses it (LEAF-INT, LEAF-MSG).
+"""The exchange of interest and messages over an established leaf node connection (LEAF-INT, LEAF-MSG).
 
-A link joins one account here to one there.  It watches the account as ``cluster.interest`` does for a cluster, and
-tells the other side at once, so that the interest in a reply is there before the request that asks for it.
+A link connects one local account to one remote account. The link observes the account's subscriptions, as
+``cluster.interest`` does for a cluster. Interest changes are sent immediately, so a reply subscription always reaches
+the remote server before the request that uses it.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _ORIGINALLY: Final = b"@"
 
 @final
 class Neighbour:
-    """The server at the other end."""
+    """The remote server of a leaf node connection."""
 
     __slots__ = ("account", "cluster", "domain", "is_hub", "isolated", "name", "server_id")
 
@@ -33,21 +34,21 @@ class Neighbour:
         self.cluster = ""
         self.domain = ""
         self.account = ""
-        """The account at its side, as far as it told."""
+        """The name of the remote account, if the remote server has reported it."""
         self.is_hub = False
-        """Whether it is the hub, and we the leaf."""
+        """Whether the remote server is the hub and this server is the leaf node."""
         self.isolated = False
-        """Whether it is not told of other leaf nodes' interest (LEAF-INT-003)."""
+        """Whether the interest of other leaf nodes is hidden from the remote server (LEAF-INT-003)."""
 
 
 @final
 class LeafLink(AccountLink):
-    """One link; it begins with telling what this side is interested in."""
+    """An established leaf node link, which starts by advertising all local interest."""
 
     def __init__(
         self, router: Router, connection: Connection, neighbour: Neighbour, services: tuple[Subject, ...]
     ) -> None:
-        """Join the account of ``connection``; ``services`` begin the subjects of this server's own that are told."""
+        """Create a link for the connection's account. ``services`` lists the built-in subject prefixes to advertise."""
         self.connection = connection
         self.neighbour = neighbour
         self.outgoing = LeafPermissions()
@@ -57,11 +58,11 @@ class LeafLink(AccountLink):
         self._services = services
         self._advertised: dict[tuple[Subject, bytes], int] = {}
 
-    # -- ours -----------------------------------------------------------------------------------------------------
+    # -- local interest -------------------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """Tell all interest there is, and from now on every change."""
-        for mapping in self._account.config.mappings:  # what is sent there goes elsewhere, where there is a receiver
+        """Advertise all current interest, and start observing the account for changes."""
+        for mapping in self._account.config.mappings:  # Mapping sources need interest too.
             self._count(Subscription(mapping.source.encode()), 1)
         for subscription in [*self._account.subscriptions(), *self._account.shadows]:
             self._count(subscription, subscription.weight)
@@ -72,7 +73,7 @@ class LeafLink(AccountLink):
         self._account.leafnodes[self.connection.id] = self.connection
 
     def end(self) -> None:
-        """Tell nothing any more, and forget the other side's interest."""
+        """Stop advertising interest, and remove the remote server's subscriptions."""
         self._account.observers.remove(self.changed)
         self._account.shadow_observers.remove(self.changed)
         del self._account.leafnodes[self.connection.id]
@@ -80,7 +81,11 @@ class LeafLink(AccountLink):
         self._account.unsubscribe_all(subscriptions)
 
     def changed(self, subscription: Subscription, delta: int) -> None:
-        """Tell of a subscription that began or ended: of plain ones the first and last, of groups how many members."""
+        """Advertise a subscription change to the remote server.
+
+        For plain subscriptions, only the first subscribe and the last unsubscribe on a subject are sent. For a queue
+        group, every change in the member count is sent.
+        """
         if not self._count(subscription, delta):
             return
         subject, queue = subscription.subject, subscription.queue
@@ -91,7 +96,7 @@ class LeafLink(AccountLink):
             self._write(leaf.interest_began(subject, queue, weight))
 
     def _count(self, subscription: Subscription, delta: int) -> bool:
-        """Count what is told; return whether it is of interest to the other side."""
+        """Update the advertised count for a subscription, and return whether the subscription is advertised."""
         if not self._is_advertised(subscription):
             return False
         key = (subscription.subject, subscription.queue)
@@ -111,18 +116,18 @@ class LeafLink(AccountLink):
         return self.incoming.concerns(subscription.subject)
 
     def _hears_of(self, other: LeafLink) -> bool:
-        """Tell whether the neighbour is told of what is behind ``other`` (LEAF-INT-002, LEAF-INT-003)."""
+        """Return whether interest from the link ``other`` is advertised on this link (LEAF-INT-002, LEAF-INT-003)."""
         here, there = self.neighbour, other.neighbour
         return not (other is self or here.isolated or self._is_beside(other) or (here.is_hub and there.is_hub))
 
     def _is_beside(self, other: LeafLink) -> bool:
-        """Tell whether both ends are of one cluster, whose servers tell one another."""
+        """Return whether both links lead to the same remote cluster, whose servers already share their interest."""
         return self.neighbour.cluster != "" and self.neighbour.cluster == other.neighbour.cluster
 
-    # -- theirs ---------------------------------------------------------------------------------------------------
+    # -- remote interest ------------------------------------------------------------------------------------------
 
     def heard(self, interest: InterestBegan) -> None:
-        """Note that the other side receives, or how many members a group has there now."""
+        """Add a remote subscription, or update the member count of a remote queue group."""
         key = interest.subject + b" " + interest.queue
         known = self.connection.subs.get(key)
         if known is not None:
@@ -135,7 +140,7 @@ class LeafLink(AccountLink):
         self._account.subscribe(subscription)
 
     def heard_end(self, interest: InterestEnded) -> None:
-        """Note that the other side receives no more."""
+        """Remove a remote subscription."""
         subscription = self.connection.subs.pop(interest.subject + b" " + interest.queue, None)
         if subscription is not None:
             self._account.unsubscribe(subscription)
@@ -150,15 +155,16 @@ class LeafLink(AccountLink):
     def carry(self, message: Message, queues: list[bytes]) -> None:
         reply = message.reply
         if message.subject != message.target and reply.startswith(_ACKS):
-            reply = reply + _ORIGINALLY + message.subject  # what receivers see instead of the target (LEAF-MSG-003)
+            reply = reply + _ORIGINALLY + message.subject  # Append the subject that subscribers see (LEAF-MSG-003).
         self._write(leaf.message(message.target, reply, queues, message.header_size, message.body))
         self.connection.out_msgs += 1
         self.connection.out_bytes += len(message.body)
 
     def deliver(self, message: LeafMessage, target: Subject) -> None:
-        """Give a message of the other side to all receivers on ``target``, here and behind other links.
+        """Deliver a remote message to all receivers of ``target``, both locally and over other links.
 
-        Where the account maps it to another subject than its own, groups that it does not name get it too.
+        If the account maps the message to a different subject and the message names no queue groups, all queue groups
+        receive it.
         """
         subject, reply = target, message.reply
         if reply.startswith(_ACKS) and _ORIGINALLY in reply[:-1]:

@@ -1,4 +1,4 @@
-"""How a leaf node gets in: greeting, CONNECT, confirmation, from both ends (catalogue LEAF-CON, LEAF-AUT)."""
+"""Both sides of the leaf node handshake: INFO, CONNECT and the confirming INFO (catalogue LEAF-CON, LEAF-AUT)."""
 
 from __future__ import annotations
 
@@ -26,20 +26,20 @@ from refjs.wire.leaf_info import UNCOMPRESSED, LeafConnect, LeafInfo, parse_leaf
 
 @final
 class LeafLogins:
-    """What is said before a link is up."""
+    """Handles the handshake that precedes a leaf node link."""
 
     def __init__(self, engine: Engine, authenticator: Authenticator) -> None:
         self._engine = engine
         self._authenticator = authenticator
         self._asked: dict[ConnId, LeafConnect] = {}
-        """What leaf nodes said about which a service is asked."""
+        """The CONNECT records of the leaf nodes whose logins are pending."""
         self._pending_grants: dict[ConnId, Admitted] = {}
-        """What those are granted whose passwords are being checked."""
+        """For each leaf node with a password check in progress, the login to grant if the check succeeds."""
 
-    # -- the side that listens ----------------------------------------------------------------------------------
+    # -- accepting side -----------------------------------------------------------------------------------------
 
     def welcome(self, connection: Connection) -> None:
-        """Greet a server that came, with a challenge for it to sign."""
+        """Send an inbound leaf node the initial INFO, which includes a nonce to sign."""
         connection.nonce = self._engine.secrets.nonce()
         info = self._info(connection)
         info.nonce = connection.nonce
@@ -47,7 +47,7 @@ class LeafLogins:
         connection.out.append(encode.info(info.encode()))
 
     def info_update(self, connection: Connection) -> bytes:
-        """Return the INFO that tells a leaf where else it can go."""
+        """Return the INFO that gives a leaf node the current leaf node URLs."""
         return self._info(connection).encode()
 
     def _info(self, connection: Connection) -> LeafInfo:
@@ -66,7 +66,7 @@ class LeafLogins:
         return info
 
     def check_connect(self, connection: Connection, text: bytes) -> LeafConnect | LoginRefused | Undecided:
-        """Return what an acceptable CONNECT says, its sender now in its account, or what else becomes of it."""
+        """Authenticate a leaf node's CONNECT. On success, assign the account and return the parsed CONNECT."""
         said, options = parse_leaf_connect(text), parse_connect(text)
         if said is None or options is None:
             return LoginRefused("")
@@ -83,29 +83,29 @@ class LeafLogins:
         return self._apply_verdict(connection, said, final)
 
     def is_asked(self, connection: Connection) -> bool:
-        """Tell whether a service is being asked about ``connection``."""
+        """Return whether the login of ``connection`` is pending."""
         return connection.id in self._asked
 
     def take_pending_grant(self, conn: ConnId) -> Admitted | None:
-        """Return, once, what a connection is granted if its password is right (PRO-AUT-002)."""
+        """Remove and return the login that a leaf node will be granted if its password is correct (PRO-AUT-002)."""
         return self._pending_grants.pop(conn, None)
 
     def verdict(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
-        """Return what is to be thought of the credentials in the last CONNECT."""
+        """Authenticate the credentials from the connection's most recent CONNECT."""
         return resolved(self._authenticator.decide(connection, connection.options), self._engine.crypto)
 
     def decided(self, connection: Connection, verdict: Admitted | LoginRefused) -> LeafConnect | LoginRefused | None:
-        """Take the verdict on a connection that was undecided; None where it was not (PRO-AUT-006)."""
+        """Complete a pending login. Return None if the connection has no pending login (PRO-AUT-006)."""
         said = self._asked.pop(connection.id, None)
         return None if said is None else self._apply_verdict(connection, said, verdict)
 
     def forget(self, connection: Connection) -> None:
-        """Take note that a connection is gone."""
+        """Discard the login state of a closed connection."""
         self._asked.pop(connection.id, None)
         self._pending_grants.pop(connection.id, None)
 
     def still(self, connection: Connection) -> bool:
-        """Tell whether a leaf that is in would come in now as it did, with the same rights (PRO-AUT-008)."""
+        """Return whether a leaf node would still be accepted with the same account and permissions (PRO-AUT-008)."""
         if self._engine.accounts.get(connection.account.name) is not connection.account:
             return False
         if connection.kind is ConnectionKind.LEAF_REMOTE or connection.admitted is None:
@@ -123,7 +123,7 @@ class LeafLogins:
         return LoginRefused(verdict.text, verdict.reason or f"authentication error{who(connection.options)}")
 
     def _mistaken(self, said: LeafConnect) -> LoginRefused | None:
-        """Return how a peer is refused that is no leaf node, or too old a one (LEAF-CON-006, LEAF-CON-008)."""
+        """Return a rejection if the peer is not a leaf node or its version is too old (LEAF-CON-006, LEAF-CON-008)."""
         if said.gateway:
             return _refuse_and_log(f'Rejecting connection from gateway "{said.gateway}" on the leafnode port')
         if said.lang:
@@ -134,20 +134,20 @@ class LeafLogins:
         return None
 
     def _admit(self, connection: Connection, admitted: Admitted) -> LoginRefused | None:
-        """Put a leaf into its account; return how it is refused where that cannot be."""
+        """Assign a leaf node to its account, or return a rejection if the account does not exist."""
         name = admitted.account
         if self._engine.options.leaf.account and not self._authenticator.required:
             name = self._engine.options.leaf.account
         account = self._engine.accounts.get(name)
         if account is None:
             return LoginRefused(reason=f"authentication error: no account {go_quote(name)}")
-        if not connection.connected:  # an accepted leaf node stays where it is
+        if not connection.connected:  # An established leaf node keeps its account.
             connection.account = account
         connection.admitted = admitted
         return None
 
     def confirmation(self, link: LeafLink, said: LeafConnect) -> bytes:
-        """Return the INFO that accepts a leaf, and keep the link to what its user may do (LEAF-PRM-001)."""
+        """Apply the user's permissions to the link, and return the INFO that accepts the leaf node (LEAF-PRM-001)."""
         connection = link.connection
         info = self._info(connection)
         info.account = connection.account.name
@@ -161,10 +161,10 @@ class LeafLogins:
         link.outgoing.deny(said.deny_imports)
         return info.encode()
 
-    # -- the side that connects ---------------------------------------------------------------------------------
+    # -- connecting side ----------------------------------------------------------------------------------------
 
     def answer(self, event: HubReached, account: Account) -> LeafConnect:
-        """Return the CONNECT that answers a hub's greeting."""
+        """Return the CONNECT to send in response to a hub's INFO."""
         options, remote = self._engine.options, event.remote
         said = LeafConnect()
         said.version = options.profile.release
@@ -175,7 +175,8 @@ class LeafLogins:
         said.jetstream = options.jetstream
         said.is_hub = remote.is_hub
         said.isolate = remote.request_isolation
-        known = [each for each in remote.deny_imports if REMOTE not in each.lower()]  # the hub has yet to name it
+        # The hub's account name is not known yet.
+        known = [each for each in remote.deny_imports if REMOTE not in each.lower()]
         said.deny_imports = [with_hashes(each, {OWN: account.name}) for each in known]
         said.remote_account = account.name
         said.user, said.password, said.token = remote.user, remote.password, remote.token
@@ -184,11 +185,11 @@ class LeafLogins:
 
 
 def _refuse_and_log(text: str) -> LoginRefused:
-    """Refuse with a text that the operator reads as well."""
+    """Return a rejection whose text is both sent to the peer and logged."""
     return LoginRefused(text, text)
 
 
 def _numbers(version: str) -> list[int]:
-    """Return the numbers of a release, without what follows them (``2.15.1-beta``)."""
+    """Return the numeric parts of a version such as ``2.15.1-beta``, ignoring the suffix."""
     parts = version.removeprefix("v").partition("-")[0].split(".")
     return [u64_of(part) or 0 for part in parts]

@@ -1,4 +1,4 @@
-"""What may cross a leaf node connection in one direction (LEAF-PRM-001..004)."""
+"""The subjects that may cross a leaf node connection in one direction (LEAF-PRM-001..004)."""
 
 from __future__ import annotations
 
@@ -11,19 +11,19 @@ from refjs.types.units import Subject
 from refjs.wire.leaf_info import SubjectList
 
 NEVER: Final = (b"$JS.API.>", b"$KV.>", b"$OBJ.>")
-"""What belongs to the JetStream of one side (LEAF-PRM-004)."""
+"""The JetStream subjects that never cross a leaf node connection (LEAF-PRM-004)."""
 
 _KNOWN_MAX: Final = 1 << 12
 
 
 def stays_here(subject: Subject) -> bool:
-    """Tell whether a message on ``subject`` never crosses."""
+    """Return whether messages on ``subject`` are always blocked from crossing a leaf node connection."""
     return any(matches(never, subject) for never in NEVER)
 
 
 @final
 class LeafPermissions:
-    """Open for everything but what stays on each side, until something is restricted."""
+    """The permissions for one direction of a link. By default, only the local JetStream subjects are denied."""
 
     def __init__(self) -> None:
         self._allow: list[Subject] | None = None
@@ -31,22 +31,22 @@ class LeafPermissions:
         self._known: dict[Subject, bool] = {}
 
     def allow_only(self, subjects: list[str]) -> None:
-        """Let only ``subjects`` pass."""
+        """Allow only ``subjects`` to cross the link."""
         self._allow = [subject.encode() for subject in subjects]
 
     def deny(self, subjects: list[str]) -> None:
-        """Let ``subjects`` pass no more."""
+        """Add ``subjects`` to the deny list."""
         self._deny += [subject.encode() for subject in subjects]
 
     def restrict(self, subjects: SubjectList | None) -> None:
-        """Keep to what the other side says; None restricts nothing."""
+        """Apply the allow and deny lists from the leaf node handshake. None adds no restrictions."""
         if subjects is not None:
             if subjects.allow is not None:
                 self.allow_only(subjects.allow)
             self.deny(subjects.deny)
 
     def passes(self, subject: Subject) -> bool:
-        """Tell whether a message on ``subject`` may cross."""
+        """Return whether a message on ``subject`` may cross the link."""
         known = self._known.get(subject)
         if known is None:
             if len(self._known) >= _KNOWN_MAX:
@@ -63,7 +63,7 @@ class LeafPermissions:
         return not any(matches(pattern, subject) for pattern in self._deny)
 
     def concerns(self, pattern: Subject) -> bool:
-        """Tell whether something that ``pattern`` matches may cross; one with wildcards is never denied as a whole."""
+        """Return whether any subject matching ``pattern`` may cross. The deny list never blocks a wildcard pattern."""
         if pattern.startswith(loop_detection.PREFIX):
             return True
         if self._allow is not None and not any(collides(pattern, allowed) for allowed in self._allow):
@@ -72,9 +72,10 @@ class LeafPermissions:
 
 
 def rule_as_list(rule: SubjectRule, *, responses: bool = False) -> SubjectList | None:
-    """Return a user's rule as INFO tells it, without queues; None where it restricts nothing.
+    """Convert a user's permission rule to its INFO form without queue names, or return None if it is unrestricted.
 
-    A user that may publish ``responses`` and nothing that is listed may send nothing: they do not cross (LEAF-PRM-005).
+    A user with response permissions and no allow list cannot publish anything, because response permissions do not
+    apply across a leaf node connection (LEAF-PRM-005).
     """
     if not rule.allow and not rule.deny and not responses:
         return None

@@ -1,7 +1,8 @@
-"""Loops of leaf node connections: a server that hears of its own interest from the other side (LEAF-LOP-001).
+"""Detection of leaf node loops, in which a server receives its own interest from a remote server (LEAF-LOP-001).
 
-Each account subscribes to a subject that no other server has.  Leaf nodes tell it on like any interest, whatever is
-denied, so it comes back only where connections form a loop.
+Each account subscribes to a loop detection subject that is unique to this server. Leaf nodes propagate the loop
+detection subscription regardless of permissions. The subscription returns to this server only if the leaf node
+connections form a loop.
 """
 
 from __future__ import annotations
@@ -14,30 +15,30 @@ from refjs.types.rng import Rng
 from refjs.types.units import SECOND, Nanos, Subject
 
 PREFIX: Final = b"$LDS."
-"""How the subjects begin that find loops."""
+"""The prefix of all loop detection subjects."""
 RETRY_DELAY: Final[Nanos] = 30 * SECOND
-"""How long a hub is left alone behind which there is a loop."""
+"""The delay before reconnecting to a hub after a loop has been detected."""
 ERROR_TEXT: Final = "Loop detected for leafnode account="
 _TOKEN_SIZE: Final = 22
 
 
 @final
 class LoopDetection:
-    """The subjects by which the accounts of a server find loops."""
+    """The loop detection subjects of a server's accounts."""
 
     def __init__(self, rng: Rng) -> None:
         self._rng = rng
         self._subjects: dict[str, Subject] = {}
 
     def watch(self, account: Account) -> None:
-        """Subscribe to the subject of ``account``, once."""
+        """Subscribe to the loop detection subject of ``account``, unless the subscription already exists."""
         if account.name not in self._subjects:
             subject = PREFIX + self._rng.token(_TOKEN_SIZE)
             self._subjects[account.name] = subject
             account.subscribe(Subscription(subject, sink=lambda *_: False))
 
     def find(self, account: Account, subject: Subject) -> str:
-        """Return the complaint where interest in ``subject`` came back to ``account`` in a loop, else an empty text."""
+        """Return an error message if ``subject`` is the account's own loop detection subject, or an empty string."""
         if subject != self._subjects.get(account.name):
             return ""
         return f'{ERROR_TEXT}"{account.name}". Delaying attempt to reconnect for 30s'

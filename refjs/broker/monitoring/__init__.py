@@ -1,4 +1,5 @@
-"""What a server tells of itself: the pages of HTTP monitoring, which requests on ``$SYS.REQ.>`` ask for as well.
+"""The monitoring pages, which are served over HTTP and in response to requests on ``$SYS.REQ.>``.
 
-Each page is a function from the broker's state to compact JSON text (catalogue EVT-MON); nothing is counted here.
+Each page is a function that renders the broker's state as compact JSON (catalogue EVT-MON). The pages only read
+counters that other packages maintain.
 """

@@ -1,4 +1,4 @@
-"""``/accountz`` and ``/accstatz``: the accounts, what they share, and what their connections did (EVT-MON-008)."""
+"""The ``/accountz`` and ``/accstatz`` pages, which show account details and traffic statistics (EVT-MON-008)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _RESPONSES: Final = {
 
 
 def accountz(source: PageSource, name: str) -> str:
-    """Return the names of all accounts, or all of the account ``name``; raise ``BadOptionError`` for another."""
+    """Return all account names, or the details of account ``name``. Raise ``BadOptionError`` if it is unknown."""
     members = source.head()
     members.text("system_account", source.engine.accounts.system.name)
     if name:
@@ -39,7 +39,7 @@ def accountz(source: PageSource, name: str) -> str:
 
 
 def account_detail(source: PageSource, name: str) -> str:
-    """Return all that is known of an account; raise ``BadOptionError`` where there is none."""
+    """Return the details of an account. Raise ``BadOptionError`` if the account does not exist."""
     account = source.engine.accounts.get(name)
     if account is None:
         raise BadOptionError(f"Account {name} does not exist")
@@ -67,7 +67,7 @@ def account_detail(source: PageSource, name: str) -> str:
     return members.done()
 
 
-# -- what accounts share ---------------------------------------------------------------------------------------------
+# -- mappings, exports and imports -----------------------------------------------------------------------------------
 
 
 def _mappings(config: AccountConfig) -> str:
@@ -76,7 +76,7 @@ def _mappings(config: AccountConfig) -> str:
 
 
 def _targets(targets: tuple[MapTarget, ...]) -> str:
-    """Return where a mapping leads; a weight is shown together with those before it, of the same cluster."""
+    """Return a mapping's destinations as JSON. The weights are cumulative within each cluster."""
     shown: list[str] = []
     sums: dict[str, int] = {}
     for target in targets:
@@ -142,11 +142,14 @@ def _import(subject: str, account: str, to: str, local: str, kind: str, *, share
     return members.done()
 
 
-# -- figures ---------------------------------------------------------------------------------------------------------
+# -- statistics ------------------------------------------------------------------------------------------------------
 
 
 def accstatz(source: PageSource, names: list[str], *, unused: bool) -> str:
-    """Return the figures of the accounts ``names`` (none: of all) that have connections, with ``unused`` of any."""
+    """Return the statistics of the accounts in ``names``, or of all accounts if ``names`` is empty.
+
+    Accounts without connections are omitted unless ``unused`` is true.
+    """
     chosen = [
         a for a in source.accounts() if (not names or a.name in names) and (unused or a.connections or source.leaves(a))
     ]
@@ -156,7 +159,7 @@ def accstatz(source: PageSource, names: list[str], *, unused: bool) -> str:
 
 
 def account_figures(source: PageSource, account: Account, members: Members | None = None) -> Members:
-    """Return what the connections of an account did, behind what ``members`` holds already."""
+    """Append an account's connection and traffic statistics to ``members``, and return the result."""
     members = Members() if members is None else members
     leaves = [link.connection for link in source.leaves(account)]
     clients = total(account.tally, source.connections_of(account))
@@ -181,6 +184,6 @@ def _traffic(msgs: int, size: int) -> str:
 
 
 def _by_kind(everybody: str, leafnodes: str) -> str:
-    """Return the traffic of all connections, with that of other servers in it."""
+    """Return the total traffic as JSON, with a breakdown for gateways, routes and leaf nodes."""
     none = _traffic(0, 0)
     return f'{everybody[:-1]},"gateways":{none},"routes":{none},"leafs":{leafnodes}}}'

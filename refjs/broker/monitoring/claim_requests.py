@@ -1,7 +1,8 @@
-"""Requests about the claims of accounts, on ``$SYS.REQ.>``: they are looked up, updated, listed, deleted (EVT-REQ-006).
+"""System requests on ``$SYS.REQ.>`` that look up, update, list and delete account JWTs (EVT-REQ-006).
 
-What is answered depends on the store: one in memory only takes updates of accounts that are in use, a cache besides
-lists, deletes and keeps what it has, and only a complete store answers for every account.
+The supported requests depend on the resolver. A memory resolver accepts only updates for accounts that are in use. A
+cache resolver also lists, deletes and stores the JWTs that it holds. Only a full resolver serves lookups for every
+account.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ _HASH_SIZE: Final = 32
 
 @final
 class ClaimRequests:
-    """The services of the system account that look after claims."""
+    """The system account services that manage account JWTs."""
 
     def __init__(self, engine: Engine, info: ServerDescription, accounts: ClaimedAccounts) -> None:
         self._engine = engine
@@ -54,17 +55,17 @@ class ClaimRequests:
             self._serve("$SYS.REQ.CLAIMS.PACK", self._pack)
 
     def _serve(self, subject: str, handler: Handler) -> None:
-        """Let ``handler`` answer: it is told the account that the subject names, empty for none."""
+        """Serve ``subject`` with ``handler``, which receives the account named in the subject or an empty string."""
 
         def receive(message: Message) -> bool:
             tokens = message.subject.decode("utf-8", "replace").split(".")
             handler(tokens[_ACCOUNT_TOKEN] if tokens[2] == "ACCOUNT" else "", message.reply, message.payload())
             return True
 
-        local = self._engine.cluster_view.is_standalone  # else other servers have to send requests here
+        local = self._engine.cluster_view.is_standalone  # Cluster peers must forward requests to this server.
         self._engine.accounts.system.subscribe(Subscription(subject.encode(), sink=receive, local=local))
 
-    # -- looking ------------------------------------------------------------------------------------------------
+    # -- queries ------------------------------------------------------------------------------------------------
 
     def _look_up(self, account: str, reply: Subject, _body: bytes) -> None:
         if not is_public(account, Role.ACCOUNT):
@@ -84,14 +85,14 @@ class ClaimRequests:
         self._send(reply, members.done())
 
     def _pack(self, _account: str, reply: Subject, body: bytes) -> None:
-        """Answer with every token, and then with nothing; with nothing at once to a server that has the same ones."""
+        """Send every stored JWT and then an empty message. Skip the JWTs if the requester's hash already matches."""
         tokens = {account: self._store.load(account) for account in self._store.accounts()}
         if body.decode("utf-8", "replace") != _hash(tokens):
             for account, token in tokens.items():
                 self._send(reply, f"{account}|{token}")
         self._send(reply, "")
 
-    # -- changing -----------------------------------------------------------------------------------------------
+    # -- updates ------------------------------------------------------------------------------------------------
 
     def _update(self, named: str, reply: Subject, body: bytes) -> None:
         token = body.decode("utf-8", "replace")
@@ -110,7 +111,7 @@ class ClaimRequests:
             self._take(reply, account, token)
 
     def _take(self, reply: Subject, account: str, token: str) -> None:
-        """Keep the claims of an account where that is possible, and put them in force where the account is in use."""
+        """Store an account JWT if the resolver allows it, and apply the JWT if the account is in use."""
         known = self._accounts.known(account) is not None
         cached = " cache" if self._store.writable and not self._store.complete else ""
         if self._store.complete or (self._store.writable and known):
@@ -137,7 +138,7 @@ class ClaimRequests:
         self._answer(reply, "error", f'{{"account":{quote(account)},"code":{_FAILED},"description":{quote(text)}}}')
 
     def _delete(self, _account: str, reply: Subject, body: bytes) -> None:
-        """Delete the accounts that an operator names in a token about itself."""
+        """Delete the accounts that are listed in an operator's self-signed JWT."""
         about = ""
         try:
             claims = read_token(body.decode("utf-8", "replace"), self._verify)
@@ -157,7 +158,7 @@ class ClaimRequests:
         self._answer(reply, "data", f'{{"code":{_OK},"message":{quote(message)}}}')
 
     def _deletable(self, claims: Claims) -> tuple[str, ...]:
-        """Return the accounts that an operator wants deleted, and may delete; raise ``ClaimsError``."""
+        """Return the accounts that a delete request lists. Raise ``ClaimsError`` if the request is not allowed."""
         if claims.subject != claims.issuer:
             raise ClaimsError("not self signed")
         if not self._accounts.trust.trusts(claims.issuer):
@@ -171,7 +172,7 @@ class ClaimRequests:
             raise ClaimsError("not allowed to delete system account")
         return accounts
 
-    # -- answers ------------------------------------------------------------------------------------------------
+    # -- responses ----------------------------------------------------------------------------------------------
 
     def _answer(self, reply: Subject, name: str, value: str) -> None:
         members = Members()
@@ -185,7 +186,7 @@ class ClaimRequests:
 
 
 def _hash(tokens: dict[str, str]) -> str:
-    """Return the hash of a set of tokens, in hexadecimal: the exclusive or of their SHA-256 [observed 2.15.1]."""
+    """Return the XOR of the SHA-256 hashes of a set of JWTs, in hexadecimal [observed 2.15.1]."""
     value = 0
     for token in tokens.values():
         value ^= int.from_bytes(hashlib.sha256(token.encode()).digest(), "big")

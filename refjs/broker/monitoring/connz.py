@@ -1,4 +1,4 @@
-"""``/connz``: the connections that are there, or were, and what they did (EVT-MON-003, EVT-MON-010)."""
+"""The ``/connz`` page, which lists open and closed connections with their statistics (EVT-MON-003, EVT-MON-010)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Key: TypeAlias = Callable[[_Shown, PageSource], "int | str"]
 @final
 @dataclass(slots=True)
 class ConnzOptions:
-    """Which connections to show, in which order, and what of them."""
+    """The filter, sort and detail options of the ``/connz`` page."""
 
     sort: str = ""
     auth: bool = False
@@ -41,7 +41,7 @@ class ConnzOptions:
 
 
 def read_options(given: PageOptions) -> ConnzOptions:
-    """Return what was asked for; raise ``BadOptionError``."""
+    """Parse the ``/connz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return ConnzOptions(
         sort=given.text("sort"),
         auth=given.flag("auth"),
@@ -58,7 +58,7 @@ def read_options(given: PageOptions) -> ConnzOptions:
 
 
 def connz(source: PageSource, options: ConnzOptions) -> str:
-    """Return the page; raise ``BadOptionError`` for an order that there is not, or not of open connections."""
+    """Return the ``/connz`` page. Raise ``BadOptionError`` if the sort order or a filter is invalid."""
     sort = options.sort or "cid"
     if sort not in _ORDERS:
         raise BadOptionError(f"invalid sorting option: {sort}")
@@ -110,7 +110,7 @@ def _in_state(source: PageSource, state: int) -> list[_Shown]:
 
 
 def _belongs(connection: _Shown, options: ConnzOptions) -> bool:
-    """Tell whether a connection is of the account that is asked for, and wants something of the subject."""
+    """Return whether a connection passes the account filter."""
     if not options.account:
         return True
     return (
@@ -123,7 +123,7 @@ def _wants(connection: _Shown, wanted: Subject) -> bool:
 
 
 def _subscriptions(connection: _Shown) -> list[Subscription]:
-    """Return what a connection subscribes to, or did when it ended."""
+    """Return a connection's current subscriptions, or its final subscriptions if the connection is closed."""
     return connection.subscriptions() if isinstance(connection, ClosedConnection) else list(connection.subs.values())
 
 
@@ -171,7 +171,7 @@ def _tls(members: Members, connection: _Shown, options: ConnzOptions) -> None:
 
 
 def _who(members: Members, connection: _Shown, options: ConnzOptions) -> None:
-    """Add whose connection it is, where that is asked for, and around it its subscriptions."""
+    """Add a connection's user, subscriptions and JWT details to its JSON entry, as the options request."""
     if options.auth:
         members.some_text("authorized_user", _user(connection))
         members.some_text("account", _account(connection))
@@ -185,14 +185,17 @@ def _who(members: Members, connection: _Shown, options: ConnzOptions) -> None:
 
 
 def _details(connection: _Shown) -> str:
-    """Return a JSON array of all subscriptions, of a connection that is gone with its account; empty for none."""
+    """Return a connection's subscriptions as a JSON array, or an empty string if there are no subscriptions.
+
+    The entries for a closed connection also include its account.
+    """
     account = (connection.account, connection.account_tag) if isinstance(connection, ClosedConnection) else None
     shown = [subscription_detail(s, connection.id, account) for s in _subscriptions(connection)]
     return array(shown) if shown else ""
 
 
 def _add_claims(members: Members, connection: _Shown) -> None:
-    """Add the token that let a connection in, its signer, and the names of both for people."""
+    """Add the connection's user JWT, its issuer key, the account's name tag and the user's tags."""
     if isinstance(connection, ClosedConnection):
         jwt, issuer_key, tags = connection.jwt, connection.issuer_key, list(connection.tags)
         tag = connection.account_tag if connection.has_account else ""
@@ -210,7 +213,7 @@ def _user(connection: _Shown) -> str:
 
 
 def _account(connection: _Shown) -> str:
-    """Return the account that was chosen for a connection: none where it stayed in the global one."""
+    """Return the account assigned to a connection, or an empty string if it is in the global account."""
     if isinstance(connection, ClosedConnection):
         return connection.account if connection.has_account else ""
     return connection.account.name if connection.connected and connection.account.name != GLOBAL else ""
@@ -248,4 +251,4 @@ _ORDERS: Final[dict[str, tuple[Key, bool]]] = {
     "reason": (lambda c, _: c.reason, False),
     "rtt": (lambda c, _: c.rtt, True),
 }
-"""What each order compares, and whether the greatest comes first; equals stay in order of coming."""
+"""The key function and descending flag of each sort order. Connections that tie stay in order of arrival."""

@@ -1,6 +1,7 @@
-"""What a server says of itself on ``$SYS.>``, unasked (EVT-SYS-001 to EVT-SYS-006).
+"""The system events that a server publishes on ``$SYS.>`` (EVT-SYS-001 to EVT-SYS-006).
 
-Said only where there is a subscriber; where there is none, no timer runs either.
+An event is published only if it has a subscriber. The timers for periodic events do not run while there are no
+subscribers.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _REFUSED: Final = "Authentication Failure"
 
 @final
 class SystemEvents:
-    """The events of one server."""
+    """The publisher of one server's system events."""
 
     def __init__(self, source: PageSource, info: ServerDescription) -> None:
         self._source = source
@@ -45,13 +46,13 @@ class SystemEvents:
     # -- clients ------------------------------------------------------------------------------------------------
 
     def connected(self, connection: Connection) -> None:
-        """Tell that a connection became one of its account (EVT-SYS-001)."""
+        """Publish the events for a connection that has joined its account (EVT-SYS-001)."""
         account = connection.account
         self._publish_connections(account)
         self._publish(f"$SYS.ACCOUNT.{account.name}.CONNECT", self._begin, connection)
 
     def disconnected(self, connection: Connection) -> None:
-        """Tell that a connection ended, or was refused (EVT-SYS-002, EVT-SYS-003)."""
+        """Publish the events for a connection that was closed or failed authentication (EVT-SYS-002, EVT-SYS-003)."""
         account = connection.account
         if connection.reason == _REFUSED:
             self._publish(f"$SYS.SERVER.{self._source.server_id}.CLIENT.AUTH.ERR", self._end, connection)
@@ -76,13 +77,13 @@ class SystemEvents:
     # -- accounts -----------------------------------------------------------------------------------------------
 
     def connections_of(self, account: Account) -> str:
-        """Return how many are connected to an account and what they did: also the answer to CONNS (EVT-SYS-004)."""
-        from refjs.broker.monitoring.accounts import account_figures  # noqa: PLC0415 - told to those who ask
+        """Return an account's connection statistics event, which is also the response to CONNS (EVT-SYS-004)."""
+        from refjs.broker.monitoring.accounts import account_figures  # noqa: PLC0415 - loaded on demand
 
         return account_figures(self._source, account, self._head("account_connections")).done()
 
     def _publish_connections(self, account: Account) -> None:
-        """Tell it of any account but the global one, in which every client starts."""
+        """Publish the connection statistics of an account, unless it is the global account."""
         if account is self._engine.accounts.default:
             return
         for subject in (f"$SYS.SERVER.ACCOUNT.{account.name}.CONNS", f"$SYS.ACCOUNT.{account.name}.SERVER.CONNS"):
@@ -92,21 +93,21 @@ class SystemEvents:
     # -- the server ---------------------------------------------------------------------------------------------
 
     def statsz(self) -> str:
-        """Return the figures of the server with its identity: also the answer to PING (EVT-SYS-005)."""
-        from refjs.broker.monitoring.varz import statsz  # noqa: PLC0415 - told to those who ask
+        """Return the server's identity and statistics, which are also the response to a PING request (EVT-SYS-005)."""
+        from refjs.broker.monitoring.varz import statsz  # noqa: PLC0415 - loaded on demand
 
         return f'{{"server":{self._info.next()},"statsz":{statsz(self._source)}}}'
 
     def publish_shutdown(self, word: str) -> None:
-        """Say that the server ends (``SHUTDOWN``), or is about to (``LAMEDUCK``) (EVT-SYS-006)."""
+        """Publish the server's ``SHUTDOWN`` or ``LAMEDUCK`` event (EVT-SYS-006)."""
         subject = f"$SYS.SERVER.{self._source.server_id}.{word}".encode()
         if self._system.has_interest(subject):
             self._post(subject, self._info.next())
 
-    # -- time ---------------------------------------------------------------------------------------------------
+    # -- timers -------------------------------------------------------------------------------------------------
 
     def _interest_changed(self, subscription: Subscription, delta: int) -> None:
-        """Run the timers as long as the system account has a subscriber."""
+        """Start the timers for periodic events when a client subscribes in the system account."""
         if delta < 0 or subscription.client is None:
             return
         if self._statsz_timer.deadline is None and self._system.has_interest(self._statsz_subject):
@@ -129,16 +130,16 @@ class SystemEvents:
         if self._system.connections:
             self._engine.timers.set(self._conns_timer, now + _CONNS_PERIOD)
 
-    # -- saying it ----------------------------------------------------------------------------------------------
+    # -- publishing ---------------------------------------------------------------------------------------------
 
     def _head(self, kind: str) -> Members:
-        """Return what every event of the system begins with."""
+        """Return the fields that are common to all system events."""
         members = begin_event(_KIND + kind, self._engine.rng, self._engine.now)
         members.raw("server", self._info.next())
         return members
 
     def _publish(self, subject: str, event: Event, connection: Connection, account: Account | None = None) -> None:
-        """Tell an event of ``connection``, which is made only where there is a subscriber (EVT-GEN-002)."""
+        """Build and publish a connection event, but only if the event's subject has a subscriber (EVT-GEN-002)."""
         target = self._system if account is None else account
         if target.has_interest(subject.encode()):
             self._engine.router.post(target, subject.encode(), b"", 0, event(connection).done().encode())
@@ -148,7 +149,7 @@ class SystemEvents:
 
 
 def next_statsz(started: Nanos, now: Nanos) -> Nanos:
-    """Return when, after ``now``, a server that was ``started`` tells its figures: soon at first, then every 10 s."""
+    """Return the time of the next STATSZ event. The events are frequent after startup and then occur every 10 s."""
     for after in _FIRST_STATSZ:
         if started + after > now:
             return started + after

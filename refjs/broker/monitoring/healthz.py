@@ -1,4 +1,4 @@
-"""``/healthz``: whether the server, or a stream or a consumer of it, can do its work (EVT-MON-007)."""
+"""The ``/healthz`` page, which reports whether the server, a stream or a consumer is healthy (EVT-MON-007)."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ _BAD_REQUEST: Final = 400
 _NOT_FOUND: Final = 404
 _UNAVAILABLE: Final = 503
 _CREATION: Final[Nanos] = 10 * SECOND
-"""How long a new stream may take to find its first leader; its creation is answered when it has."""
+"""The time allowed for a new stream to elect its first leader. The create response waits for this election."""
 
 
 @final
 @dataclass(slots=True)
 class HealthzOptions:
-    """What to look at; the three ``only`` leave the assets out."""
+    """The ``/healthz`` options. The three ``*_only`` flags skip the checks on streams and consumers."""
 
     enabled_only: bool = False
     server_only: bool = False
@@ -34,26 +34,26 @@ class HealthzOptions:
     consumer: str = ""
     details: bool = False
     leaf_remotes: bool = False
-    """Whether every hub that is configured has to be connected."""
+    """Whether the health check requires a connection to every configured hub."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Health:
-    """The verdict: an HTTP status and, where it is not 200, what is wrong with which asset."""
+    """A health check result, with an HTTP status and, on failure, the error and the affected asset."""
 
     code: int = _OK
     error: str = ""
     kind: str = ""
-    """What ``details`` name as the type of the fault; empty for a request that makes no sense."""
+    """The error type shown when ``details`` is requested, or an empty string for an invalid request."""
     account: str = ""
     stream: str = ""
     consumer: str = ""
     others: tuple[Health, ...] = ()
-    """What else ``details`` name."""
+    """Further errors that are listed when ``details`` is requested."""
 
     def text(self, *, details: bool, with_code: bool = False) -> str:
-        """Return the page, always compact; ``with_code`` is for requests by message."""
+        """Return the result as compact JSON. ``with_code`` adds the status code for requests made over NATS."""
         members = Members()
         if self.code == _OK:
             members.text("status", "ok")
@@ -70,11 +70,11 @@ class Health:
         return members.done()
 
     def in_short(self, *, details: bool) -> str:
-        """Return what the operator is told of a request that did not find everything well."""
+        """Return the summary of a failed health check for the server log."""
         return f"{1 + len(self.others)} errors" if details and self.kind else go_quote(self.error)
 
     def detail(self) -> str:
-        """Return what is wrong as one of the faults that ``details`` name."""
+        """Return this error as an entry of the detailed ``errors`` array."""
         members = Members()
         members.text("type", self.kind)
         members.some_text("account", self.account)
@@ -85,7 +85,7 @@ class Health:
 
 
 def read_options(given: PageOptions) -> HealthzOptions:
-    """Return what was asked for; raise ``BadOptionError``."""
+    """Parse the ``/healthz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return HealthzOptions(
         enabled_only=given.flag("js-enabled") or given.flag("js-enabled-only"),
         server_only=given.flag("js-server-only"),
@@ -99,7 +99,7 @@ def read_options(given: PageOptions) -> HealthzOptions:
 
 
 def healthz(source: PageSource, options: HealthzOptions) -> Health:
-    """Return the verdict."""
+    """Run the health check and return its result."""
     if not options.account and options.stream:
         return Health(_BAD_REQUEST, '"account" must not be empty when checking stream health')
     if not options.stream and options.consumer:
@@ -109,7 +109,7 @@ def healthz(source: PageSource, options: HealthzOptions) -> Health:
         return replace(missing[0], others=tuple(missing[1:]))
     if source.jetstream is not None and source.jetstream.fault:
         return Health(_UNAVAILABLE, f"JetStream is disabled: {source.jetstream.fault}", "JETSTREAM")
-    is_standalone = source.engine.cluster_view.is_standalone  # else another server may lead
+    is_standalone = source.engine.cluster_view.is_standalone  # In a cluster, another server may be the leader.
     if source.jetstream is not None and is_standalone and not source.jetstream.leads():
         return Health(_UNAVAILABLE, "JetStream is not available: its metadata is damaged", "JETSTREAM")
     if source.jetstream is None or options.enabled_only:
@@ -120,7 +120,7 @@ def healthz(source: PageSource, options: HealthzOptions) -> Health:
 
 
 def _missing_hubs(source: PageSource) -> list[Health]:
-    """Return what is wrong with leaf nodes: a hub that is configured and not connected."""
+    """Return one health error for each configured hub that is not connected."""
     faults: list[Health] = []
     for remote in source.process.remotes():
         if not remote.connected:
@@ -155,7 +155,7 @@ def _unrecovered(account: str, stream: str) -> Health:
 
 
 def _with_others(source: PageSource) -> Health:
-    """Look for what this server cannot do with the others, first of all the metadata (CLU-REC-004)."""
+    """Check that this cluster member is current in the meta group and then in each stream's group (CLU-REC-004)."""
     meta = meta_of(source)
     if meta is None or not meta.leader or not meta.is_member:
         return Health(_UNAVAILABLE, "JetStream has not established contact with a meta leader", "JETSTREAM")
@@ -174,10 +174,10 @@ def _with_others(source: PageSource) -> Health:
 
 
 def _all_healthy(source: PageSource) -> Health:
-    """Look for a stream that a lone server keeps and cannot read; one of a later release is in order."""
+    """Check the health of all streams. A stream written by a later release does not count as unhealthy."""
     if source.jetstream is None:
         return Health()
-    if not source.engine.cluster_view.is_standalone:  # a replica may be there, and behind the others
+    if not source.engine.cluster_view.is_standalone:  # A replica can exist and still lag behind its group.
         return _with_others(source)
     for account, streams in source.jetstream.streams.items():
         for name, host in streams.hosts.items():

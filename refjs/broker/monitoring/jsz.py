@@ -1,4 +1,4 @@
-"""``/jsz``: JetStream, its accounts, their streams, and the consumers of those (EVT-MON-005, EVT-MON-006)."""
+"""The ``/jsz`` page, which shows JetStream's accounts, streams and consumers (EVT-MON-005, EVT-MON-006)."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ _UNLIMITED: Final = (1 << 64) - 1
 @final
 @dataclass(slots=True)
 class JszOptions:
-    """What to show: consumers ask for their streams, and streams for their accounts."""
+    """The ``/jsz`` options. Requesting consumers implies streams, and requesting streams implies accounts."""
 
     account: str = ""
     accounts: bool = False
     streams: bool = False
     consumers: bool = False
     direct_consumers: bool = False
-    """Those of mirrors and sources, which are not listed."""
+    """Whether to show the internal consumers of mirrors and sources, which are normally hidden."""
     config: bool = False
     raft: bool = False
     leader_only: bool = False
@@ -41,7 +41,7 @@ class JszOptions:
 
 
 def read_options(given: PageOptions) -> JszOptions:
-    """Return what was asked for; raise ``BadOptionError``."""
+    """Parse the ``/jsz`` options. Raise ``BadOptionError`` if an option is invalid."""
     direct_consumers = given.flag("direct-consumers", "direct_consumer")
     consumers = given.flag("consumers", "consumer")
     streams = given.flag("streams") or consumers
@@ -61,7 +61,7 @@ def read_options(given: PageOptions) -> JszOptions:
 
 
 def jsz(source: PageSource, options: JszOptions) -> str:
-    """Return the page."""
+    """Return the ``/jsz`` page."""
     members = Members()
     add_jetstream_stats(members, source)
     members.text("server_id", source.server_id)
@@ -81,7 +81,7 @@ def jsz(source: PageSource, options: JszOptions) -> str:
 
 
 def account_jsz(source: PageSource, name: str, options: JszOptions) -> str:
-    """Return what ``jsz`` shows of one account; raise ``BadOptionError`` where it has no JetStream."""
+    """Return the ``/jsz`` details of one account. Raise ``BadOptionError`` if it is unknown or has no JetStream."""
     streams = None if source.jetstream is None else source.jetstream.streams.get(name)
     if source.engine.accounts.get(name) is None:
         raise BadOptionError(f'account "{name}" not found')
@@ -141,12 +141,12 @@ def _leaders_only(options: JszOptions) -> bool:
 
 
 def _allowed(limit: int) -> int:
-    """Return a limit as nats-server shows it: none is the largest number there is."""
+    """Return a limit as nats-server displays it, using the largest 64-bit unsigned integer for "unlimited"."""
     return _UNLIMITED if limit == NO_LIMIT else limit
 
 
 def _cluster(source: PageSource, host: StreamHost) -> str:
-    """Return where a stream is kept."""
+    """Return a stream's cluster name, leader and replicas as JSON."""
     group = next((each for each in source.groups() if each.name == host.assignment.group), None)
     members = Members()
     members.some_text("name", source.engine.options.cluster_name if group is not None else "")

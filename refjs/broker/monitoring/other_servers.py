@@ -1,6 +1,7 @@
-"""The pages about other servers: routes, gateways and leaves; and about queues between threads.
+"""The monitoring pages for routes, gateways, leaf nodes and internal queues.
 
-refjs has no gateways, and one thread: those pages are empty, as they are on a nats-server that has nothing to show.
+refjs has no gateways and runs on a single thread. The gateway and internal queue pages are therefore empty, as they are
+on a nats-server with nothing to report.
 """
 
 from __future__ import annotations
@@ -22,19 +23,19 @@ NO_RAFT: Final = "No Raft nodes registered"
 @final
 @dataclass(slots=True)
 class LeafzOptions:
-    """Whose leaves to show, and whether with their subscriptions."""
+    """The ``/leafz`` options, which filter by account and optionally include subscriptions."""
 
     subs: bool = False
     account: str = ""
 
 
 def read_leafz_options(given: PageOptions) -> LeafzOptions:
-    """Return what was asked for; raise ``BadOptionError``."""
+    """Parse the ``/leafz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return LeafzOptions(given.flag("subs"), given.text("acc", "account"))
 
 
 def leafz(source: PageSource, options: LeafzOptions) -> str:
-    """Return the leaves of this server, and the hubs whose leaf it is (EVT-MON-013)."""
+    """Return the ``/leafz`` page, which lists the inbound and outbound leaf node connections (EVT-MON-013)."""
     leaves = [link for link in source.leaves() if options.account in ("", link.connection.account.name)]
     members = source.head()
     members.number("leafnodes", len(leaves))
@@ -66,7 +67,7 @@ def _leaf(link: LeafLink, *, subs: bool) -> str:
 
 
 def routez(source: PageSource, given: PageOptions) -> str:
-    """Return the routes to other servers of the cluster (EVT-MON-014); raise ``BadOptionError``."""
+    """Return the ``/routez`` page of cluster routes (EVT-MON-014). Raise ``BadOptionError`` for an invalid option."""
     shows_subjects = given.flag("subs")
     routes = source.process.routes()
     members = Members()
@@ -107,7 +108,7 @@ def _route(source: PageSource, route: RouteView, *, subs: bool) -> str:
 
 
 def gatewayz(source: PageSource, given: PageOptions) -> str:
-    """Return the gateways to other clusters, of which there are none; raise ``BadOptionError``."""
+    """Return the ``/gatewayz`` page, which is always empty. Raise ``BadOptionError`` for an invalid option."""
     for name, in_body in (("subs", ""), ("accs", "accounts")):
         given.flag(name, in_body)
     members = source.head()
@@ -117,6 +118,6 @@ def gatewayz(source: PageSource, given: PageOptions) -> str:
 
 
 def ipqueuesz(_source: PageSource, given: PageOptions) -> str:
-    """Return what waits between threads: nothing, since there is one; raise ``BadOptionError``."""
+    """Return the ``/ipqueuesz`` page, which is always empty. Raise ``BadOptionError`` for an invalid option."""
     given.flag("all")
     return "{}"

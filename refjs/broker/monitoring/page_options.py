@@ -1,6 +1,7 @@
-"""The options of a page, as the query of a URL or the body of a request gives them (EVT-MON-011, EVT-REQ-002).
+"""Options for monitoring pages, read from a URL query or from a request body (EVT-MON-011, EVT-REQ-002).
 
-A page asks for what it wants by the name that the query has, and by that of the body where it is another.
+A page looks up each option by its query parameter name. If the request body uses a different field name, the page
+passes that name as well.
 """
 
 from __future__ import annotations
@@ -25,9 +26,9 @@ ALL: Final = 2
 
 
 class BadOptionError(ValueError):
-    """An option has a value it cannot have; ``str(error)`` says so, by HTTP with status 400.
+    """A monitoring option has an invalid value. Over HTTP, the error message is returned with status 400.
 
-    ``unreadable`` is one that is not even of the right kind.
+    ``unreadable`` is true if the value could not be parsed as the option's type.
     """
 
     def __init__(self, text: str, *, unreadable: bool = False) -> None:
@@ -36,44 +37,47 @@ class BadOptionError(ValueError):
 
 
 class PageOptions(ABC):
-    """What was given; whatever was not is empty, false or 0.  Every method may raise ``BadOptionError``."""
+    """The options of a monitoring request.
+
+    A missing option reads as an empty string, False or 0. Every method may raise ``BadOptionError``.
+    """
 
     @abstractmethod
     def text(self, name: str, in_body: str = "") -> str:
-        """Return a text."""
+        """Return the value of a string option."""
 
     @abstractmethod
     def flag(self, name: str, in_body: str = "") -> bool:
-        """Return a truth value."""
+        """Return the value of a boolean option."""
 
     @abstractmethod
     def integer(self, name: str) -> int:
-        """Return a number."""
+        """Return the value of an integer option."""
 
     @abstractmethod
     def unsigned(self, name: str) -> int:
-        """Return a number that is not negative."""
+        """Return the value of a non-negative integer option."""
 
     @abstractmethod
     def body_text(self, name: str) -> str:
-        """Return a text that a query cannot give."""
+        """Return a string option that is available only in a request body."""
 
     @abstractmethod
     def body_texts(self, name: str) -> list[str]:
-        """Return a list of texts that a query cannot give."""
+        """Return a string list option that is available only in a request body."""
 
     @abstractmethod
     def wants_details(self) -> bool:
-        """Tell whether subscriptions are to be shown with all that is known of them."""
+        """Return whether the request asks for full subscription details."""
 
     @abstractmethod
     def state(self) -> int:
-        """Return which connections are meant: ``OPEN``, ``CLOSED`` or ``ALL``."""
+        """Return the connection state filter, which is ``OPEN``, ``CLOSED`` or ``ALL``."""
 
 
 @final
 class UrlOptions(PageOptions):
-    """The first value of each name of a query."""
+    """Options from a URL query, using the first value of each parameter."""
 
     def __init__(self, values: Mapping[str, str]) -> None:
         self._values = values
@@ -128,7 +132,7 @@ class UrlOptions(PageOptions):
 
 @final
 class BodyOptions(PageOptions):
-    """The fields of a request's body, whose kinds ``refjs.broker.monitoring.request_options`` has checked."""
+    """Options from a request body whose field types ``refjs.broker.monitoring.request_options`` has validated."""
 
     def __init__(self, record: Record) -> None:
         self._record = record

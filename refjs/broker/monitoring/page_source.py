@@ -1,4 +1,4 @@
-"""What pages are made from, and the few ways of writing it that they share."""
+"""The data source and the shared formatting helpers of the monitoring pages."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from refjs.jetstream.api.jetstream import JetStream
 
 PAGE_LIMIT: Final = 1024
-"""How many entries a page shows unless asked otherwise."""
+"""The default maximum number of entries on a monitoring page."""
 
 _DAY: Final = 24 * HOUR
 _YEAR: Final = 365 * _DAY
@@ -30,7 +30,7 @@ _DECIMALS: Final = 10_000
 
 @final
 class PageSource:
-    """One server, looked at."""
+    """The view of a server's state from which the monitoring pages are rendered."""
 
     def __init__(
         self,
@@ -47,33 +47,33 @@ class PageSource:
         self.process = process
 
     def groups(self) -> list[GroupView]:
-        """Return the Raft groups of this server; a lone one has none."""
+        """Return this server's Raft groups. A standalone server has no Raft groups."""
         return self.engine.cluster_view.groups()
 
     @property
     def server_id(self) -> str:
-        """The server's id."""
+        """The server's ID, which defaults to the server's name."""
         return self.engine.options.server_id or self.engine.options.server_name
 
     def accounts(self) -> list[Account]:
-        """Return every account."""
+        """Return all accounts."""
         return list(self.engine.accounts.by_name.values())
 
     def connections(self) -> list[Connection]:
-        """Return every client's open connection, the oldest first."""
+        """Return all open client connections, oldest first."""
         return list(self.engine.router.connections.values())
 
     def connections_of(self, account: Account) -> list[Connection]:
-        """Return the clients' open connections of one account."""
+        """Return the open client connections of one account."""
         connections = self.engine.router.connections
         return [connections[conn] for conn in account.connections if conn in connections]
 
     def leaves(self, account: Account | None = None) -> list[LeafLink]:
-        """Return the leaf node connections, of one account where one is given."""
+        """Return the leaf node links, optionally filtered by account."""
         return [link for link in self.leafnodes.links.values() if account in (None, link.connection.account)]
 
     def head(self) -> Members:
-        """Return the members that most pages begin with."""
+        """Return the JSON fields with which most monitoring pages begin."""
         members = Members()
         members.text("server_id", self.server_id)
         members.time("now", self.engine.now)
@@ -81,7 +81,7 @@ class PageSource:
 
 
 def plus(first: Tally, second: Tally) -> Tally:
-    """Return the sums of traffic of both."""
+    """Return the sum of the message and byte counts of two tallies."""
     tally = Tally()
     tally.in_msgs = first.in_msgs + second.in_msgs
     tally.in_bytes = first.in_bytes + second.in_bytes
@@ -91,7 +91,7 @@ def plus(first: Tally, second: Tally) -> Tally:
 
 
 def total(gone: Tally, connections: list[Connection]) -> Tally:
-    """Return what was counted of those that are gone and of those that are there."""
+    """Return the combined totals of the closed connections in ``gone`` and the open ``connections``."""
     tally = Tally()
     tally.connections = gone.connections
     tally.slow_consumers = gone.slow_consumers
@@ -104,12 +104,12 @@ def total(gone: Tally, connections: list[Connection]) -> Tally:
 
 
 def window(offset: int, limit: int) -> tuple[int, int]:
-    """Return the offset and the limit that a page applies; what is not positive is the default."""
+    """Return the effective offset and limit of a page, using the defaults for values that are not positive."""
     return max(offset, 0), limit if limit > 0 else PAGE_LIMIT
 
 
 def subscription_detail(subscription: Subscription, conn: int, account: tuple[str, str] | None = None) -> str:
-    """Return all that is known of a subscription of connection ``conn``, with name and tag of its account if given."""
+    """Return a subscription's details as JSON, including the account's name and tag if ``account`` is given."""
     members = Members()
     if account is not None:
         members.text("account", account[0])
@@ -124,7 +124,7 @@ def subscription_detail(subscription: Subscription, conn: int, account: tuple[st
 
 
 def ratio(part: int, whole: int) -> str:
-    """Return ``part`` by ``whole`` as a JSON number of at most four decimals; 0 where there is no whole."""
+    """Return ``part`` divided by ``whole`` as a JSON number with up to four decimals, or 0 if ``whole`` is 0."""
     scaled = part * _DECIMALS // whole if whole else 0
     decimals = f"{scaled % _DECIMALS:04d}".rstrip("0")
     return f"{scaled // _DECIMALS}" + (f".{decimals}" if decimals else "")
@@ -136,7 +136,7 @@ def in_seconds(duration: Nanos) -> str:
 
 
 def span(duration: Nanos) -> str:
-    """Return a duration in whole seconds with its leading units: ``1y2d3h4m5s`` (EVT-MON-002)."""
+    """Format a duration in whole seconds, as in ``1y2d3h4m5s``, omitting leading zero units (EVT-MON-002)."""
     years, days, hours = duration // _YEAR, duration % _YEAR // _DAY, duration // HOUR % 24
     parts = [(years, "y"), (days, "d"), (hours, "h"), (duration // MINUTE % 60, "m"), (duration // SECOND % 60, "s")]
     while len(parts) > 1 and parts[0][0] == 0:

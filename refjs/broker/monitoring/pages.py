@@ -1,4 +1,4 @@
-"""Which page is whose: by the name that a URL has, and that a request has (EVT-MON-001, EVT-REQ-001)."""
+"""The mapping from URL paths and request names to monitoring pages (EVT-MON-001, EVT-REQ-001)."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ _WIDE: Final = "   "
 
 
 class Answer(NamedTuple):
-    """What HTTP answers: a status and a text, which is JSON or a plain sentence.
+    """An HTTP monitoring response, consisting of a status code and a JSON or plain text body.
 
-    ``unreadable`` are options that could not be read at all, so that the page was not even looked for.
+    ``unreadable`` is true if an option could not be parsed, in which case the page was never rendered.
     """
 
     status: int
@@ -38,7 +38,7 @@ class Answer(NamedTuple):
 
 
 def _jsz(source: PageSource, given: PageOptions) -> str:
-    from refjs.broker.monitoring import jsz as jetstream  # noqa: PLC0415 - knows all that streams consist of
+    from refjs.broker.monitoring import jsz as jetstream  # noqa: PLC0415 - imports the stream modules
 
     return jetstream.jsz(source, jetstream.read_options(given))
 
@@ -58,17 +58,17 @@ PAGES: Final[dict[str, Write]] = {
     "ipqueuesz": ipqueuesz,
     "raftz": raftz,
 }
-"""The pages whose text is the same for HTTP and for requests."""
+"""The pages that have the same content over HTTP and over NATS requests."""
 
 COUNTED: Final = frozenset(("varz", "gatewayz", "leafz", "subsz", "accountz", "accstatz", "jsz", "healthz"))
-"""The pages that ``http_req_stats`` counts whenever they are asked for (EVT-MON-002)."""
+"""The pages for which ``http_req_stats`` counts every request (EVT-MON-002)."""
 
 COUNTED_IF_READABLE: Final = frozenset(("connz", "routez"))
-"""Those that it does not count where an option cannot be read."""
+"""The pages for which ``http_req_stats`` counts a request only if its options can be parsed."""
 
 
 def by_http(source: PageSource, name: str, given: PageOptions) -> Answer | None:
-    """Return the page ``name`` as HTTP shows it, laid out for readers; None where there is none."""
+    """Return the pretty-printed HTTP response for the page ``name``, or None if no such page exists."""
     if name not in PAGES and name != "healthz":
         return None
     try:

@@ -1,4 +1,4 @@
-"""The Raft groups of a server: ``/raftz``, and what other pages show of the metadata's group (EVT-MON-009)."""
+"""The ``/raftz`` page, and the meta group details that other monitoring pages include (EVT-MON-009)."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from refjs.types.peer_id import peer_id
 from refjs.types.time_text import format_duration
 
 META: Final = "_meta_"
-"""The group of the metadata."""
+"""The name of the Raft group that replicates the JetStream metadata."""
 
 
 def raftz(source: PageSource, given: PageOptions) -> str:
-    """Return the groups of this server, all under the system account, which carries them; raise ``BadOptionError``."""
+    """Return this server's Raft groups under the system account. Raise ``BadOptionError`` for an invalid option."""
     account, wanted = given.text("acc", "account"), given.text("group")
     system = source.engine.accounts.system.name
     shown = [group for group in source.groups() if wanted in ("", group.name)]
@@ -71,12 +71,12 @@ def _peer(source: PageSource, peer: MemberView) -> str:
 
 
 def meta_of(source: PageSource) -> GroupView | None:
-    """Return the group of the metadata, None on a lone server."""
+    """Return the meta group, or None on a standalone server."""
     return next((group for group in source.groups() if group.name == META), None)
 
 
 def meta_json(source: PageSource, *, brief: bool = False) -> str:
-    """Return what pages show of the metadata's group, empty on a lone server; ``brief`` leaves the peers out."""
+    """Return the meta group as JSON, or an empty string on a standalone server. ``brief`` omits the replicas."""
     meta = meta_of(source)
     if meta is None:
         return ""
@@ -98,7 +98,7 @@ def meta_json(source: PageSource, *, brief: bool = False) -> str:
 
 
 def replicas_json(source: PageSource, group: GroupView) -> str:
-    """Return the members of a group but for this server, which is among them where there is no leader (EVT-MON-014)."""
+    """Return a Raft group's other members as JSON. If there is no leader, include this server too (EVT-MON-014)."""
     shown = group.members.copy()
     if not group.leader:
         shown.append(MemberView(source.engine.options.server_name, source.engine.now, current=True))

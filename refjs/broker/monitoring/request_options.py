@@ -1,4 +1,4 @@
-"""The bodies of system requests: the fields of each, and which servers an answer is wanted from (EVT-REQ-002)."""
+"""The fields of system request bodies, including the filters that select which servers respond (EVT-REQ-002)."""
 
 from __future__ import annotations
 
@@ -99,23 +99,23 @@ REQUESTS: Final = {
     "RAFTZ": _request("Raftz", {"account": TEXT, "group": TEXT}),
 }
 CLIENT: Final = Struct("server.KickClientReq", {"cid": UINT64})
-"""Which client is meant by KICK and LDM (EVT-REQ-004)."""
+"""The body of a KICK or LDM request, which identifies the target client (EVT-REQ-004)."""
 
 
 def read_body(body: bytes, request: Struct) -> Record | str:
-    """Return what ``body`` says about the fields of ``request``, nothing where it is empty; or why it is refused."""
+    """Parse a request body into a record, or return an error message. An empty body gives an empty record."""
     return decode_leniently(body, request) if body else Record()
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class RequestOptions:
-    """Which servers are asked: those that have all of this."""
+    """The server filter of a system request. A server responds only if it matches every criterion."""
 
     record: Record
 
     def matches(self, source: PageSource) -> bool:
-        """Tell whether this server is one of them."""
+        """Return whether this server matches the request's filter."""
         options, record = source.engine.options, self.record
         exact = record.flag("exact_match")
         for given, ours in (

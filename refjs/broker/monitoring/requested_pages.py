@@ -1,4 +1,4 @@
-"""Monitoring pages as requests on ``$SYS.REQ.>`` ask for them: by records, and of single accounts (EVT-REQ-001)."""
+"""Server-wide and per-account monitoring pages for requests on ``$SYS.REQ.>`` (EVT-REQ-001)."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from refjs.types.json_text import quote
 
 @final
 class Pages:
-    """The pages as requests ask for them."""
+    """Renders monitoring pages for system requests."""
 
     def __init__(self, source: PageSource) -> None:
         self._source = source
 
     def page(self, kind: str, record: Record) -> str:
-        """Return the page ``kind`` of the server; raise ``BadOptionError``."""
+        """Return the server-wide page ``kind``. Raise ``BadOptionError`` if an option is invalid."""
         given = BodyOptions(record)
         if kind == "HEALTHZ":
             options = health.read_options(given)
@@ -36,7 +36,7 @@ class Pages:
         return PAGES[kind.lower()](self._source, given)
 
     def account_page(self, kind: str, name: str, record: Record) -> str:
-        """Return the page ``kind`` about the account ``name``; raise ``BadOptionError``."""
+        """Return the page ``kind`` for the account ``name``. Raise ``BadOptionError`` if an option is invalid."""
         match kind:
             case "INFO":
                 return account_detail(self._source, name)

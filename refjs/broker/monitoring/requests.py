@@ -1,6 +1,6 @@
-"""Requests to servers and about accounts, on ``$SYS.REQ.>`` (EVT-REQ-001 to EVT-REQ-006)."""
+"""System requests about servers and accounts on ``$SYS.REQ.>`` (EVT-REQ-001 to EVT-REQ-006)."""
 
-# ruff: noqa: PLC0415 - what reads and answers requests is loaded with the first one
+# ruff: noqa: PLC0415 - the request handling modules are imported on the first request
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _NO_CLIENT_OR_LEAF: Final = "no such client or leafnode id"
 
 @final
 class SystemRequests(AccountWatcher):
-    """The services of the system account, and the few that every account has for itself."""
+    """The services of the system account, and the few system services that are available in every account."""
 
     def __init__(self, source: PageSource, info: ServerDescription, events: SystemEvents) -> None:
         self._source = source
@@ -51,7 +51,7 @@ class SystemRequests(AccountWatcher):
         self._info = info
         self._events = events
         self.reloads: list[Reload] = []
-        """Those that were asked for in this turn; taken by the broker."""
+        """The reloads requested in this turn. The broker drains this list."""
         self._asked: list[tuple[Account, Subject]] = []
         every, this = f"$SYS.REQ.SERVER.{_PING}", f"$SYS.REQ.SERVER.{source.server_id}"
         of_server = [f"{whom}.{kind}" for kind in _OF_SERVERS for whom in (every, this)]
@@ -66,7 +66,7 @@ class SystemRequests(AccountWatcher):
         source.engine.accounts.watch(self)
 
     def serve_purges(self) -> None:
-        """Let the streams of an account be removed, from when there are any on."""
+        """Start serving account purge requests, which are available once JetStream is enabled."""
         if not self._purges:
             self._purges = True
             self._serve(self._system, ["$JS.API.ACCOUNT.PURGE.*"], self._purge)
@@ -74,7 +74,7 @@ class SystemRequests(AccountWatcher):
     # -- subscriptions ------------------------------------------------------------------------------------------
 
     def account_added(self, account: Account) -> None:
-        """Let an account ask about itself (EVT-REQ-003, EVT-REQ-005)."""
+        """Serve the system requests that an account may make about itself (EVT-REQ-003, EVT-REQ-005)."""
         self._serve(account, ["$SYS.REQ.USER.INFO"], self._user_info)
         if account is not self._system:
             own = _OwnRequests(self, account)
@@ -82,24 +82,24 @@ class SystemRequests(AccountWatcher):
             self._serve(account, ["$SYS.REQ.ACCOUNT.PING.STATZ"], own.statz)
 
     def account_changed(self, account: Account) -> None:
-        """Do nothing: what an account may ask does not depend on its configuration."""
+        """Do nothing, because the available system requests do not depend on the account's configuration."""
 
     def account_removed(self, account: Account) -> None:
-        """Do nothing: its subscriptions go with it."""
+        """Do nothing, because an account's subscriptions are removed together with the account."""
 
     def _serve(
         self, account: Account, subjects: list[str], handler: Callable[[Account, list[str], Subject, bytes], None]
     ) -> None:
-        """Let ``handler`` have what comes on ``subjects``."""
+        """Subscribe ``handler`` to ``subjects`` in ``account``."""
 
         def receive(message: Message) -> bool:
             handler(account, message.subject.decode("utf-8", "replace").split("."), message.reply, message.payload())
             return True
 
-        local = self._engine.cluster_view.is_standalone  # else other servers have to send requests here
+        local = self._engine.cluster_view.is_standalone  # Cluster peers must forward requests to this server.
         account.subscribe_all([Subscription(subject.encode(), sink=receive, local=local) for subject in subjects])
 
-    # -- what is answered ---------------------------------------------------------------------------------------
+    # -- request handlers ---------------------------------------------------------------------------------------
 
     def _ping(self, account: Account, _tokens: list[str], reply: Subject, body: bytes) -> None:
         self._answer_statsz(account, reply, body)
@@ -140,7 +140,7 @@ class SystemRequests(AccountWatcher):
             self.answer(account, reply, kind, body, lambda record: self.pages().account_page(kind, name, record))
 
     def statz(self, account: Account, reply: Subject, body: bytes, name: str) -> None:
-        """Answer with the figures of the account ``name``, or of those that ``body`` names; not without any."""
+        """Respond with the statistics of account ``name`` or the accounts in ``body``, unless the result is empty."""
 
         def page(record: Record) -> str:
             if name:
@@ -150,7 +150,7 @@ class SystemRequests(AccountWatcher):
         self.answer(account, reply, "ACCSTATZ", body, page)
 
     def answer(self, account: Account, reply: Subject, kind: str, body: bytes, page: Answer) -> None:
-        """Answer with a page, or with the reason why there is none; an empty page of figures is not sent."""
+        """Respond with a monitoring page or an error. An empty account statistics page is not sent."""
         from refjs.broker.monitoring.page_options import BadOptionError
         from refjs.broker.monitoring.request_options import REQUESTS, RequestOptions, read_body
 
@@ -171,13 +171,13 @@ class SystemRequests(AccountWatcher):
             self._send(account, reply, f'{{"server":{self._info.next()},"data":{text}}}')
 
     def pages(self) -> Pages:
-        """Return the pages as requests ask for them."""
+        """Return the renderer of monitoring pages for system requests."""
         from refjs.broker.monitoring.requested_pages import Pages
 
         return Pages(self._source)
 
     def _leads(self) -> bool:
-        """Tell whether this server leads the metadata, which a lone one always does."""
+        """Return whether this server is the meta leader. A standalone JetStream server is its own meta leader."""
         jetstream = self._source.jetstream
         return jetstream is not None and jetstream.leads()
 
@@ -193,7 +193,7 @@ class SystemRequests(AccountWatcher):
             self._engine.router.post(account, reply, b"", 0, text.encode())
 
     def reloaded(self, ticket: int, error: str) -> None:
-        """Answer the request for a reload; ``error`` is empty where it was done."""
+        """Respond to a reload request. ``error`` is empty if the reload succeeded."""
         account, reply = self._asked[ticket]
         if error:
             self._refuse(account, reply, _FAILED, error)
@@ -203,7 +203,7 @@ class SystemRequests(AccountWatcher):
     # -- clients ------------------------------------------------------------------------------------------------
 
     def _to_client(self, account: Account, reply: Subject, body: bytes, *, kick: bool) -> None:
-        """Close a client, or let it know that it should go elsewhere (EVT-REQ-004)."""
+        """Disconnect a client or send it a lame duck notice (EVT-REQ-004)."""
         from refjs.broker.monitoring.request_options import CLIENT, read_body
 
         record = read_body(body, CLIENT) if body else ""
@@ -222,7 +222,7 @@ class SystemRequests(AccountWatcher):
         self._send(account, reply, f'{{"server":{self._info.next()}}}')
 
     def _user_info(self, account: Account, _tokens: list[str], reply: Subject, _body: bytes) -> None:
-        """Tell a client which user it is (EVT-REQ-005)."""
+        """Send a client the details of its own user (EVT-REQ-005)."""
         speaker = self._engine.router.speaker
         if speaker is not None:
             from refjs.broker.monitoring.user_info import user_info
@@ -231,7 +231,7 @@ class SystemRequests(AccountWatcher):
             self._send(account, reply, f'{{"server":{self._info.next()},"data":{data}}}')
 
     def _purge(self, account: Account, tokens: list[str], reply: Subject, _body: bytes) -> None:
-        """Delete every stream of an account (EVT-REQ-007)."""
+        """Delete all streams of an account (EVT-REQ-007)."""
         jetstream = self._source.jetstream
         if jetstream is None or not jetstream.leads():
             return
@@ -243,7 +243,7 @@ class SystemRequests(AccountWatcher):
         self._send(account, reply, '{"type":"io.nats.jetstream.api.v1.account_purge_response","initiated":true}')
 
     def _subscribers(self, account: Account, _tokens: list[str], reply: Subject, body: bytes) -> None:
-        """Tell how many clients receive on a subject, or as members of a queue group there (EVT-REQ-006)."""
+        """Respond with the number of client subscriptions on a subject, optionally in a queue group (EVT-REQ-006)."""
         words = body.split()
         count = 0
         if words and is_valid_literal(words[0]):
@@ -255,7 +255,7 @@ class SystemRequests(AccountWatcher):
 
 @final
 class _OwnRequests:
-    """What an ordinary account may ask, of itself only."""
+    """The system requests that an ordinary account may make, which are limited to the account's own data."""
 
     def __init__(self, requests: SystemRequests, account: Account) -> None:
         self._requests = requests

@@ -1,4 +1,4 @@
-"""A server as its events and answers show it (EVT-SYS-007)."""
+"""The server description that is included in system events and responses (EVT-SYS-007)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from refjs.types.json_members import Members
 from refjs.types.json_text import quote
 
 _JETSTREAM_FLAGS: Final = 7
-"""JetStream is enabled, snapshots are binary, accounts may carry Raft: what a server of this release says."""
+"""The capability flags of this release: JetStream enabled, binary snapshots, and Raft traffic in accounts."""
 
 _FEATURES: Final = (
     ("js_ack_fc_v2", False),
@@ -18,25 +18,25 @@ _FEATURES: Final = (
     ("js_raft_delete_range", True),
     ("js_snapshot_sources", False),
 )
-"""The switches of the release, as they stand unless configured otherwise (EVT-SYS-007)."""
+"""The feature flags of this release and their default values (EVT-SYS-007)."""
 
 
 @final
 class ServerDescription:
-    """Writes the object, each time with the next number."""
+    """Renders the server description as JSON, with a sequence number that increases on each use."""
 
     def __init__(self, source: PageSource) -> None:
         self._source = source
         self._seq = 0
 
     def brief(self) -> str:
-        """Return the three names by which a server is found: the answer to IDZ."""
+        """Return the server's name, host and ID, which form the response to an IDZ request."""
         members = Members()
         self._names(members)
         return members.done()
 
     def next(self) -> str:
-        """Return the object."""
+        """Return the server description with the next sequence number."""
         self._seq += 1
         options, facts = self._source.engine.options, self._source.process.facts()
         members = Members()
@@ -62,6 +62,6 @@ class ServerDescription:
 
 
 def feature_flags(facts: ServerFacts) -> str:
-    """Return the switches of this release."""
+    """Return the server's effective feature flags as JSON."""
     flags = dict(_FEATURES) | dict(facts.feature_flags)
     return "{" + ",".join([f"{quote(name)}:{'true' if flags[name] else 'false'}" for name in sorted(flags)]) + "}"

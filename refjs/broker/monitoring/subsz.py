@@ -1,4 +1,4 @@
-"""``/subsz``: how many subscriptions there are, how they are matched, and which they are (EVT-MON-004)."""
+"""The ``/subsz`` page, which shows subscription counts, matching statistics and subscriptions (EVT-MON-004)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from refjs.types.json_members import Members, array
 @final
 @dataclass(slots=True)
 class SubszOptions:
-    """Which subscriptions to show: those of ``account``, and those that a message on ``test`` would reach."""
+    """The ``/subsz`` options. ``account`` filters by account, and ``test`` filters by a matching publish subject."""
 
     subs: bool = False
     offset: int = 0
@@ -27,7 +27,7 @@ class SubszOptions:
 
 
 def read_options(given: PageOptions) -> SubszOptions:
-    """Return what was asked for; raise ``BadOptionError``."""
+    """Parse the ``/subsz`` options. Raise ``BadOptionError`` if an option is invalid."""
     return SubszOptions(
         subs=given.flag("subs"),
         offset=given.integer("offset"),
@@ -38,7 +38,7 @@ def read_options(given: PageOptions) -> SubszOptions:
 
 
 def subsz(source: PageSource, options: SubszOptions) -> str:
-    """Return the page; raise ``BadOptionError`` for a test that is no subject."""
+    """Return the ``/subsz`` page. Raise ``BadOptionError`` if ``test`` is not a valid publish subject."""
     if options.test and not is_valid_literal(options.test.encode()):
         raise BadOptionError(f"invalid test subject, must be valid publish subject: {options.test}")
     accounts = [a for a in source.accounts() if not options.account or a.name == options.account]
@@ -62,7 +62,7 @@ def _would_get(subscription: Subscription, test: str) -> bool:
 
 
 def add_matching(members: Members, accounts: list[Account]) -> None:
-    """Add how subscriptions were matched to messages so far."""
+    """Add the subscription matching and cache statistics of ``accounts`` to ``members``."""
     fanouts = [fanout for account in accounts for fanout in account.fanouts()]
     matched = sum([account.matches for account in accounts])
     missed = sum([account.misses for account in accounts])

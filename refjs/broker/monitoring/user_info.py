@@ -1,4 +1,4 @@
-"""The user of a client, as the server tells the client itself (EVT-REQ-005, PRO-ACC-009)."""
+"""The response to a client's request for its own user information (EVT-REQ-005, PRO-ACC-009)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from refjs.types.units import SECOND, Nanos
 
 
 def user_info(connection: Connection, now: Nanos) -> str:
-    """Return the user, the account, and what may be published and subscribed to, where that is restricted."""
+    """Return a connection's user and account as JSON, along with any permissions and login expiry."""
     admitted = connection.admitted
     members = Members()
     members.text("user", user_of(connection))

@@ -1,4 +1,4 @@
-"""``/varz``: the server, how it is configured, and what it did; and ``statsz``, the short form of it (EVT-MON-002)."""
+"""The ``/varz`` page of server configuration and statistics, and its short form ``statsz`` (EVT-MON-002)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _PEERS: Final = '{"clients":%d,"routes":0,"gateways":0,"leafs":0}'
 
 
 def varz(source: PageSource) -> str:
-    """Return the page."""
+    """Return the ``/varz`` page."""
     options, facts = source.engine.options, source.process.facts()
     members = Members()
     members.text("server_id", source.server_id)
@@ -64,7 +64,7 @@ def varz(source: PageSource) -> str:
 
 
 def _add_figures(members: Members, source: PageSource) -> None:
-    """Add what the process uses and what its connections did."""
+    """Add the process's resource usage and the connection statistics to ``members``."""
     process, facts = source.process.figures(), source.process.facts()
     sums = _sums(source)
     leafnodes = total(source.clients.closed.leaf_tally, [link.connection for link in source.leaves()])
@@ -120,7 +120,7 @@ def _sums(source: PageSource) -> Tally:
 
 
 def jetstream_block(source: PageSource, store_dir: str) -> str:
-    """Return configuration, figures and limits; an empty object where JetStream is not enabled."""
+    """Return JetStream's configuration, statistics and limits, or an empty object if JetStream is disabled."""
     if source.jetstream is None:
         return "{}"
     members = Members()
@@ -134,7 +134,7 @@ def jetstream_block(source: PageSource, store_dir: str) -> str:
 
 
 def jetstream_config(source: PageSource, store_dir: str) -> str:
-    """Return how JetStream is configured; an empty ``store_dir`` is left out."""
+    """Return the JetStream configuration as JSON, omitting ``store_dir`` if it is empty."""
     options, facts = source.engine.options, source.process.facts()
     members = Members()
     enabled = source.jetstream is not None
@@ -150,14 +150,14 @@ def jetstream_config(source: PageSource, store_dir: str) -> str:
 
 
 def jetstream_limits(source: PageSource) -> str:
-    """Return the limits that apply to all accounts."""
+    """Return the JetStream limits that apply to all accounts."""
     members = Members()
     members.some_number("default_max_consumers", source.engine.profile.default_max_consumers)
     return members.done()
 
 
 def add_jetstream_stats(members: Members, source: PageSource) -> None:
-    """Add what all accounts together use of JetStream."""
+    """Add the total JetStream usage of all accounts to ``members``."""
     used, reserved = dict.fromkeys(StorageKind, 0), dict.fromkeys(StorageKind, 0)
     asked = failed = num_accounts = 0
     if source.jetstream is not None:
@@ -177,18 +177,18 @@ def add_jetstream_stats(members: Members, source: PageSource) -> None:
 
 
 def add_usage(members: Members, used: dict[StorageKind, int], reserved: dict[StorageKind, int]) -> None:
-    """Add what is used and what is reserved, in bytes."""
+    """Add the used and reserved memory and storage to ``members``, in bytes."""
     members.number("memory", used[StorageKind.MEMORY])
     members.number("storage", used[StorageKind.FILE])
     members.number("reserved_memory", reserved[StorageKind.MEMORY])
     members.number("reserved_storage", reserved[StorageKind.FILE])
 
 
-# -- the short form --------------------------------------------------------------------------------------------------
+# -- statsz ----------------------------------------------------------------------------------------------------------
 
 
 def statsz(source: PageSource) -> str:
-    """Return what every server of a system tells of itself from time to time (EVT-SYS-005)."""
+    """Return the statistics that a server publishes periodically in its STATSZ event (EVT-SYS-005)."""
     process, facts = source.process.figures(), source.process.facts()
     sums = _sums(source)
     members = Members()
