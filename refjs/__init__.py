@@ -1,6 +1,6 @@
-"""refjs: NATS JetStream as a formally tested reference implementation.
+"""refjs: a formally tested reference implementation of NATS JetStream.
 
-``docs/architecture.md`` shows the layers; imports point downwards only.
+``docs/architecture.md`` describes the layers. A layer imports only from the layers below it.
 """
 
 __version__ = "0.3.0"

@@ -1,4 +1,4 @@
-"""``python -m refjs`` is the command ``refjs``."""
+"""Runs the ``refjs`` command for ``python -m refjs``."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""``dataclass`` of the standard library, but for when the methods are made: at the first use of one of them.
+"""A replacement for ``dataclasses.dataclass`` that generates each method on first use.
 
-Making them takes half a millisecond for each class, and that was nearly half of the time in which refjs is loaded; yet
-most programs use few of its records.  Type checkers and mypyc see the decorator that they know.
+Generating the methods takes about 0.5 ms per class, which would be nearly half of refjs's import time. Most programs
+use only a few of the classes. Type checkers and mypyc see the standard decorator.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeVar, final
 T = TypeVar("T")
 
 _NOTHING: Final = object()
-"""Stands where a field is made that was not given."""
+"""The sentinel default for a field whose value comes from a default factory."""
 _COMPILED: Final = "__mypyc_attrs__"
 _PARAMETERS: Final = "__dataclass_params__"
 _SIGNATURE: Final = "__signature__"
@@ -25,25 +25,25 @@ _MAKING: Final = {
     "repr": ("__repr__", _PARAMETERS),
     "eq": ("__eq__", "__hash__", _PARAMETERS),
 }
-"""What each option of ``dataclass`` is needed for."""
+"""The class attributes that each ``dataclass`` option affects."""
 _UNLIKE_OTHERS: Final = ("__init__", "__hash__", _PARAMETERS)
-"""What is different where a class is frozen."""
+"""The class attributes that are different for a frozen dataclass."""
 
 
 def _lazy_dataclass(
     *, slots: bool, init: bool = True, frozen: bool = False, kw_only: bool = False
 ) -> Callable[[type[T]], type[T]]:
-    """Return a decorator that does what ``dataclasses.dataclass`` does."""
-    assert slots, "all records of refjs have slots"
+    """Return a decorator that is equivalent to ``dataclasses.dataclass``."""
+    assert slots, "all refjs dataclasses must use slots=True"
 
     def decorate(cls: type[T]) -> type[T]:
-        if any(map(dataclasses.is_dataclass, cls.__mro__[1:])):  # it has their fields, too
+        if any(map(dataclasses.is_dataclass, cls.__mro__[1:])):  # Let the standard library handle inherited fields.
             return dataclasses.dataclass(slots=True, init=init, frozen=frozen, kw_only=kw_only)(cls)
         own, fields = dict(vars(cls)), cls.__annotations__
         kept = {name: own[name] for name in (*fields, "__module__", "__post_init__") if name in own}
 
         def from_library(name: str) -> object:
-            """Let the standard library make what is wanted, for a class with the same fields."""
+            """Generate the attribute ``name`` by applying the standard decorator to a class with the same fields."""
             parts = {part: name in names for part, names in _MAKING.items()}
             model = type(cls.__name__, (), {**kept, "__annotations__": fields, "__doc__": "Has the same fields."})
             dataclasses.dataclass(**parts, frozen=frozen and name in _UNLIKE_OTHERS, kw_only=kw_only)(model)
@@ -66,13 +66,16 @@ def _lazy_dataclass(
 
 
 if TYPE_CHECKING:
-    from dataclasses import dataclass as dataclass  # noqa: PLC0414 - offered from here
+    from dataclasses import dataclass as dataclass  # noqa: PLC0414 - explicit re-export
 else:
     dataclass = _lazy_dataclass
 
 
 def _constructor(cls: type[object], kept: dict[str, object], *, frozen: bool, kw_only: bool) -> FunctionType | None:
-    """Return the usual ``__init__``, five times sooner than the standard library; ``None`` for an unusual one."""
+    """Generate a simple ``__init__`` five times faster than the standard library does.
+
+    Return ``None`` if a field uses ``init=False`` or ``kw_only=True``.
+    """
     scope: dict[str, object] = {"put_field": object.__setattr__, "not_given": _NOTHING}
     takes, puts = ["self", *("*" * kw_only)], []
     for name in cls.__annotations__:
@@ -98,7 +101,7 @@ def _constructor(cls: type[object], kept: dict[str, object], *, frozen: bool, kw
 
 
 def _late_method(make: Callable[[str], object], name: str) -> Callable[..., object]:
-    """Return a method that makes the real one when it is called first, and calls that."""
+    """Return a stub that generates the real method on its first call and then delegates to that method."""
 
     def first_use(self: object, *args: object, **kwargs: object) -> object:
         method = make(name)
@@ -111,7 +114,7 @@ def _late_method(make: Callable[[str], object], name: str) -> Callable[..., obje
 
 @final
 class _LateAttribute:
-    """An attribute of a class that is made when it is asked for."""
+    """A class attribute that is generated on first access."""
 
     def __init__(self, make: Callable[[str], object], name: str) -> None:
         self._make = make
@@ -122,7 +125,7 @@ class _LateAttribute:
 
 
 def _equipped(cls: type[T], given: dict[str, object]) -> type[T]:
-    """Return ``cls`` with what is ``given``, and with slots; a compiled class has them."""
+    """Return ``cls`` with the attributes in ``given`` and with slots. A compiled class already has slots."""
     own = dict(vars(cls))
     if _COMPILED in own:
         for name in given.keys() - own.keys():
@@ -143,7 +146,10 @@ def _refuse_deletion(_record: object, name: str) -> None:
 
 
 def _reduce(record: object) -> tuple[object, ...]:
-    """Tell pickle how a frozen record is made again: a compiled class has a way of its own, which assigns to fields."""
+    """Implement pickling for a frozen dataclass.
+
+    mypyc's default pickling assigns to the fields, which a frozen class does not allow.
+    """
     return _made_again, (type(record), [getattr(record, name) for name in type(record).__annotations__])
 
 

@@ -1,6 +1,6 @@
-"""Packages that offer names of several modules, and load a module when one of its names is asked for.
+"""Lazy re-exports, which let a package import a submodule only when one of its names is accessed.
 
-So ``import refjs.testing`` costs next to nothing, and needs no package that only some of its names need.
+As a result, ``import refjs.testing`` is fast and does not require the optional dependencies of unused names.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from importlib import import_module
 
 
 def missing_extra(feature: str, extra: str, module: str = "") -> str:
-    """Return the message for a ``feature`` that needs ``extra``, because ``module`` is not installed."""
+    """Return the error message for a ``feature`` that needs the pip extra ``extra`` because ``module`` is missing."""
     reason = f" (the module {module} is missing)" if module else ""
     return f'{feature} needs the [{extra}] extra: run pip install ".[{extra}]" in a clone of the repository{reason}'
 
@@ -19,10 +19,10 @@ def missing_extra(feature: str, extra: str, module: str = "") -> str:
 def lazy_names(
     package: str, extra: str, modules: Mapping[str, tuple[str, ...]]
 ) -> tuple[Callable[[str], object], Callable[[], list[str]]]:
-    """Return ``__getattr__`` and ``__dir__`` of a package that offers the names in ``modules`` as its own.
+    """Return ``__getattr__`` and ``__dir__`` functions for a package that re-exports the names in ``modules``.
 
-    What stands there under the package itself are modules in it.  Where a module needs something that is not
-    installed, ``ModuleNotFoundError`` names the ``extra`` that brings it.
+    Names listed under the package's own name are submodules. If a dependency is missing, the ``ModuleNotFoundError``
+    message names the pip extra that installs the dependency.
     """
     homes = {name: module for module, names in modules.items() for name in names}
 
@@ -34,7 +34,7 @@ def lazy_names(
         except ModuleNotFoundError as error:
             missing = error.name or ""
             if missing.partition(".")[0] in {"refjs", "sim"}:
-                raise  # one of our own: no extra brings it
+                raise  # A module of this project is missing, so installing an extra would not help.
             raise ModuleNotFoundError(missing_extra(f"{package}.{name}", extra, missing), name=missing) from error
         setattr(sys.modules[package], name, found)
         return found

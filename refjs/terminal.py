@@ -1,7 +1,8 @@
-"""Terminal output for ``refjs conform`` and ``refjs sim``: text that stays text, and progress.
+"""Safe terminal output and progress reporting for ``refjs conform`` and ``refjs sim``.
 
-Both commands print text that comes from servers and from users' files.  That text must not act as a terminal command
-or as rich markup.  Style output with ``rich.text.Text`` or the ``style`` argument, never with markup.
+Both commands print text that comes from servers and from users' files. Untrusted text must never be interpreted as a
+terminal escape sequence or as rich markup. Style output with ``rich.text.Text`` or the ``style`` argument, never with
+markup.
 """
 
 from __future__ import annotations
@@ -19,25 +20,25 @@ from rich.segment import Segment
 from rich.text import Span, Text
 
 QUIET_SECONDS: Final = 3.0
-"""A job that ends sooner shows no progress."""
+"""Progress is shown only after a job has run for this many seconds."""
 LINE_SECONDS: Final = 10.0
 """The interval between progress lines if stderr is not a terminal."""
 _REDRAW_SECONDS: Final = 0.25
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
-"""C0 and C1 controls, line separators, bidirectional overrides, and surrogates (which cannot be encoded)."""
+"""Matches C0 and C1 control characters, line separators, bidirectional overrides and unencodable surrogates."""
 
 
 def printable(text: str, *, multiline: bool = False) -> str:
-    r"""Return ``text`` with each control character as an escape sequence, such as ``\x1b`` or ``\n``.
+    r"""Return ``text`` with each control character replaced by an escape, such as ``\x1b`` or ``\n``.
 
-    With ``multiline``, line feeds and tabs are kept.  Applying the function twice changes nothing more.
+    With ``multiline``, line feeds and tabs are kept. The function is idempotent.
     """
     kept = "\n\t" if multiline else ""
     return _CONTROL.sub(lambda found: found[0] if found[0] in kept else ascii(found[0])[1:-1], text)
 
 
 def make_console(*, stderr: bool = False, soft_wrap: bool = False, file: IO[str] | None = None) -> Console:
-    """Return a console that prints text literally: no markup, emoji codes, highlighting or control characters.
+    """Return a console that prints text literally, without markup, emoji codes, highlighting or control characters.
 
     Line feeds still start a new line, so pass a value through ``printable`` if it must stay on one line.
     """
@@ -45,9 +46,9 @@ def make_console(*, stderr: bool = False, soft_wrap: bool = False, file: IO[str]
 
 
 class _LiteralConsole(Console):
-    """Escapes control characters, and characters that the output's encoding lacks, before rich lays text out."""
+    """A console that escapes control characters and unencodable characters before rich lays out the text."""
 
-    def render_str(self, text: str, **options: Any) -> Text:  # noqa: ANN401 (rich's own keyword arguments)
+    def render_str(self, text: str, **options: Any) -> Text:  # noqa: ANN401 - rich's keyword arguments
         return super().render_str(self._escaped(text), **options)
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
@@ -67,9 +68,9 @@ class _LiteralConsole(Console):
 class Progress:
     """A context manager that shows a job's progress on stderr, after the job has run for ``QUIET_SECONDS``.
 
-    A terminal gets a live bar, which is erased at the end.  Any other stderr gets a plain line every ``LINE_SECONDS``.
-    A background thread does the drawing, so a job that cannot count its steps needs only the ``with`` statement.
-    ``advance`` and ``update`` may be called from any thread.
+    On a terminal, a live progress bar is shown and erased when the job ends. If stderr is not a terminal, a plain line
+    is printed every ``LINE_SECONDS``. A background thread draws the progress, so a job that cannot count its steps
+    needs only the ``with`` statement. ``advance`` and ``update`` may be called from any thread.
     """
 
     def __init__(self, description: str, total: int | None = None, *, completed: int = 0, unit: str = "") -> None:
@@ -95,12 +96,12 @@ class Progress:
         self._erase()
 
     def advance(self, steps: int = 1) -> None:
-        """Count ``steps`` more steps as completed."""
+        """Add ``steps`` to the number of completed steps."""
         with self._lock:
             self._completed += steps
 
     def update(self, *, description: str | None = None, completed: int | None = None, total: int | None = None) -> None:
-        """Replace the values that are given."""
+        """Update the description, the completed count or the total. Omitted arguments are left unchanged."""
         with self._lock:
             self._description = self._description if description is None else description
             self._completed = self._completed if completed is None else completed
@@ -108,7 +109,7 @@ class Progress:
 
     @contextmanager
     def paused(self) -> Iterator[None]:
-        """Hide the bar while the caller prints, so that the two do not share a line."""
+        """Hide the progress bar while the caller prints, so that the output does not overlap the bar."""
         with self._lock:
             self._erase()
             yield

@@ -28,14 +28,14 @@ from sim.commands import command as sim
 if TYPE_CHECKING:
     from typing import TypeAlias
 
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (it has no other name)
+    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - argparse has no public name for this type
 
 SCENARIO: Final = "leader_crash"
 _OK: Final = 0
 _FAILED: Final = 1
 _ORDERS: Final = 5
 _BUGS_SHOWN: Final = 12
-"""An old release has many more bugs than fit on one screen."""
+"""The maximum number of bugs to list. An old nats-server release has more bugs than fit on one screen."""
 
 
 def add_parser(subparsers: SubParsers) -> None:
@@ -103,7 +103,7 @@ async def _publish(client: Client) -> bool:
 
 
 async def _consume(client: Client) -> bool:
-    """Fetch the orders and acknowledge them.  Return whether none is still pending."""
+    """Fetch and acknowledge the orders. Return whether all of the orders were acknowledged."""
     jetstream = client.jetstream()
     worker = await jetstream.pull_subscribe("orders.>", "worker")
     messages = await worker.fetch(_ORDERS, timeout=5)
@@ -136,7 +136,7 @@ def _show_oracle(url: str) -> bool:
 
 
 def _check(name: str, url: str) -> Report:
-    """Run the vectors against one server and print its score."""
+    """Run the test vectors against one server and print the numbers of passed and failed vectors."""
     with Progress(f"checking {name}"):
         report = run_vectors(url)
     label = name if name == "refjs" else f"{name} {printable(report.profile.version)}"

@@ -1,9 +1,11 @@
-"""The command ``refjs``: one subcommand a room, loaded when it is asked for.
+"""The entry point of the ``refjs`` command, which imports each subcommand on demand.
 
-A subcommand is loaded by name, so that one of them can be used without the packages that another one needs, and so
-that a server does not start more slowly because there is a simulator.  Nothing else of refjs is loaded before ``main``,
-which alone is quiet about an interrupt.  ``serve`` reads its own words, because they are
-nats-server's; the others go through ``refjs.cli.subcommand``.
+Lazy imports let one subcommand run without the dependencies of the other subcommands. They also keep the simulator from
+slowing down server startup. No other refjs module is imported before ``main`` runs, because only ``main`` handles
+Ctrl-C without a traceback.
+
+``refjs serve`` parses its own arguments, because it accepts nats-server's flags. All other subcommands are run by
+``refjs.cli.subcommand``.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from typing import Final, NamedTuple
 import refjs
 from refjs.core_build import COMPILED, CORE, why_interpreted
 
-_CLONE: Final = os.path.dirname(os.path.dirname(refjs.__file__))  # noqa: PTH120 - a server starts without pathlib
+_CLONE: Final = os.path.dirname(os.path.dirname(refjs.__file__))  # noqa: PTH120 - importing pathlib slows startup
 OK: Final = 0
 WRONG_USAGE: Final = 2
 _INTERRUPTED: Final = 130
@@ -25,7 +27,7 @@ _PIPE_CLOSED: Final = 141
 
 
 class Command(NamedTuple):
-    """A subcommand: its module, the extra that it needs, its summary and an example."""
+    """A subcommand, with its module, the pip extra that it requires, a summary and a usage example."""
 
     module: str
     extra: str
@@ -70,18 +72,21 @@ _CONFORM: Final = ("jsonschema", "msgspec", "rich")
 _SIM: Final = (*_CONFORM, "matplotlib", "networkx", "numpy", "simpy", "yaml")
 _DEMO: Final = (*_SERVER, *_SIM, "nats")
 EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO, "dev": _DEMO}
-"""The third-party modules that the commands of each extra import."""
+"""The third-party modules that must be installed for the commands of each pip extra."""
 
 
 def main(words: list[str] | None = None) -> int:
-    """Run the command line (default: this process's) and return the exit code; no input ends in a traceback."""
+    """Run the given arguments (default: ``sys.argv``) and return the exit code.
+
+    Invalid input never produces a traceback.
+    """
     arguments = sys.argv[1:] if words is None else words
     try:
         return _dispatch(arguments)
     except KeyboardInterrupt:
         return _INTERRUPTED
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # what is flushed at the exit goes nowhere
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Discard the output that is flushed at exit.
         return _PIPE_CLOSED
 
 
@@ -123,17 +128,21 @@ def _is_unix() -> bool:
 
 
 def _expect_signals() -> None:
-    """Let INT and TERM end a server cleanly that is only loading, and others wait until it can obey (CFG-CLI-008)."""
+    """Set up signal handling for the time during which the server is still loading (CFG-CLI-008).
+
+    SIGINT and SIGTERM exit cleanly. The other signals stay blocked until the server has installed its handlers.
+    """
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: os._exit(OK))
     signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2))
 
 
 def _run(name: str, words: list[str]) -> int:
-    """Load a subcommand and do what it is told; it may load more on the way."""
+    """Import and run a subcommand. The subcommand may import more modules while it runs."""
     command = COMMANDS[name]
     if _CLONE not in sys.path and os.path.isdir(f"{_CLONE}/{command.module.partition('.')[0]}"):  # noqa: PTH112
-        sys.path.append(_CLONE)  # what is not installed, such as the benchmarks, is found in a clone
+        # Packages that are not installed, such as the benchmarks, are imported from the repository clone.
+        sys.path.append(_CLONE)
     module = importlib.import_module(command.module)
     if name == SERVE:
         return int(module.main(words))
@@ -141,20 +150,23 @@ def _run(name: str, words: list[str]) -> int:
 
 
 def _why_unavailable(name: str, error: ModuleNotFoundError) -> str:
-    """Return what is missing here and how to get it; raise ``error`` where that is a module of ours."""
+    """Return a message that names the missing module and explains how to install it.
+
+    Re-raise ``error`` if the missing module is part of refjs.
+    """
     command, missing = COMMANDS[name], error.name or ""
     if command.module == missing or command.module.startswith(f"{missing}."):
         return f"refjs {name} is not part of this installation: run make {name} in a clone of the repository"
     if missing.startswith("refjs.") or not command.extra:
         raise error
-    from refjs.lazy_names import missing_extra  # noqa: PLC0415 - nothing is loaded before ``main``
+    from refjs.lazy_names import missing_extra  # noqa: PLC0415 - no imports before ``main`` runs
 
     return missing_extra(f"refjs {name}", command.extra, missing)
 
 
 def _help() -> str:
     """Return the help text, which lists only the commands that work in this installation."""
-    from importlib.util import find_spec  # noqa: PLC0415 - as above
+    from importlib.util import find_spec  # noqa: PLC0415 - no imports before ``main`` runs
 
     listed: list[str] = []
     extras: dict[str, str] = {}

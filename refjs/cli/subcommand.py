@@ -1,4 +1,4 @@
-"""How a subcommand other than ``serve`` is run: it adds its arguments to a parser and gets back what was parsed."""
+"""Parses the arguments of a subcommand with argparse and runs it. ``refjs serve`` does not use this module."""
 
 from __future__ import annotations
 
@@ -12,16 +12,20 @@ WRONG_USAGE: Final = 2
 
 
 def run(module: ModuleType, words: list[str]) -> int:
-    """Run ``module``, which offers ``add_parser(subparsers)`` and ``run(arguments)``; return the exit code."""
-    if isinstance(sys.stdout, TextIOWrapper):  # names from files may have letters that a terminal's encoding has not
+    """Run a subcommand and return its exit code.
+
+    ``module`` must define ``add_parser(subparsers)`` and ``run(arguments)``.
+    """
+    # Names read from files may contain characters that the terminal cannot encode.
+    if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     parser = argparse.ArgumentParser(prog="refjs")
     module.add_parser(parser.add_subparsers(dest="command", required=True))
     try:
         parsed, unknown = parser.parse_known_args(words)
-    except SystemExit as ended:  # argparse has said why
+    except SystemExit as ended:  # argparse has already printed the error or the help text.
         return ended.code if isinstance(ended.code, int) else WRONG_USAGE
-    if unknown:  # argparse would show the usage of `refjs` alone
+    if unknown:  # argparse would print the usage of the top-level command instead of the subcommand.
         names = ("refjs", parsed.command, getattr(parsed, f"{parsed.command}_command", ""))
         command = " ".join([name for name in names if name])
         sys.stderr.write(

@@ -1,14 +1,16 @@
-"""The asyncio edge: sockets, the real clock, flags and signals.
+"""The asyncio layer around the deterministic core: sockets, the real clock, flags and signals.
 
-``server.Server`` is a server in this process: one broker behind its listeners.  ``event_loop`` feeds the broker and
-does what it asks, ``connection`` is what all connections have in common.  ``listen``, ``listeners``,
-``websocket_listener`` and ``monitor_listener`` open the sockets, ``reload`` compares two configurations.
+``server.Server`` is an in-process server that consists of one broker and its listeners. ``event_loop`` passes events to
+the broker and executes the resulting effects. ``connection`` holds the code shared by all connection types. ``listen``,
+``listeners``, ``websocket_listener`` and ``monitor_listener`` open the sockets. ``reload`` compares two configurations.
 
-- ``commands``: the command line of nats-server, and ``refjs serve`` as a process
-- ``conf``: the grammar of configuration files; ``settings``: what their values mean
-- ``layers``: TLS and WebSocket between a socket and a connection
-- ``links``: connections to other servers: routes and leaf nodes
-- ``machine``: files, clock, memory, keys; ``log``: the operator's log
+- ``commands``: nats-server's command line and the ``refjs serve`` process
+- ``conf``: the parser for configuration files
+- ``settings``: the conversion of parsed configuration values to server options
+- ``layers``: the TLS and WebSocket layers between a socket and a connection
+- ``links``: route and leaf node connections to other servers
+- ``machine``: access to files, the clock, memory and cryptography
+- ``log``: the server log
 """
 
 from refjs.server.machine.lazy_modules import defer

@@ -1,6 +1,7 @@
-"""The directory resolver: tokens of accounts as files ``<account>.jwt`` (CFG-TOP-008).
+"""The directory-based account resolver, which stores each account JWT as ``<account>.jwt`` (CFG-TOP-008).
 
-A full one is asked about every account, and keeps every token; a cache keeps some, and forgets them after a while.
+A full resolver stores the JWT of every account. A cache resolver stores a limited number of JWTs and removes them when
+their TTL expires.
 """
 
 from __future__ import annotations
@@ -25,11 +26,14 @@ _DELETED: Final = ".deleted"
 _DECORATED: Final = re.compile(r"^-{3,}[^\n]*\n\s*([\w.-]+)\s*\n-{3,}", re.MULTILINE)
 _LIMIT: Final = 1_000
 _TTL: Final = 3600 * SECOND
-"""What nats-server assumes where nothing is configured."""
+"""nats-server's default size limit and TTL for the resolver."""
 
 
 def token_in(path: Path) -> str:
-    """Return the token that a file holds, alone or between the lines that ``nsc`` puts around it; raise ``OSError``."""
+    """Return the JWT in a file, without the marker lines that ``nsc`` may have put around it.
+
+    Raise ``OSError`` if the file cannot be read.
+    """
     text = as_utf8(path.read_bytes()).decode()
     decorated = _DECORATED.search(text)
     return decorated[1] if decorated else text.strip()
@@ -37,7 +41,10 @@ def token_in(path: Path) -> str:
 
 @final
 class ClaimFiles:
-    """A ``ClaimStore`` in a directory, which is made where it is not there; raises ``OSError`` where that fails."""
+    """A ``ClaimStore`` backed by a directory.
+
+    The constructor creates the directory if necessary, and raises ``OSError`` if it cannot.
+    """
 
     writable = True
 
@@ -55,11 +62,11 @@ class ClaimFiles:
 
     @property
     def directory(self) -> Path:
-        """Where the files are."""
+        """The directory that contains the JWT files."""
         return self._directory
 
     def load(self, account: str) -> str:
-        """Return the token of an account; empty where there is none, or it was kept long enough."""
+        """Return the JWT of an account, or an empty string if the JWT is missing or its TTL has expired."""
         if not is_public(account, Role.ACCOUNT):
             return ""
         self._forget_old()
@@ -69,7 +76,7 @@ class ClaimFiles:
             return ""
 
     def save(self, account: str, token: str) -> str:
-        """Keep the token of an account; return why that cannot be, empty where it is done."""
+        """Store the JWT of an account. Return an error message, or an empty string on success."""
         known = self._path(account).exists()
         if not known and not self.complete:
             self._make_room()
@@ -82,7 +89,10 @@ class ClaimFiles:
         return ""
 
     def delete(self, account: str) -> str:
-        """Forget an account, or put its token aside; return why that cannot be, empty where it is done."""
+        """Delete the JWT file of an account, or rename the file if hard deletion is disabled.
+
+        Return an error message, or an empty string on success.
+        """
         if not self.deletes:
             return NOT_SUPPORTED
         path = self._path(account)
@@ -92,13 +102,13 @@ class ClaimFiles:
             else:
                 path.rename(path.with_name(path.name + _DELETED))
         except FileNotFoundError:
-            return ""  # nothing to do is done [observed 2.15.1]
+            return ""  # Deleting a missing JWT succeeds [observed 2.15.1].
         except OSError as error:
             return str(error)
         return ""
 
     def accounts(self) -> list[str]:
-        """Return the accounts whose tokens are kept, sorted."""
+        """Return the sorted public keys of the accounts that have a stored JWT."""
         self._forget_old()
         names = [path.name.removesuffix(_SUFFIX) for path in self._directory.glob(f"*{_SUFFIX}")]
         return sorted(name for name in names if is_public(name, Role.ACCOUNT))
@@ -107,17 +117,17 @@ class ClaimFiles:
         return self._directory / f"{account}{_SUFFIX}"
 
     def _write(self, account: str, token: str) -> None:
-        """Replace a token at once, so that no reader ever gets a part of one."""
+        """Replace a JWT file atomically, so that readers never see a partial JWT."""
         path = self._path(account)
         new = path.with_suffix(".new")
         with new.open("w", encoding="utf-8") as file:
             file.write(token)
             file.flush()
-            sync_descriptor(file.fileno())  # otherwise a power failure could leave an empty file
-        os.replace(new, path)  # noqa: PTH105 - the same, and its name says it
+            sync_descriptor(file.fileno())  # Without the fsync, a power failure could leave an empty file.
+        os.replace(new, path)  # noqa: PTH105 - equivalent to Path.replace, but more explicit
 
     def _make_room(self) -> None:
-        """Let the oldest of a full cache go."""
+        """Evict the oldest JWTs if the cache is full."""
         kept = self._by_age()
         for path in kept[: max(0, len(kept) - self._limit + 1)]:
             path.unlink(missing_ok=True)

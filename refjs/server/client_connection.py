@@ -1,4 +1,4 @@
-"""One client connection: bytes in to operations, bytes out, and patience with the receivers of what it publishes."""
+"""A client connection, which parses incoming bytes and throttles a publisher whose subscribers are slow."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from refjs.wire.parser import Parser, size_bound
 _TAGS: Final = {ConnectionKind.CLIENT: "cid", ConnectionKind.WEBSOCKET: "wid"}
 _STALL_MILLISECONDS: Final = 2
 _PART: Final = 1 << 16
-"""How many bytes of one client are taken at most before others have their turn."""
+"""The maximum number of bytes to process from one client before other clients are served."""
 
 
 @final
 class ClientConnection(SocketConnection):
-    """A client connection, over TCP or over layers."""
+    """A client connection over plain TCP, TLS or WebSocket."""
 
     def __init__(
         self, host: Host, kind: ConnectionKind = ConnectionKind.CLIENT, cookies: Cookies | None = None
@@ -32,14 +32,17 @@ class ClientConnection(SocketConnection):
         self.tag = _TAGS[kind]
         self._parser = Parser(host.limits.max_control_line, host.max_payload)
         self._ahead: deque[bytes] = deque()
-        """What was read and waits for its turn; nothing more is read meanwhile."""
+        """Chunks that were read but not yet processed.
+
+        Reading from the socket is paused while this queue is not empty.
+        """
         self._is_paused = self._is_stalled = False
 
     def limit(self, limits: Limits) -> None:
         self._parser.max_control_line = limits.max_control_line
         self._parser.max_payload = size_bound(limits.max_payload)
 
-    # -- coming and going ---------------------------------------------------------------------------------------
+    # -- connection lifecycle --------------------------------------------------------------------------------------
 
     def arrived(self, transport: Transport) -> None:
         super().arrived(transport)
@@ -57,25 +60,25 @@ class ClientConnection(SocketConnection):
     # -- reading ------------------------------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        """Give the broker what came; where it is much, others are served in between."""
+        """Pass received data to the broker. Large reads are split up so that other clients are served in between."""
         if self._closing:
             return
         if len(data) < _PART and not self._ahead:
             self._take(data)
             return
         self._ahead.extend([data[at : at + _PART] for at in range(0, len(data), _PART)])
-        if not self._is_paused:  # else a loop would go on as long as there is anything to read
+        if not self._is_paused:  # If reading is already paused, processing the queue here could starve other clients.
             self._pause()
-            self._go_on()
+            self._resume()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._is_stalled = True  # for good: nothing is left to be read
+        self._is_stalled = True  # The connection stays stalled, because the socket has no more data.
         while self._ahead and not self._closing:
             self._take(self._ahead.popleft())
         super().connection_lost(exc)
 
     def _take(self, data: bytes) -> None:
-        """Parse what came and give it to the broker."""
+        """Parse received data and pass the operations to the broker."""
         operations = self._parser.feed(data)
         if operations:
             host = self._host
@@ -86,7 +89,7 @@ class ClientConnection(SocketConnection):
                 self._stall()
 
     def _stall(self) -> None:
-        """Read no more for a moment: a receiver of what the client publishes does not keep up with it."""
+        """Pause reading briefly, because a subscriber cannot keep up with this client's messages."""
         if not self._closing and not self._is_stalled:
             self._host.stalled_clients += 1
             self._is_stalled = True
@@ -97,20 +100,20 @@ class ClientConnection(SocketConnection):
         self._is_stalled = False
         if not self._closing:
             self._debug(f"Timed out of fast producer stall ({_STALL_MILLISECONDS}ms)")
-            self._go_on()
+            self._resume()
 
     def _pause(self) -> None:
         if not self._is_paused:
             self._is_paused = True
             self._transport.pause_reading()
 
-    def _go_on(self) -> None:
-        """Take the next part of what was read, or read again."""
+    def _resume(self) -> None:
+        """Process the next queued chunk, or resume reading if the queue is empty."""
         if self._closing or self._is_stalled:
             return
         if self._ahead:
             self._take(self._ahead.popleft())
-            asyncio.get_running_loop().call_soon(self._go_on)
+            asyncio.get_running_loop().call_soon(self._resume)
         else:
             self._is_paused = False
             self._transport.resume_reading()

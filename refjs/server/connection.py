@@ -1,4 +1,4 @@
-"""One connection as far as its bytes go: its peer, what waits to be written, and readers that do not keep up."""
+"""The byte-level handling shared by all connections: the peer address, write buffering and slow consumers."""
 
 from __future__ import annotations
 
@@ -19,46 +19,49 @@ from refjs.types.units import SECOND, ConnId, Nanos
 
 _MAPPED_IPV4: Final = "::ffff:"
 _CONGESTED_BYTES: Final = (3, 4)
-"""From which part of ``max_pending`` on the writers to a reader are held back."""
+"""The fraction of ``max_pending`` above which publishers to a slow connection are throttled."""
 _CHUNK: Final = 1 << 16
 _LOOK_SECONDS: Final = 0.1
-"""How long a reader for which too much waits has to show that it reads."""
+"""The time that a connection over its ``max_pending`` limit is given to reduce its backlog."""
 
 
 class Host(Protocol):
-    """What a connection needs of the node that it belongs to."""
+    """The interface through which a connection uses its server."""
 
     limits: Limits
     log: Log
     tracer: protocol_trace.Tracer | None
     stalled_clients: int
     stalls: bool
-    """Whether the writers to a crowded reader are held back."""
+    """Whether publishers are throttled when a subscriber's connection is congested."""
     congested: bool
-    """Whether a reader has so much before it that its writers should slow down."""
+    """Whether a connection has such a large write backlog that publishers should be throttled."""
 
     @property
     def max_payload(self) -> int:
-        """The largest message a client may publish, in bytes."""
+        """The maximum size of a published message, in bytes."""
 
     def turn(self, event: Event) -> None:
-        """Give the broker one event and do what it asks."""
+        """Pass one event to the broker and execute the resulting effects."""
 
     def label(self, conn: ConnId) -> str:
-        """Return how log lines call a connection that the broker knows, empty for any other."""
+        """Return the connection's log prefix, or an empty string if the connection is unknown to the broker."""
 
     def enter(self, conversation: SocketConnection) -> ConnId:
-        """Give a new connection its number."""
+        """Register a new connection and return its ID."""
 
     def leave(self, conn: ConnId, reason: str) -> None:
-        """Forget a connection that is closed."""
+        """Unregister a closed connection."""
 
 
 class SocketConnection(asyncio.Protocol):
-    """A connection, over TCP or over layers (``refjs.server.layers.transport.Upper``); whose, its subclasses know."""
+    """The base class for client, leaf node and route connections.
+
+    A connection runs over plain TCP or over TLS and WebSocket layers (``refjs.server.layers.transport.Upper``).
+    """
 
     tag = ""
-    """What log lines call its number."""
+    """The label for the connection ID in log lines, such as ``cid``."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -68,42 +71,42 @@ class SocketConnection(asyncio.Protocol):
         self._written = 0
         self._mark = 0
         self._closing = ""
-        """Why the connection ends; empty as long as it does not."""
+        """The reason the connection is closing, or an empty string while the connection is open."""
         self._watch: asyncio.TimerHandle | None = None
         self._excess_watch: asyncio.TimerHandle | None = None
         self._excess = 0
-        """How much waited at the last look, where that was too much."""
+        """The size of the write backlog at the previous check, if the backlog exceeded ``max_pending``."""
 
     def limit(self, limits: Limits) -> None:
-        """Take no more from now on than ``limits`` say."""
+        """Apply new limits to the connection."""
 
-    # -- coming and going ---------------------------------------------------------------------------------------
+    # -- connection lifecycle --------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Greet a peer that came over plain TCP."""
-        assert isinstance(transport, Transport), "a TCP connection reads and writes"
+        """Start the protocol on a plain TCP connection."""
+        assert isinstance(transport, Transport), "a TCP transport must support reading and writing"
         self.arrived(transport)
         self.greet(None)
 
     def arrived(self, transport: Transport) -> None:
-        """Note the connection; nothing may be written yet."""
+        """Register the connection. Writing is not allowed until ``greet`` is called."""
         self._transport = transport
         self._layer = transport if isinstance(transport, Layer) else None
-        host, port = transport.get_extra_info("peername", ("", 0))[:2]  # an IPv6 name has four parts
+        host, port = transport.get_extra_info("peername", ("", 0))[:2]  # IPv6 socket addresses have four parts.
         self._conn = self._host.enter(self)
         self._peer = (host.removeprefix(_MAPPED_IPV4), port)
         self._name = f"{at(*self._peer)} - {self.tag}:{self._conn}"
 
     @abstractmethod
     def greet(self, tls: TlsState | None) -> None:
-        """Tell the broker of the connection, behind ``tls`` where the handshake came first."""
+        """Report the new connection to the broker. ``tls`` is set if the TLS handshake came before INFO."""
 
     @abstractmethod
     def secured(self, tls: TlsState) -> None:
-        """Tell the broker that a handshake followed the greeting."""
+        """Report to the broker that a TLS handshake completed after INFO was sent."""
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Tell the broker that the connection is gone, from whichever side it was closed."""
+        """Report the closed connection to the broker, regardless of which side closed it."""
         for watch in (self._watch, self._excess_watch):
             if watch is not None:
                 watch.cancel()
@@ -111,9 +114,10 @@ class SocketConnection(asyncio.Protocol):
         self._host.leave(self._conn, self._closing)
 
     def close(self, reason: str, retry_after: Nanos = 0) -> None:
-        """Flush and close; a reader that does not take it within the write deadline is cut off.
+        """Flush pending data and close the connection.
 
-        If it was dialed from here, another is dialed no earlier than ``retry_after`` from now.
+        The connection is aborted if the peer does not read the data within the write deadline. For an outbound
+        connection, ``retry_after`` is the minimum delay before reconnecting.
         """
         if self._closing:
             return
@@ -125,18 +129,18 @@ class SocketConnection(asyncio.Protocol):
             self._watch_progress()
 
     def _end(self, reason: str) -> None:
-        """Take no more; the first reason is the one that counts."""
+        """Mark the connection as closing. Only the first close reason is recorded."""
         if not self._closing:
             self._closing = reason
             self.ended(reason)
 
     def ended(self, reason: str) -> None:
-        """Note, once, why the connection ends."""
+        """Handle the start of closing. This hook is called once, with the close reason."""
 
     # -- writing ------------------------------------------------------------------------------------------------
 
     def send(self, data: bytes) -> None:
-        """Write at once what the socket takes, keep the rest, and close on a reader that is too slow (PRO-LIV-002)."""
+        """Write data, buffering any bytes that the socket does not accept. Close slow consumers (PRO-LIV-002)."""
         if self._closing:
             return
         if self._host.tracer is not None:
@@ -144,11 +148,12 @@ class SocketConnection(asyncio.Protocol):
         self._transport.write(data)
         self._written += len(data)
         waiting = self._transport.get_write_buffer_size()
-        if waiting and (self._watch is None or waiting > self._host.limits.max_pending // 2):  # a little always does
+        # A small backlog is normal and does not need another check.
+        if waiting and (self._watch is None or waiting > self._host.limits.max_pending // 2):
             self._check_backlog(waiting)
 
     def pending(self) -> int:
-        """Return how many bytes wait for the reader."""
+        """Return the number of bytes in the write buffer."""
         return self._transport.get_write_buffer_size()
 
     def _check_backlog(self, waiting: int) -> None:
@@ -162,16 +167,17 @@ class SocketConnection(asyncio.Protocol):
             self._watch_progress()
 
     def _watch_excess(self, waiting: int) -> None:
-        """Look again whether too much waits.
+        """Schedule a check of whether the write backlog still exceeds ``max_pending``.
 
-        Right after a write that tells how much was written, and nothing of the reader: a turn may bring more for a
-        connection than may wait, and the socket takes none of it before the turn is over.
+        The size of the backlog right after a write does not show whether the peer is reading. One event can produce
+        more than ``max_pending`` bytes for a connection, and the socket sends none of those bytes until the event has
+        been handled.
         """
         self._excess = waiting
         self._excess_watch = asyncio.get_running_loop().call_later(_LOOK_SECONDS, self._check_excess)
 
     def _check_excess(self) -> None:
-        """Cut off a reader for which too much waits, and no less than at the last look."""
+        """Close the connection if its backlog exceeds ``max_pending`` and has not shrunk since the last check."""
         self._excess_watch = None
         waiting, allowed = self._transport.get_write_buffer_size(), self._host.limits.max_pending
         if waiting <= allowed:
@@ -182,7 +188,7 @@ class SocketConnection(asyncio.Protocol):
             self._watch_excess(waiting)
 
     def _watch_progress(self) -> None:
-        """See to it that what was written so far is taken within the write deadline."""
+        """Schedule a check that all data written so far is sent within the write deadline."""
         self._mark = self._handed_over()
         seconds = self._host.limits.write_deadline / SECOND
         self._watch = asyncio.get_running_loop().call_later(seconds, self._check_progress)
@@ -199,7 +205,7 @@ class SocketConnection(asyncio.Protocol):
             self._watch_progress()
 
     def _handed_over(self) -> int:
-        """Return how many bytes the socket was given, in the unit of what waits."""
+        """Return the total bytes passed to the transport, measured after TLS and WebSocket encoding."""
         return self._written if self._layer is None else self._layer.handed_over()
 
     def _too_slow(self, reason: str, detected: str) -> None:
@@ -211,11 +217,11 @@ class SocketConnection(asyncio.Protocol):
     # -- logging ------------------------------------------------------------------------------------------------
 
     def log(self, level: Level, text: str) -> None:
-        """Write a log line under the connection's name."""
+        """Write a log line prefixed with the connection's name."""
         self._host.log.write(level, f"{self._label()} - {text}")
 
     def _label(self) -> str:
-        """Return how log lines call the connection: by address and number, and by its user once that is known."""
+        """Return the connection's log prefix, which contains the address, the ID and (once known) the user."""
         return self._host.label(self._conn) or self._name
 
     def _debug(self, text: str) -> None:

@@ -1,7 +1,7 @@
-"""One broker among real sockets: feeds it what arrives, does what it asks, wakes it at its deadline.
+"""Drives a broker with real sockets: passes events in, executes effects, and wakes the broker at its deadline.
 
-Everything happens on one event loop, so a turn (one event into the broker, its effects out) is never interrupted.
-What the broker can do wrong is a bug and ends the process; what a peer can do wrong ends that peer's connection.
+All code runs on one event loop, so a turn (handling one event and its effects) is never interrupted. An exception in
+the broker is a bug and terminates the process. A misbehaving peer only loses its own connection.
 """
 
 from __future__ import annotations
@@ -56,47 +56,47 @@ E = TypeVar("E")
 
 
 class Machine(Protocol):
-    """What this edge needs of ``refjs.broker.broker.Broker``, and of ``refjs.cluster.node.EventLoop``."""
+    """The interface shared by ``refjs.broker.broker.Broker`` and ``refjs.cluster.node.Node``."""
 
     @property
     def max_payload(self) -> int:
-        """The largest message a client may publish, in bytes."""
+        """The maximum size of a published message, in bytes."""
 
     def step(self, event: Event, now: Nanos) -> Sequence[NodeEffect]:
-        """Take one event and return what is to be done."""
+        """Handle one event and return the effects to execute."""
 
     def next_deadline(self) -> Nanos | None:
-        """Return when ``DeadlineReached`` is due."""
+        """Return the time at which the next ``DeadlineReached`` event is due."""
 
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return a monitoring page."""
 
     def label(self, conn: ConnId) -> str:
-        """Return how log lines call a connection, empty for one that is not known."""
+        """Return the connection's log prefix, or an empty string if the connection is unknown."""
 
 
 class Peers(Protocol):
-    """The other servers of the cluster, as far as they can be reached."""
+    """The routes to the other servers in the cluster."""
 
     def send_to_peers(self, effects: Sequence[NodeEffect]) -> Sequence[Effect]:
-        """Write what a turn has for other servers, and return the rest."""
+        """Send the effects that are addressed to other servers, and return the local effects."""
 
 
 _OK: Final = 200
 NO_FILE: Final = "can only reload config when a file is provided using -c or --config"
-"""Why there is nothing to read again."""
+"""The error message for a reload request when the server has no configuration file."""
 
 _SHUTDOWN: Final = "Server Shutdown"
 
 
 async def no_file() -> str:
-    """Stand in for a reload where there is nothing to read."""
+    """Reject a reload request because the server has no configuration file."""
     return NO_FILE
 
 
 @final
 class EventLoop:
-    """Drives one broker; ``on_failure`` is called, once, with the bug that ends it."""
+    """Drives one broker. If the broker raises an exception, ``on_failure`` is called once with that exception."""
 
     def __init__(
         self,
@@ -116,12 +116,12 @@ class EventLoop:
         self.congested = False
         self.stalls = True
         self.reload: Callable[[], Awaitable[str]] = no_file
-        """Reads the configuration again; returns why it was not taken, or an empty text."""
+        """A callback that reloads the configuration and returns an error message, or an empty string on success."""
         self._reloads: set[asyncio.Task[None]] = set()
         self.met: Callable[[], object] = lambda: None
-        """Called after the first connection was greeted."""
+        """A callback that runs after the first connection is accepted."""
         self.left: Callable[[], None] = lambda: None
-        """Called when the broker has let go of a connection."""
+        """A callback that runs after the broker has cleaned up a closed connection."""
         self.tracer = protocol_trace.Tracer(log) if log.tracing else None
         self.passwords = PasswordPool()
         self._syncs = SyncThread()
@@ -129,71 +129,71 @@ class EventLoop:
         self._on_failure = on_failure
         self._failed = False
         self._loop = asyncio.get_running_loop()
-        self._tasks: dict[ConnId, SocketConnection] = {}
+        self._connections: dict[ConnId, SocketConnection] = {}
         self._leaving: deque[ConnectionClosed] = deque()
         self.takes_leafs = False
-        """Whether leaf nodes may come by WebSocket as well: there is a listener for them."""
+        """Whether the server has a leaf node listener. If so, leaf nodes may also connect over WebSocket."""
         self._room = room_for_connections()
         self._last_id = 0
         self.cluster: cluster.Node | None = None
-        """The same as ``broker``, where it is one of several."""
+        """The same object as ``broker`` on a clustered server, or None on a standalone server."""
         self.peers: Peers | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._armed_for: Nanos = 0
         self._is_syncing = False
         self._unsynced: list[int] = []
-        """The tickets of syncs that wait until the one that runs is over."""
+        """The tickets of the fsync requests that are waiting for the current fsync to finish."""
 
     @property
     def max_payload(self) -> int:
-        """The largest message a client may publish, in bytes."""
+        """The maximum size of a published message, in bytes."""
         return self.broker.max_payload
 
     def reconfigure(self, limits: Limits, *, stalls: bool, tracer: protocol_trace.Tracer | None) -> None:
-        """Hold every connection to ``limits``, and trace with ``tracer``, if at all."""
+        """Apply ``limits`` to every connection and set the protocol tracer (None disables tracing)."""
         before, self.limits = self.limits, limits
         self.stalls = stalls
         self.tracer = tracer
         if limits != before:
-            for conversation in self._tasks.values():
+            for conversation in self._connections.values():
                 conversation.limit(limits)
 
     def pending(self, conn: ConnId) -> int:
-        """Return how many bytes wait for a connection to take them."""
-        conversation = self._tasks.get(conn)
+        """Return the number of bytes in a connection's write buffer."""
+        conversation = self._connections.get(conn)
         return 0 if conversation is None else conversation.pending()
 
     def look(self, name: str, query: Mapping[str, str]) -> Answer | None:
-        """Return a monitoring page; where it is an error, the log may say so as well."""
+        """Return a monitoring page. After an error response, run the broker so that it can log the error."""
         answer = self.broker.page(name, query, self.clock.now())
         if answer is not None and answer.status != _OK:
             self.turn(DeadlineReached())
         return answer
 
     def label(self, conn: ConnId) -> str:
-        """Return how log lines call a connection that the broker knows."""
+        """Return the connection's log prefix, or an empty string if the connection is unknown to the broker."""
         return self.broker.label(conn)
 
     def accept(self) -> ClientConnection:
-        """Return the protocol of a connection that is about to be made."""
+        """Create the asyncio protocol object for a new client connection."""
         return ClientConnection(self)
 
     def has_room(self) -> bool:
-        """Tell whether one more connection leaves the store the files that it needs."""
-        return len(self._tasks) < self._room
+        """Return whether another connection would still leave enough file descriptors for the store."""
+        return len(self._connections) < self._room
 
     @property
     def bootstrapped(self) -> bool:
-        """Whether this server is a member of a JetStream cluster, or was."""
+        """Whether this server has ever been a member of a JetStream cluster."""
         return self.cluster is not None and self.cluster.bootstrapped
 
     def hear(self, event: NodeEvent) -> None:
-        """Give a server of a cluster one event, which may be about the others, and do what it asks."""
-        assert self.cluster is not None, "only who has others hears of them"
+        """Pass a cluster event to the node and execute the resulting effects."""
+        assert self.cluster is not None, "only a clustered server receives cluster events"
         self._do(self.cluster.step, event)
 
     def turn(self, event: Event) -> None:
-        """Give the broker one event and do what it asks."""
+        """Pass one event to the broker and execute the resulting effects."""
         self._do(self.broker.step, event)
 
     def _do(self, step: Callable[[E, Nanos], Sequence[NodeEffect]], event: E) -> None:
@@ -204,34 +204,35 @@ class EventLoop:
         try:
             effects = step(event, now)
             for effect in effects if self.peers is None else self.peers.send_to_peers(effects):
-                if isinstance(effect, Send):  # as most are
-                    conversation = self._tasks.get(effect.conn)
+                if isinstance(effect, Send):  # This is the most common effect.
+                    conversation = self._connections.get(effect.conn)
                     if conversation is not None:
                         conversation.send(effect.data)
                 else:
                     self._perform(effect)
             self._arm(now)
-        except Exception as error:  # noqa: BLE001 (a bug, of whatever kind, ends the process and not one connection)
+        except Exception as error:  # noqa: BLE001 - any broker bug must stop the whole server
             self.fail(error)
 
     def switch_jetstream(self, disk: FileDisk | None, keys: Keyring) -> None:
-        """Let the broker serve what ``disk`` holds from now on; nothing where there is none."""
+        """Enable JetStream with the store ``disk``, or disable JetStream if ``disk`` is None."""
         if disk is not None:
             self._disk = disk
         self.turn(JetStreamSwitched(disk, keys))
-        self._disk, self._unsynced = disk, []  # who closes the old one syncs it
+        self._disk, self._unsynced = disk, []  # The caller fsyncs the old disk when closing it.
 
     def skip(self, duration: Nanos) -> None:
-        """Move the clock forward; what falls due on the way happens at its time.
+        """Advance the clock, firing each timer that becomes due at its scheduled time.
 
-        For the clients no time passes, so they cannot answer the pings of it: each counts as answered.
+        No real time passes for the clients, so they cannot reply to the server's pings. Each ping is therefore treated
+        as answered.
         """
         end = self.clock.now() + duration
         due = self.broker.next_deadline()
         while due is not None and due <= end and not self._failed:
             self.clock.move_to(due)
             self.turn(DeadlineReached())
-            for conn, conversation in list(self._tasks.items()):
+            for conn, conversation in list(self._connections.items()):
                 if isinstance(conversation, ClientConnection):
                     self.turn(Received(conn, [Pong()]))
                 else:
@@ -243,67 +244,67 @@ class EventLoop:
         self._on_timeout()
 
     def fail(self, error: Exception) -> None:
-        """Stop serving: nothing may be acknowledged on a state that cannot be trusted."""
+        """Stop serving after a failure, because the broker's state is no longer safe to acknowledge writes from."""
         if not self._failed:
             self._failed = True
             self._on_failure(error)
 
     def enter(self, conversation: SocketConnection) -> ConnId:
-        """Give a new connection its number."""
+        """Register a new connection and return its ID."""
         conn = self.number()
-        self._tasks[conn] = conversation
+        self._connections[conn] = conversation
         if conn == 1:
             self._loop.call_soon(self.met)
         return conn
 
     def number(self) -> ConnId:
-        """Return a number that no connection had before."""
+        """Return a new, unique connection ID."""
         self._last_id += 1
         return ConnId(self._last_id)
 
     def leave(self, conn: ConnId, reason: str) -> None:
-        """Forget a connection that is closed, and tell the broker when its turn comes.
+        """Unregister a closed connection and queue the notification for the broker.
 
-        Where many go at once, each with many subscriptions, the clients that stay are served in between.
+        Closed connections are processed one at a time, so a mass disconnect does not block the remaining clients.
         """
-        del self._tasks[conn]
+        del self._connections[conn]
         self._leaving.append(ConnectionClosed(conn, reason))
         if len(self._leaving) == 1:
-            self._loop.call_soon(self._see_off)
+            self._loop.call_soon(self._report_closed)
 
-    def _see_off(self) -> None:
+    def _report_closed(self) -> None:
         self.turn(self._leaving.popleft())
         self.left()
         if self._leaving:
-            self._loop.call_soon(self._see_off)
+            self._loop.call_soon(self._report_closed)
 
     def connected(self) -> list[ConnId]:
-        """Return all connections."""
-        return list(self._tasks)
+        """Return the IDs of all connections."""
+        return list(self._connections)
 
     def close_for_shutdown(self, conn: ConnId) -> bool:
-        """Close a connection of a server that ends; tell whether it was there."""
-        conversation = self._tasks.get(conn)
+        """Close a connection because the server is shutting down. Return whether the connection existed."""
+        conversation = self._connections.get(conn)
         if conversation is None:
             return False
         conversation.close(_SHUTDOWN)
         return True
 
     def close(self) -> None:
-        """Say goodbye, close every connection and set no alarm any more."""
+        """Notify the broker of the shutdown, cancel the timer and close every connection."""
         self.turn(Stopping())
         self._failed = True
         self.passwords.close()
         self._syncs.close()
         if self._timer is not None:
             self._timer.cancel()
-        for conversation in list(self._tasks.values()):
+        for conversation in list(self._connections.values()):
             conversation.close(_SHUTDOWN)
 
     def _perform(self, effect: CloseConnection | SyncDisk | CheckPassword | Reload | LogLine | SendPeer) -> None:
         match effect:
             case CloseConnection():
-                conversation = self._tasks.get(effect.conn)
+                conversation = self._connections.get(effect.conn)
                 if conversation is not None:
                     conversation.close(effect.reason, effect.retry_after)
             case SyncDisk():
@@ -317,44 +318,45 @@ class EventLoop:
             case LogLine():
                 self.log.write(effect.level, effect.text)
             case SendPeer():
-                pass  # there are no other servers yet
+                pass  # The routes have not been set up yet.
             case _:
                 assert_never(effect)
 
     def _sync(self, ticket: int) -> None:
-        """Have all that was written made durable; what is asked for while a sync runs, the next one does together."""
+        """Request an fsync of all written data. Requests made during an fsync are batched into the next fsync."""
         self._unsynced.append(ticket)
         if not self._is_syncing:
             self._begin_sync()
 
     def _begin_sync(self) -> None:
-        assert self._disk is not None, "a broker without a disk asks for no sync"
+        assert self._disk is not None, "a broker without a disk must not request an fsync"
         tickets, self._unsynced = self._unsynced, []
         try:
             pending = self._disk.begin_sync()
         except DiskError as error:
-            self._loop.call_soon(self.turn, DiskFailed(str(error)))  # this turn goes on first
+            self._loop.call_soon(self.turn, DiskFailed(str(error)))  # Finish the current event first.
             return
         self._is_syncing = True
         self._syncs.finish(pending, partial(self._synced, tickets))
 
     def _check_password(self, asked: CheckPassword) -> None:
-        """Check a password beside the loop: that takes a tenth of a second, and others have better things to do."""
+        """Verify a password in a worker thread, because bcrypt would block the event loop for about 0.1 s."""
 
-        def send_to_peers(checked: asyncio.Future[bool]) -> None:
+        def report(checked: asyncio.Future[bool]) -> None:
             if not checked.cancelled():
                 self.turn(PasswordChecked(asked.conn, checked.result()))
 
-        self.passwords.matches(asked.digest, asked.password).add_done_callback(send_to_peers)
+        self.passwords.matches(asked.digest, asked.password).add_done_callback(report)
 
     async def _reload(self, ticket: int) -> None:
-        """Read the configuration again, between two turns."""
+        """Reload the configuration between two events and report the result to the broker."""
         self.turn(Reloaded(ticket, await self.reload()))
 
     def _synced(self, tickets: list[int], error: Exception | None) -> None:
-        """Tell of a sync, after which the next one begins.
+        """Report a completed fsync to the broker and start the next fsync.
 
-        After one that failed there is nothing to tell: a later one may succeed without what the system has let go.
+        After a failed fsync, all waiting requests are dropped. A later fsync could succeed even though the kernel has
+        discarded the unwritten data.
         """
         self._is_syncing = False
         if self._failed:
@@ -374,7 +376,7 @@ class EventLoop:
                 self.turn(DiskSynced(ticket))
 
     def _arm(self, now: Nanos) -> None:
-        """See to it that we wake at the deadline; an alarm that rings too early is set again."""
+        """Set the timer for the broker's next deadline. A timer that fires too early is set again."""
         due = self.broker.next_deadline()
         if due is None or (self._timer is not None and self._armed_for <= due):
             return

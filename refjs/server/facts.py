@@ -1,4 +1,4 @@
-"""From the options of a server to what monitoring shows of them (EVT-MON-002)."""
+"""Converts the server options into the values that the monitoring endpoints report (EVT-MON-002)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ def facts_of(
     loaded: Nanos,
     ports: dict[str, int] | None = None,
 ) -> ServerFacts:
-    """Return what is configured; ``ports`` are those in use by ``leaf``, ``websocket`` and ``cluster``."""
+    """Return the configuration details for monitoring.
+
+    ``ports`` maps ``leaf``, ``websocket`` and ``cluster`` to the ports that are actually bound.
+    """
     ports = ports or {}
     blocks: list[tuple[str, str]] = []
     if options.leafnodes is not None:
@@ -109,7 +112,10 @@ def _add_end(members: Members, tls: TlsConfig | None) -> None:
 
 
 def _end_of(tls: TlsConfig | None) -> Nanos:
-    """Return when the first certificate expires; 0 without one, or where it cannot be read, which is told elsewhere."""
+    """Return the expiry time of the first certificate, or 0 if the certificate is missing or unreadable.
+
+    An unreadable certificate is reported when the TLS context is created.
+    """
     if tls is None or not tls.pairs():
         return 0
     try:

@@ -1,4 +1,4 @@
-"""What a server tells of its configuration when it starts: what it takes, and what it advises against."""
+"""The startup log lines that summarize the configuration and warn about risky settings."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ _FLAGS: Final = {
     "js_raft_delete_range": True,
     "js_snapshot_sources": False,
 }
-"""The feature flags of the release that is followed, and what they are by default (CFG-TOP-012)."""
+"""The feature flags of the matched nats-server release, with their default values (CFG-TOP-012)."""
 
 
 def greetings(options: ServerOptions) -> Iterator[tuple[Level, str]]:
-    """Yield what the log says of feature flags, passwords and payloads."""
+    """Yield the startup log lines about feature flags, plaintext passwords and payload limits."""
     if options.feature_flags:
         yield Level.INFO, "  Feature flags:"
         flags = sorted(options.feature_flags)
@@ -61,7 +61,7 @@ def _has_plain_passwords(options: ServerOptions) -> bool:
 
 
 def jetstream_lines(options: ServerOptions, capacity: Capacity) -> Iterator[str]:
-    """Yield what the log says of JetStream between its rules."""
+    """Yield the lines of the JetStream section of the startup log."""
     js = options.js
     if js.strict:
         yield "  Strict:          true"

@@ -1,4 +1,4 @@
-"""How many TLS handshakes a second are begun: a connection above that is closed before it costs much (CFG-TOP-010)."""
+"""Rate limiting for TLS handshakes. Connections over the limit are closed before the handshake (CFG-TOP-010)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _WINDOW_SECONDS: Final = 1.0
 
 @final
 class HandshakeRate:
-    """Counts handshakes by the second."""
+    """Counts TLS handshakes in one-second windows."""
 
     def __init__(self) -> None:
         self._begun = 0
@@ -23,9 +23,9 @@ class HandshakeRate:
         self._window_ends = 0.0
 
     def admits(self, limit: int, log: Log) -> bool:
-        """Tell whether one more handshake may begin now; ``limit`` 0 is none.
+        """Return whether another TLS handshake may start now. A ``limit`` of 0 means unlimited.
 
-        The operator is told once a second how many were rejected.
+        The number of rejected connections is logged once per second.
         """
         if not limit:
             return True
@@ -48,17 +48,17 @@ class HandshakeRate:
 
 @final
 class Rejected(asyncio.Protocol):
-    """A connection that is closed as soon as it is noted."""
+    """A rate-limited connection, which is closed as soon as it is accepted."""
 
     def __init__(self, client: ClientConnection) -> None:
         self._client = client
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Close without a word."""
-        assert isinstance(transport, Transport), "a TCP connection reads and writes"
+        """Close the connection without sending any data."""
+        assert isinstance(transport, Transport), "a TCP transport must support reading and writing"
         self._client.arrived(transport)
         self._client.close("Maximum Connections Exceeded")
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Forget the connection."""
+        """Unregister the connection."""
         self._client.connection_lost(exc)

@@ -1,4 +1,4 @@
-"""The keys of a server process, fresh for every start: it signs with one, and opens sealed boxes with the other."""
+"""The server's signing key and encryption key, which are generated at every start."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from nacl.signing import SigningKey
 from refjs.account.claims.nkey import NkeyError, Role, decode_public, encode_public
 
 _VERSION: Final = b"xkv1"
-"""What a sealed box begins with."""
+"""The version prefix of an encrypted message (a sealed box)."""
 
 
 @final
 class ServerKeys:
-    """An ``Identity`` that no other server has; ``public`` is the server's id (PRO-INF-002)."""
+    """A unique ``Identity`` for this server. ``public`` is the server ID (PRO-INF-002)."""
 
     def __init__(self) -> None:
         self._signing = SigningKey.generate()
@@ -25,15 +25,15 @@ class ServerKeys:
         self.xkey = encode_public(Role.CURVE, bytes(self._curve.public_key))
 
     def sign(self, message: bytes) -> bytes:
-        """Return our Ed25519 signature of ``message``."""
+        """Return the server's Ed25519 signature of ``message``."""
         return self._signing.sign(message).signature
 
     def seal(self, message: bytes, xkey: str) -> bytes:
-        """Return ``message`` in a box that only the holder of ``xkey`` can open."""
+        """Encrypt ``message`` so that only the owner of the public key ``xkey`` can decrypt it."""
         return _VERSION + bytes(self._box(xkey).encrypt(message))
 
     def unseal(self, box: bytes, xkey: str) -> bytes | None:
-        """Return what the holder of ``xkey`` put into ``box``, None where it did not."""
+        """Decrypt a message from the owner of the public key ``xkey``. Return None if decryption fails."""
         if not box.startswith(_VERSION):
             return None
         try:

@@ -1,4 +1,4 @@
-"""How a server leaves without a stampede: its clients are told, and then let go one by one (PRO-LIV-003)."""
+"""Lame duck mode, which notifies clients and disconnects them gradually to avoid a reconnect storm (PRO-LIV-003)."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ _HANDING_OVER: Final[Nanos] = SECOND
 
 
 async def retire(node: EventLoop, announcement: Announcement) -> None:
-    """Tell clients to go elsewhere, wait for the grace period, and close those that stayed; no new client is accepted.
+    """Announce lame duck mode, wait for the grace period, and then close the remaining connections.
 
-    JetStream is served until the last of them is gone.  In a cluster others lead first what this server has led.
+    The server accepts no new clients, but JetStream stays available until the last client has disconnected. A clustered
+    server first transfers its leaderships to other servers.
     """
     if node.cluster is not None:
         node.hear(Retiring())
@@ -32,14 +33,14 @@ async def retire(node: EventLoop, announcement: Announcement) -> None:
 
 
 async def _close_gradually(node: EventLoop) -> None:
-    """Close the connections in no order, as far apart as the duration allows and at most a second."""
+    """Close the connections in random order, spread over the lame duck duration and at most one second apart."""
     left = node.connected()
     random.shuffle(left)
     limits = node.limits
     apart = min(SECOND, (limits.lame_duck_duration - limits.lame_duck_grace_period) // max(1, len(left)))
     for index, conn in enumerate(left):
         if node.close_for_shutdown(conn) and index + 1 < len(left):
-            await _sleep(random.randint(apart // 2, apart))  # noqa: S311 (clients come back at different moments)
+            await _sleep(random.randint(apart // 2, apart))  # noqa: S311 - jitter, not cryptography
 
 
 async def _sleep(duration: Nanos) -> None:

@@ -1,4 +1,4 @@
-"""Sockets to listen on, their addresses as nats-server writes them, and its words when one cannot be had."""
+"""Creates listening sockets, and formats addresses and listen errors as nats-server does."""
 
 from __future__ import annotations
 
@@ -11,49 +11,52 @@ from typing import Final, final
 from refjs.server.ports import RANDOM_PORT
 
 BACKLOG: Final = 1024
-"""How many connections may wait to be accepted; asyncio is told as well, which would make it 100."""
+"""The listen backlog. The value is also passed to asyncio, which would otherwise reset the backlog to 100."""
 _PORT_MAX: Final = 65_535
 _LOCAL: Final = ("127.", "[::1]", "[fe80:")
-"""How addresses begin that lead other machines nowhere."""
-_ANY: Final = frozenset(("0.0.0.0", "::", ""))  # noqa: S104 (recognised, not bound)
+"""The prefixes of loopback and link-local addresses, which are of no use to other machines."""
+_ANY: Final = frozenset(("0.0.0.0", "::", ""))  # noqa: S104 - only compared, not bound
 
 
 class StartError(Exception):
-    """The server cannot start; the text is nats-server's fatal log line."""
+    """The server cannot start. The message matches nats-server's fatal log line."""
 
 
 class ListenError(Exception):
-    """No socket: the text says which address and why, as nats-server says it."""
+    """A listening socket could not be opened. The message gives the address and the reason, as in nats-server."""
 
 
 @final
 class Sockets:
-    """Listening sockets, some of them opened before what serves them is loaded."""
+    """Listening sockets that are opened early, before the rest of the server is imported."""
 
     def __init__(self, addresses: Iterable[tuple[str, int]] = ()) -> None:
-        """Listen on all ``addresses`` in this order, up to the first that cannot be had: ``take`` says why."""
+        """Listen on ``addresses`` in order, stopping at the first failure. ``take`` reports the failure later."""
         self._open: list[tuple[tuple[str, int], socket.socket]] = []
         with suppress(ListenError):
             for address in addresses:
                 self._open.append((address, listen(*address)))
 
     def take(self, host: str, port: int) -> socket.socket:
-        """Return what ``listen`` returns, once for each socket that is open already; raise ``ListenError``."""
+        """Return the socket already opened for this address, or open a new socket.
+
+        Each opened socket is returned only once. Raise ``ListenError`` if the address cannot be bound.
+        """
         for index, (address, _) in enumerate(self._open):
             if address == (host, port):
                 return self._open.pop(index)[1]
         return listen(host, port)
 
     def close(self) -> None:
-        """Close what was not taken."""
+        """Close the sockets that were opened but never taken."""
         while self._open:
             self._open.pop()[1].close()
 
 
 def listen(host: str, port: int) -> socket.socket:
-    """Return a listening socket; ``port`` -1 takes a free one, ``0.0.0.0`` means IPv6 as well where there is any.
+    """Return a listening socket. Port -1 picks a free port, and ``0.0.0.0`` includes IPv6 if it is available.
 
-    What it accepts inherits TCP_NODELAY, which asyncio does not set by itself on such connections.
+    Accepted connections inherit TCP_NODELAY from the listener, because asyncio does not set that option on them.
     """
     listener = _listen(host, port)
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -67,7 +70,7 @@ def _listen(host: str, port: int) -> socket.socket:
     try:
         if host in _ANY:
             return _listen_everywhere(wanted)
-        # Of the addresses of a name, such as localhost, clients expect the one of IPv4 where there is one.
+        # If a name such as localhost has several addresses, prefer the IPv4 address, because clients expect it.
         found = socket.getaddrinfo(host, wanted, type=socket.SOCK_STREAM)
         family, _, _, _, address = min(found, key=lambda each: each[0] != socket.AF_INET)
         return socket.create_server(address, family=family, backlog=BACKLOG)
@@ -85,19 +88,19 @@ def _listen_everywhere(port: int) -> socket.socket:
 
 
 def bound_port(listener: socket.socket) -> int:
-    """Return the port that a listening socket has."""
+    """Return the port that a listening socket is bound to."""
     port = listener.getsockname()[1]
-    assert isinstance(port, int), "a TCP socket has a port"
+    assert isinstance(port, int), "a TCP socket must have a port number"
     return port
 
 
 def at(host: str, port: int) -> str:
-    """Return ``host:port``, an IPv6 host in brackets."""
+    """Return ``host:port``, with brackets around an IPv6 host."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def split_address(text: str, port: int) -> tuple[str, int]:
-    """Return the host and the port of ``host:port``, where ``port`` is the one to use if ``text`` names none."""
+    """Split ``host:port`` into host and port. ``port`` is the default if ``text`` contains no port."""
     host, colon, number = text.rpartition(":")
     if colon and number.isdecimal() and (":" not in host or host.startswith("[")):
         return host.removeprefix("[").removesuffix("]"), int(number)
@@ -105,16 +108,16 @@ def split_address(text: str, port: int) -> tuple[str, int]:
 
 
 def addresses(host: str, port: int) -> list[str]:
-    """Return where a listener on ``host`` can be reached; all of this machine's addresses for a wildcard."""
+    """Return the addresses of a listener. A wildcard host expands to all addresses of this machine."""
     if host not in _ANY:
         return [at(host, port)]
-    from refjs.server.machine.interfaces import own_addresses  # noqa: PLC0415 - ports are open before it is loaded
+    from refjs.server.machine.interfaces import own_addresses  # noqa: PLC0415 - keeps startup fast
 
     found = own_addresses() or ["127.0.0.1"]
     return [at(each, port) for each in found if ":" not in each or socket.has_dualstack_ipv6()]
 
 
 def reachable(host: str, port: int) -> tuple[str, ...]:
-    """Return the addresses of a listener as others may use them; the loopback's only where there are no others."""
+    """Return the addresses to advertise for a listener. A loopback address is used only as a last resort."""
     found = addresses(host, port)
     return tuple([each for each in found if not each.startswith(_LOCAL)] or found[:1])

@@ -1,7 +1,7 @@
-"""Where clients come in: the sockets, the TLS settings that new connections get, and what INFO says about both.
+"""The client listeners: their sockets, the TLS settings for new connections, and the related INFO fields.
 
-Bound first, so that ports are known before anything is told; opened when there is a node to serve; closed once, by a
-lame duck or at the end.
+The sockets are bound first, so that the ports are known before they are advertised. The listeners start accepting
+connections after the broker has been created. They are closed when the server enters lame duck mode or shuts down.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ _EVERYBODY_FIRST: Final = 'Clients that are not using "TLS Handshake First" opti
 
 @final
 class ClientListener:
-    """The listener for clients over TCP, with or without TLS."""
+    """The TCP listener for clients, with or without TLS."""
 
     def __init__(self, options: ServerOptions, sockets: Sockets) -> None:
-        """Take the socket; raise ``StartError`` where it, or the TLS configuration, cannot be had."""
+        """Bind the socket. Raise ``StartError`` if binding fails or the TLS configuration is invalid."""
         self._options = options
         self._tls = tls_settings(options.tls)
         self._rate = HandshakeRate()
@@ -54,7 +54,7 @@ class ClientListener:
         self._server: asyncio.Server | None = None
 
     def endpoint(self) -> Endpoint:
-        """Return what INFO says of this listener (PRO-INF-002, PRO-AUT-012)."""
+        """Return the address and TLS requirements that INFO advertises (PRO-INF-002, PRO-AUT-012)."""
         host, port = self._options.host, self.port
         if self._options.client_advertise:
             host, port = split_address(self._options.client_advertise, self.port)
@@ -65,7 +65,7 @@ class ClientListener:
         return Endpoint(host, port, tls_required=not optional, tls_verify=verify, tls_available=optional)
 
     async def open(self, node: EventLoop, log: Log) -> None:
-        """Let clients in."""
+        """Start accepting client connections."""
 
         def accept() -> asyncio.Protocol:
             if not node.has_room():
@@ -86,24 +86,27 @@ class ClientListener:
                 log.write(Level.WARN, _EVERYBODY_FIRST)
 
     def reload(self, options: ServerOptions) -> None:
-        """Let new connections have the TLS of ``options``; raise ``StartError``, changing nothing, where it is bad."""
+        """Use the TLS settings of ``options`` for new connections.
+
+        If the settings are invalid, raise ``StartError`` and keep the current settings.
+        """
         tls = tls_settings(options.tls)
         self._options = replace(self._options, tls=options.tls, allow_non_tls=options.allow_non_tls)
         self._tls = tls
 
     def urls(self) -> list[str]:
-        """Return where clients find us, as the ports file lists it."""
+        """Return the listener's URLs for the ports file."""
         return [f"nats://{address}" for address in addresses(self._options.host, self.port)]
 
     def advertised(self) -> tuple[str, ...]:
-        """Return the addresses that clients of other servers are told."""
+        """Return the addresses that other servers in the cluster advertise to their clients for this server."""
         options = self._options
         if options.client_advertise:
             return (at(*split_address(options.client_advertise, self.port)),)
         return reachable(options.host, self.port)
 
     def close(self) -> None:
-        """Accept no more connections."""
+        """Stop accepting connections."""
         if self._server is not None:
             self._server.close()
         else:
@@ -117,10 +120,10 @@ class ClientListener:
 
 @final
 class Listeners:
-    """All listeners for clients."""
+    """The TCP listener and the optional WebSocket listener for clients."""
 
     def __init__(self, options: ServerOptions, sockets: Sockets) -> None:
-        """Take the sockets; raise ``StartError`` where one cannot be had."""
+        """Bind the sockets. Raise ``StartError`` if a socket cannot be bound."""
         self.client = ClientListener(options, sockets)
         wanted = options.websocket
         try:
@@ -130,36 +133,36 @@ class Listeners:
             raise
 
     def announcement(self, *, lame_duck: bool = False) -> Announcement:
-        """Return what INFO says of how we are reached."""
+        """Return the client and WebSocket endpoints that INFO advertises."""
         websocket = self.websocket.endpoint() if self.websocket is not None else Endpoint()
         return Announcement(self.client.endpoint(), websocket, lame_duck=lame_duck)
 
     async def open(self, node: EventLoop, log: Log) -> None:
-        """Let clients in."""
+        """Start accepting client connections."""
         if self.websocket is not None:
             await self.websocket.open(node, log)
         await self.client.open(node, log)
 
     def reload(self, options: ServerOptions) -> None:
-        """Let new connections have what ``options`` says; raise ``StartError`` where that cannot be."""
+        """Apply ``options`` to new connections. Raise ``StartError`` if the options are invalid."""
         self.client.reload(options)
         if self.websocket is not None and options.websocket is not None:
             self.websocket.reload(options.websocket)
 
     def connect_urls(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """Return where clients of other servers may come to instead, over TCP and by WebSocket (PRO-INF-007)."""
+        """Return the TCP and WebSocket addresses that cluster peers advertise for this server (PRO-INF-007)."""
         urls = self.client.advertised()
         return urls, () if self.websocket is None else self.websocket.advertised()
 
     def ports(self) -> dict[str, list[str]]:
-        """Return where clients find us, by kind, as the ports file lists it."""
+        """Return the listener URLs for the ports file, grouped by listener type."""
         ports = {"nats": self.client.urls()}
         if self.websocket is not None:
             ports["websocket"] = self.websocket.urls()
         return ports
 
     def close(self) -> None:
-        """Accept no more connections."""
+        """Stop accepting connections."""
         self.client.close()
         if self.websocket is not None:
             self.websocket.close()

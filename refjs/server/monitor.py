@@ -1,4 +1,4 @@
-"""What the monitoring listener (``-m``) answers: the pages of ``refjs.broker.monitoring``, by path (EVT-MON-001)."""
+"""Routes monitoring requests (``-m``) by path to the pages in ``refjs.broker.monitoring`` (EVT-MON-001)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from refjs.broker.monitoring.pages import COUNTED, COUNTED_IF_READABLE, Answer
 from refjs.server.machine.gauges import Gauges
 
 Look: TypeAlias = Callable[[str, Mapping[str, str]], Answer | None]
-"""Returns the page of a name and a query."""
+"""A function that returns the monitoring page for a page name and query parameters."""
 
 _JSON: Final = "application/json"
 _PLAIN: Final = "text/plain; charset=utf-8"
@@ -40,9 +40,10 @@ _OF_PROCESS: Final = ("ipqueuesz", "stacksz", "debug/vars")
 
 
 class Reply(NamedTuple):
-    """An answer on the wire: its status, what it is, whether pages of other origins may read it, and where else to ask.
+    """An HTTP response from the monitoring endpoint.
 
-    Without a ``kind`` there is no body.
+    ``kind`` is the content type, and is empty for a response without a body. ``shared`` allows cross-origin access
+    (CORS). ``location`` is the target of a redirect.
     """
 
     status: int
@@ -54,7 +55,7 @@ class Reply(NamedTuple):
 
 @final
 class Monitor:
-    """Answers requests from what ``look`` returns at that moment; ``base_path`` stands before every page."""
+    """Serves monitoring requests with the pages that ``look`` returns. ``base_path`` is the prefix of every URL."""
 
     def __init__(self, look: Look, gauges: Gauges, base_path: str = "") -> None:
         self._look = look
@@ -62,7 +63,7 @@ class Monitor:
         self._base = "/" + base_path.strip("/") if base_path.strip("/") else ""
 
     def answer(self, target: str) -> Reply:
-        """Return the answer to a request for ``target``, a path and maybe a query."""
+        """Return the response for ``target``, which is a path with an optional query string."""
         path, mark, query = target.partition("?")
         if not path.startswith("/"):
             return _not_found()
@@ -84,7 +85,7 @@ class Monitor:
 
     def _page(self, name: str, query: Mapping[str, str]) -> Reply:
         if name in COUNTED:
-            self._gauges.count(f"/{name}")  # before it is made: a page that shows the counts shows itself
+            self._gauges.count(f"/{name}")  # Count the request first, so that a page includes its own request.
         page = self._look(name, query)
         if page is None:
             return _not_found()
@@ -95,7 +96,7 @@ class Monitor:
         return Reply(page.status, _JSON, page.text.encode())
 
     def _variables(self) -> str:
-        """Return what Go programs tell of themselves, as far as there is anything like it here."""
+        """Return the ``/debug/vars`` page, with the closest Python equivalents of Go's runtime statistics."""
         memory = self._gauges.figures().memory
         stats = {
             "Alloc": memory,
@@ -111,14 +112,14 @@ def _not_found() -> Reply:
 
 
 def _elsewhere(location: str) -> Reply:
-    """Return the answer to a path with doubled slashes or dots, as from a URL that ends in a slash and got another."""
+    """Return a redirect to the canonical form of a path that contains double slashes or dot segments."""
     link = f'<a href="{escape(location)}">Temporary Redirect</a>.\n\n'
     kind = "text/html; charset=utf-8"
     return Reply(HTTPStatus.TEMPORARY_REDIRECT, kind, link.encode(), shared=False, location=location)
 
 
 def _cleaned(path: str) -> str:
-    """Return a path without empty parts and dots."""
+    """Return the path with empty segments removed and dot segments resolved."""
     parts: list[str] = []
     for part in path.split("/"):
         if part == "..":
@@ -129,7 +130,10 @@ def _cleaned(path: str) -> str:
 
 
 def _first_values(query: str) -> dict[str, str]:
-    """Return the first value of each option; a pair with a semicolon or a broken escape is passed over, as in Go."""
+    """Return the first value of each query parameter.
+
+    As in Go, a parameter that contains a semicolon or an invalid escape is ignored.
+    """
     values: dict[str, str] = {}
     for pair in query.split("&"):
         if pair and ";" not in pair and _BROKEN_ESCAPE.search(pair) is None:
@@ -144,8 +148,8 @@ def _index(base: str) -> str:
 
 
 def _stacks() -> str:
-    """Return where every thread of this process stands."""
+    """Return the stack trace of every thread in this process."""
     parts: list[str] = []
-    for identity, frame in sys._current_frames().items():  # noqa: SLF001 (documented, in spite of its name)
+    for identity, frame in sys._current_frames().items():  # noqa: SLF001 - documented despite the underscore
         parts.append(f"thread {identity}:\n" + "".join(traceback.format_stack(frame)))
     return "\n".join(parts)

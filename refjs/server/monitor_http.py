@@ -1,6 +1,6 @@
-"""A connection of the monitoring listener: HTTP/1 requests in, and their answers out in order (EVT-MON-015).
+"""Handles one HTTP/1 connection to the monitoring listener, responding to requests in order (EVT-MON-015).
 
-Any method is answered as GET is, HEAD without the body, as nats-server does.
+As in nats-server, every method is treated like GET, except that a response to HEAD has no body.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from refjs.server.layers.http_requests import TOO_LARGE, RequestReader, values
 from refjs.server.monitor import Reply
 
 Answer: TypeAlias = Callable[[str], Reply]
-"""Returns the reply to a request for a path and a query."""
+"""A function that returns the response for a request's path and query string."""
 
 TIMEOUT_SECONDS: Final = 5.0
-"""How long a request may take to come, and its answer to be taken."""
+"""The timeout for receiving a request and for sending its response."""
 _LINGER_SECONDS: Final = 0.5
 _READ_SIZE: Final = 1 << 16
 _BODY_MAX: Final = 1 << 18
-"""Up to which size a body is read and thrown away, so that the connection can be used again."""
+"""The maximum size of a request body that is read and discarded to keep the connection reusable."""
 _ORIGIN: Final = re.compile(rb"[A-Za-z][A-Za-z0-9+.-]*://[^/?#]*")
-"""What precedes the path where a client believes to speak to a proxy (RFC 9112, section 3.2.2)."""
+"""The scheme and host of an absolute URL, which clients send when they expect a proxy (RFC 9112, section 3.2.2)."""
 _BAD_ESCAPE: Final = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 _HOST: Final = re.compile(rb"[A-Za-z0-9!$%&'()*+,.:;=\[\]_~-]*")
 _ERROR_TEXTS: Final = {
@@ -39,8 +39,8 @@ _NOTHING: Final = Reply(HTTPStatus.OK, "", b"", shared=False)
 
 
 @final
-class Malformed(Exception):  # noqa: N818 - what the request is
-    """What came is no request that can be answered; the connection ends."""
+class Malformed(Exception):  # noqa: N818 - the name describes the request
+    """The HTTP request is malformed, so the connection must be closed."""
 
     def __init__(self, status: HTTPStatus, detail: str = "") -> None:
         super().__init__(detail)
@@ -49,12 +49,12 @@ class Malformed(Exception):  # noqa: N818 - what the request is
 
 
 async def serve_connection(answer: Answer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Answer the requests of one connection until it ends, or must end."""
+    """Serve the requests of one connection until either side closes the connection."""
     conversation = _HttpConnection(answer, reader, writer)
     try:
         while await conversation.answer_one():
             pass
-        await conversation.take_leave()
+        await conversation.linger()
     except TimeoutError:
         writer.transport.abort()
     except OSError:
@@ -70,14 +70,14 @@ class _HttpConnection:
         self._reader = reader
         self._writer = writer
         self._early = b""
-        """What came behind the last request."""
+        """The bytes that were received after the end of the previous request."""
         self._served = False
         self._ended = False
 
     async def answer_one(self) -> bool:
-        """Answer the next request; return whether another may follow."""
+        """Serve the next request, and return whether the connection can be reused."""
         request = RequestReader()
-        if self._served and not self._early:  # between requests there is no hurry
+        if self._served and not self._early:  # An idle connection has no timeout between requests.
             self._early = await self._reader.read(_READ_SIZE)
             if not self._early:
                 return False
@@ -100,7 +100,7 @@ class _HttpConnection:
         return stays
 
     async def _read(self, request: RequestReader) -> bool:
-        """Read a request with its body; return False where the body does not end, or is not worth waiting for."""
+        """Read a request and its body. Return False if the body is incomplete, withheld or too large."""
         try:
             request.receive(self._early)
             while not request.is_whole:
@@ -118,7 +118,7 @@ class _HttpConnection:
         return True
 
     def _reply(self, head: h11.Request) -> Reply:
-        """Return the reply to a request whose headers are in order."""
+        """Validate the request line and headers, and return the response."""
         if not head.http_version.startswith(b"1."):
             raise Malformed(HTTPStatus.HTTP_VERSION_NOT_SUPPORTED, ": unsupported protocol version")
         if any(_HOST.fullmatch(value) is None for name, value in head.headers if name == b"host"):
@@ -128,7 +128,7 @@ class _HttpConnection:
         if head.target == b"*":
             return _NOTHING if head.method == b"OPTIONS" else _NOTHING._replace(status=HTTPStatus.BAD_REQUEST)
         if head.method == b"CONNECT":
-            return self._answer("")  # names a server, and no page
+            return self._answer("")  # The target of CONNECT is a host, not a page.
         target = head.target
         origin = _ORIGIN.match(target)
         if origin is not None:
@@ -138,10 +138,10 @@ class _HttpConnection:
             raise Malformed(HTTPStatus.BAD_REQUEST)
         return self._answer(target.decode("ascii"))
 
-    async def take_leave(self) -> None:
-        """Say that nothing more comes, and take in for a moment what the client still sends.
+    async def linger(self) -> None:
+        """Half-close the connection and briefly discard any further data from the client.
 
-        A socket that is closed with unread data resets the connection, and the client may lose the answer.
+        Closing a socket with unread data resets the connection, which could make the client lose the response.
         """
         if self._ended or not self._writer.can_write_eof():
             return
@@ -158,13 +158,13 @@ def _is_long(request: RequestReader) -> bool:
 
 
 def _stays(head: h11.Request) -> bool:
-    """Tell whether the connection outlives its request (RFC 9112, section 9.3)."""
+    """Return whether the connection stays open after this request (RFC 9112, section 9.3)."""
     wishes = values(head, b"connection")
     return b"close" not in wishes and (head.http_version != b"1.0" or b"keep-alive" in wishes)
 
 
 def _encoded(reply: Reply, head: h11.Request, *, stays: bool) -> bytes:
-    """Return a reply as it goes out."""
+    """Encode a reply as an HTTP response."""
     is_old = head.http_version == b"1.0"
     lines = [f"HTTP/1.{0 if is_old else 1} {int(reply.status)} {HTTPStatus(reply.status).phrase}"]
     if reply.shared:
@@ -176,13 +176,13 @@ def _encoded(reply: Reply, head: h11.Request, *, stays: bool) -> bytes:
     if reply.status == HTTPStatus.NOT_FOUND:
         lines.append("X-Content-Type-Options: nosniff")
     lines += [f"Date: {formatdate(usegmt=True)}", f"Content-Length: {len(reply.body)}"]
-    if stays == is_old:  # what this version does not do by itself
+    if stays == is_old:  # Send the header only if the behaviour differs from the HTTP version's default.
         lines.append(f"Connection: {'keep-alive' if stays else 'close'}")
     return "\r\n".join([*lines, "", ""]).encode("latin-1") + (b"" if head.method == b"HEAD" else reply.body)
 
 
 def _malformed(error: h11.RemoteProtocolError) -> Malformed:
-    """Return what nats-server says of what h11 refuses."""
+    """Convert an h11 parse error into the error that nats-server would return."""
     if error.error_status_hint == TOO_LARGE:
         return Malformed(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
     if error.error_status_hint == HTTPStatus.NOT_IMPLEMENTED:

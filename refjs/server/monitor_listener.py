@@ -1,4 +1,4 @@
-"""Where monitoring is served: by HTTP or, with the certificate of the clients' listener, by HTTPS (CFG-TOP-009)."""
+"""The monitoring listener, which serves HTTP, or HTTPS with the client listener's certificate (CFG-TOP-009)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from refjs.server.options import ServerOptions
 
 @final
 class MonitorListener:
-    """One listener, by HTTP or by HTTPS; ``open`` raises ``StartError`` with nats-server's words."""
+    """An HTTP or HTTPS monitoring listener. On failure, ``open`` raises ``StartError`` with nats-server's message."""
 
     def __init__(self, options: ServerOptions) -> None:
         monitor = options.monitor
@@ -29,7 +29,7 @@ class MonitorListener:
         self.port = 0
 
     async def open(self, monitor: Monitor, log: Log, sockets: Sockets) -> None:
-        """Listen."""
+        """Start accepting monitoring connections."""
         ports = self._options.monitor
         if ports.port and ports.tls_port:
             both = f"can't specify both HTTP ({ports.port}) and HTTPs ({ports.tls_port}) ports"
@@ -53,16 +53,17 @@ class MonitorListener:
         if self._options.tls is None:
             raise StartError("Can't start monitoring: TLS cert and key required for HTTPS")
         try:
-            return server_context(replace(self._options.tls, verify=False, verify_and_map=False))  # every user may look
+            # No client certificates.
+            return server_context(replace(self._options.tls, verify=False, verify_and_map=False))
         except TlsConfigError as error:
             raise StartError(f"Can't start monitoring: {error}") from error
 
     def urls(self) -> list[str]:
-        """Return every address, as the ports file lists them."""
+        """Return the listener's URLs for the ports file."""
         return [f"{self._scheme}://{address}" for address in addresses(self._host, self.port)]
 
     def close(self) -> None:
-        """Listen no more, and end the connections that wait for another request."""
+        """Stop listening and close the open monitoring connections."""
         for writer in self._writers:
             writer.close()
         if self._server is not None:

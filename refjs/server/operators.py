@@ -1,4 +1,4 @@
-"""Operator mode at the edge: what a configuration says of trust, checked; where claims are kept; what the log says."""
+"""Sets up operator mode: validates the trust settings, creates the account JWT store and logs the operators."""
 
 from __future__ import annotations
 
@@ -27,12 +27,15 @@ _NO_SYSTEM: Final = (
 
 
 def is_operator_mode(options: ServerOptions) -> bool:
-    """Tell whether claims decide which users are let in."""
+    """Return whether the server authenticates users with JWTs from trusted operators."""
     return bool(options.resolver.operators or options.resolver.trusted_keys)
 
 
 def trusting(options: ServerOptions, verify: Verify) -> SecurityConfig:
-    """Return the security of ``options`` with its trusted operators; raise ``StartError`` (PRO-AUT-018)."""
+    """Return the security configuration with the trusted operators added (PRO-AUT-018).
+
+    Raise ``StartError`` if the operator settings are invalid.
+    """
     security, resolver = options.security, options.resolver
     if not is_operator_mode(options):
         return security
@@ -60,7 +63,7 @@ def trusting(options: ServerOptions, verify: Verify) -> SecurityConfig:
 
 
 def _refuse_contradictions(security: SecurityConfig, resolver: ResolverConfig) -> None:
-    """Raise ``StartError`` where users are configured beside those that claims tell of."""
+    """Raise ``StartError`` if settings such as static users or accounts conflict with operator mode."""
     if security.accounts:
         raise StartError("operators do not allow Accounts to be configured directly")
     if security.callout is not None:
@@ -74,7 +77,10 @@ def _refuse_contradictions(security: SecurityConfig, resolver: ResolverConfig) -
 
 
 def claim_store(resolver: ResolverConfig, log: Log, system: str = "") -> ClaimStore:
-    """Return where tokens, that of the account ``system`` too, are kept; raise ``StartError`` where that cannot be."""
+    """Return the store for account JWTs. ``system`` is the public key of the system account.
+
+    Raise ``StartError`` if the store cannot be created.
+    """
     if resolver.kind is ResolverKind.URL:
         raise StartError("a URL as the account resolver is not supported by refjs")
     if resolver.kind not in _FILES:
@@ -91,7 +97,7 @@ def claim_store(resolver: ResolverConfig, log: Log, system: str = "") -> ClaimSt
 
 
 def greet(security: SecurityConfig, preload: tuple[tuple[str, str], ...], verify: Verify, log: Log) -> None:
-    """Say in the log which operators are trusted, as nats-server does."""
+    """Log the trusted operators, as nats-server does."""
     if security.trust is None:
         return
     if security.trust.operators:
@@ -105,7 +111,7 @@ def greet(security: SecurityConfig, preload: tuple[tuple[str, str], ...], verify
 
 
 def _warn(account: str, token: str, verify: Verify, log: Log) -> None:
-    """Say what is wrong with the claims of an account that is preloaded."""
+    """Log a warning for each validation problem in a preloaded account JWT."""
     try:
         found = faults(read_account(token, verify), verify)
     except ClaimsError:

@@ -1,7 +1,7 @@
-"""What ``refjs serve`` was asked to be: what flags and configuration files decide, with the defaults of nats-server.
+"""The server options, as set by flags and configuration files, with nats-server's defaults.
 
-An empty text is unset; durations are in ns and sizes in bytes.  Which users may connect, and as what, is told by
-``refjs.account.config``.
+An empty string means that an option is unset. Durations are in nanoseconds and sizes are in bytes. Users and accounts
+are defined in ``refjs.account.config``.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from refjs.types.profile import DEFAULT
 from refjs.types.units import MINUTE, SECOND, Nanos
 
 VERSION: Final = DEFAULT.release
-"""The release whose behaviour is announced and followed."""
+"""The nats-server version that refjs advertises and matches."""
 
 MAX_PAYLOAD: Final = 1 << 20
 MAX_CONTROL_LINE: Final = 4096
@@ -35,39 +35,40 @@ MAX_CONNECTIONS: Final = 65_536
 @final
 @dataclass(frozen=True, slots=True)
 class TlsConfig:
-    """How one listener, or one kind of outgoing connection, uses TLS (CFG-TOP-010); file names as configured."""
+    """The TLS settings of a listener or of outbound connections (CFG-TOP-010). File names are kept as configured."""
 
     cert_file: str = ""
     key_file: str = ""
     ca_file: str = ""
     certificates: tuple[tuple[str, str], ...] = ()
-    """Several pairs of certificate and key file (``certs``), instead of one."""
+    """The certificate and key file pairs from ``certs``, which replace the single ``cert_file`` and ``key_file``."""
     verify: bool = False
-    """Whether the peer must show a certificate that ``ca_file`` (or the system) vouches for."""
+    """Whether the peer must present a certificate signed by a CA from ``ca_file`` or the system trust store."""
     verify_optional: bool = False
-    """Whether a peer may do without, and only what it shows is verified."""
+    """Whether a peer certificate is optional. A certificate that the peer does present is still verified."""
     verify_and_map: bool = False
-    """Whether that certificate names the user as well (PRO-AUT-005)."""
+    """Whether the verified client certificate also determines the user (PRO-AUT-005)."""
     insecure: bool = False
-    """Whether, as a client, to accept any certificate."""
+    """Whether outbound connections skip verification of the server's certificate."""
     timeout: Nanos = 2 * SECOND
-    """Within which the handshake must be done."""
+    """The timeout for the TLS handshake."""
     cipher_suites: tuple[str, ...] = ()
-    """By their IANA names; empty: the library's choice."""
+    """The IANA names of the allowed cipher suites. If the list is empty, the defaults are used."""
     curve_preferences: tuple[str, ...] = ()
-    """By the names of nats-server (``X25519``, ``CurveP256``); empty: the library's choice."""
+    """The allowed curves, named as in nats-server (``X25519``, ``CurveP256``). An empty list selects the defaults."""
     min_version: str = "1.2"
     pinned_certs: frozenset[str] = frozenset()
-    """SHA-256 of the public keys (DER) of the certificates that are accepted, in hexadecimal; empty: any."""
+    """The hex SHA-256 hashes of the accepted public keys (DER). An empty set disables certificate pinning."""
     handshake_first: bool = False
-    """Whether the handshake comes before INFO (PRO-AUT-012)."""
+    """Whether the TLS handshake happens before the server sends INFO (PRO-AUT-012)."""
     handshake_first_fallback: Nanos = 0
-    """After how long without a handshake INFO is sent after all; 0: never (``auto`` is 50 ms)."""
+    """How long to wait for a TLS handshake before sending INFO anyway. 0 disables the fallback, and ``auto`` is 50 ms.
+    """
     connection_rate_limit: int = 0
-    """Handshakes a second; 0: any number."""
+    """The maximum number of TLS handshakes per second, or 0 for no limit."""
 
     def pairs(self) -> tuple[tuple[str, str], ...]:
-        """Return every pair of certificate and key file."""
+        """Return all pairs of certificate file and key file."""
         return self.certificates or (((self.cert_file, self.key_file),) if self.cert_file else ())
 
 
@@ -77,11 +78,11 @@ class TlsConfig:
 @final
 @dataclass(frozen=True, slots=True)
 class WebSocketConfig:
-    """The WebSocket listener (CFG-WS-001); its own credentials, where set, replace those of ``authorization``."""
+    """The WebSocket listener settings (CFG-WS-001). Credentials set here override the ``authorization`` block."""
 
     host: str = ANY_HOST
     port: int = 0
-    """0: no listener."""
+    """The WebSocket port, or 0 to disable the listener."""
     advertise: str = ""
     tls: TlsConfig | None = None
     same_origin: bool = False
@@ -89,7 +90,7 @@ class WebSocketConfig:
     compression: bool = False
     handshake_timeout: Nanos = 2 * SECOND
     headers: tuple[tuple[str, str], ...] = ()
-    """Further headers of the answer to an upgrade."""
+    """Additional HTTP headers for the response to an upgrade request."""
     jwt_cookie: str = ""
     user_cookie: str = ""
     password_cookie: str = ""
@@ -100,13 +101,13 @@ class WebSocketConfig:
     auth_timeout: Nanos = 0
     no_auth_user: str = ""
     ping_interval: Nanos = 0
-    """0: as for other clients."""
+    """The ping interval for WebSocket clients, or 0 to use the server's ping interval."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class LeafUser:
-    """A user that may connect as a leaf, and into which account (empty: ``$G``)."""
+    """A user that may connect as a leaf node, and the account that the user binds to (``$G`` if empty)."""
 
     name: str = ""
     password: str = ""
@@ -119,23 +120,23 @@ class LeafUser:
 @final
 @dataclass(frozen=True, slots=True)
 class LeafRemote:
-    """A hub to connect to; ``account`` is the local one that is joined to it (empty: ``$G``)."""
+    """A hub to connect to. ``account`` is the local account that is bound to the hub (``$G`` if empty)."""
 
     urls: tuple[str, ...]
-    """``nats-leaf://``, ``tls://``, ``nats://``, ``ws://`` or ``wss://``, credentials included."""
+    """The hub's URLs, with any credentials. The scheme is ``nats-leaf``, ``tls``, ``nats``, ``ws`` or ``wss``."""
     account: str = ""
     credentials: str = ""
-    """A file with a user's JWT and seed."""
+    """The path of a credentials file that contains a user JWT and seed."""
     nkey: str = ""
-    """A seed (``SU...``)."""
+    """A user nkey seed (``SU...``) for authenticating with the hub."""
     tls: TlsConfig | None = None
     hub: bool = False
-    """Whether we are the hub of the two, although we connect."""
+    """Whether this server acts as the hub, even though it initiates the connection."""
     deny_imports: tuple[str, ...] = ()
     deny_exports: tuple[str, ...] = ()
     no_randomize: bool = False
     compression: str = ""
-    """Empty: as the block says."""
+    """The compression mode of this remote. If the value is empty, the mode of the leaf node block applies."""
     websocket_compression: bool = False
     websocket_no_masking: bool = False
     first_info_timeout: Nanos = SECOND
@@ -148,7 +149,7 @@ class LeafRemote:
 @final
 @dataclass(frozen=True, slots=True)
 class LeafConfig:
-    """The leaf node block (CFG-LEAF-001): the listener where ``port`` is not 0, and the hubs to connect to."""
+    """The leaf node settings (CFG-LEAF-001), which define the listener (unless ``port`` is 0) and the remotes."""
 
     host: str = ANY_HOST
     port: int = 0
@@ -158,25 +159,25 @@ class LeafConfig:
     password: str = ""
     nkey: str = ""
     account: str = ""
-    """Where leaves end up that ``user`` or no credentials let in; empty: ``$G``."""
+    """The account for leaf nodes that authenticate as ``user`` or without credentials (``$G`` if empty)."""
     users: tuple[LeafUser, ...] = ()
     auth_timeout: Nanos = 2 * SECOND
     tls: TlsConfig | None = None
     remotes: tuple[LeafRemote, ...] = ()
     reconnect: Nanos = SECOND
-    """How long to wait before another attempt."""
+    """The delay between attempts to connect to a hub."""
     min_version: str = ""
     compression: str = ""
-    """``off``, ``accept``, ``s2_auto`` and others; empty: nats-server's default."""
+    """The compression mode, such as ``off``, ``accept`` or ``s2_auto``. An empty string means nats-server's default."""
     isolate_leafnode_interest: bool = False
     write_deadline: Nanos = 0
-    """0: as for clients."""
+    """The write deadline for leaf node connections, or 0 to use the same deadline as for clients."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class ClusterConfig:
-    """The cluster block (CFG-CLS-001): the listener for routes, and the routes to make."""
+    """The cluster settings (CFG-CLS-001), which define the route listener and the routes to dial."""
 
     name: str = ""
     host: str = ANY_HOST
@@ -202,17 +203,17 @@ class ClusterConfig:
 @final
 @dataclass(frozen=True, slots=True)
 class MonitorConfig:
-    """The monitoring listeners (CFG-TOP-009); a port of 0 is none."""
+    """The monitoring listener settings (CFG-TOP-009). A port of 0 disables the listener."""
 
     host: str = ""
-    """Empty: the host of the clients' listener."""
+    """The host for HTTP monitoring. If the value is empty, the client listener's host is used."""
     port: int = 0
     tls_host: str = ""
     tls_port: int = 0
     base_path: str = ""
 
     def addresses(self, host: str) -> Iterator[tuple[str, int]]:
-        """Yield the host and the port of the listener, if there is one, for clients that are served on ``host``."""
+        """Yield the host and port of the monitoring listener, if it is enabled. ``host`` is the default host."""
         if self.tls_port:
             yield self.tls_host or host, self.tls_port
         elif self.port:
@@ -224,7 +225,7 @@ class MonitorConfig:
 
 @unique
 class ResolverKind(Enum):
-    """Where the claims of accounts come from (CFG-TOP-008)."""
+    """The type of the account resolver, which provides account JWTs (CFG-TOP-008)."""
 
     NONE = "none"
     MEMORY = "memory"
@@ -236,10 +237,10 @@ class ResolverKind(Enum):
 @final
 @dataclass(frozen=True, slots=True)
 class ResolverConfig:
-    """The trusted operators, and where the claims of accounts come from."""
+    """The trusted operators and the account resolver settings."""
 
     operators: tuple[str, ...] = ()
-    """JWTs of operators (the contents of the files, where files were named)."""
+    """The operator JWTs. If the configuration names a file, the value is the file's contents."""
     trusted_keys: tuple[str, ...] = ()
     kind: ResolverKind = ResolverKind.NONE
     url: str = ""
@@ -249,18 +250,18 @@ class ResolverConfig:
     interval: Nanos = MINUTE
     limit: int = 0
     ttl: Nanos = 0
-    """After how long a cached JWT is forgotten; 0: never."""
+    """How long a JWT stays in the resolver's cache, or 0 if no TTL is configured."""
     timeout: Nanos = 0
-    """0: nats-server's default."""
+    """The timeout for fetching an account JWT, or 0 for nats-server's default."""
     preload: tuple[tuple[str, str], ...] = ()
-    """Pairs of account (``A...``) and JWT."""
+    """The preloaded accounts, as pairs of public key (``A...``) and JWT."""
     pinned_accounts: frozenset[str] = frozenset()
     tls: TlsConfig | None = None
     default_sentinel: str = ""
 
     @property
     def in_use(self) -> bool:
-        """Whether operators are trusted, or claims kept."""
+        """Whether trusted operators or an account resolver are configured."""
         return bool(self.operators or self.trusted_keys) or self.kind is not ResolverKind.NONE
 
 
@@ -268,7 +269,7 @@ class ResolverConfig:
 
 
 class NotServed(NamedTuple):
-    """A setting of nats-server that refjs does without, and where it stands; a flag has no place."""
+    """A nats-server setting that refjs does not support, and its location in the file (empty for a flag)."""
 
     name: str
     location: str = ""
@@ -278,53 +279,53 @@ class NotServed(NamedTuple):
 
 
 CIPHER_NAMES: Final = {"aes": "AES-GCM", "chacha": "ChaCha20-Poly1305"}
-"""How the ciphers of ``JetStreamConfig`` are called in what the operator reads."""
+"""The display names of the JetStream ciphers, for log lines and error messages."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class JetStreamConfig:
-    """The jetstream block (CFG-JS-002), but for ``enabled`` and the directory."""
+    """The settings of the ``jetstream`` block (CFG-JS-002), except for ``enabled`` and the store directory."""
 
     max_memory: int = NO_LIMIT
-    """-1: nats-server's choice, a part of what the machine has."""
+    """JetStream's memory limit. -1 selects nats-server's default, which is a fraction of the machine's memory."""
     max_storage: int = NO_LIMIT
     domain: str = ""
     extension_hint: str = ""
-    """Whether a leaf's JetStream and its hub's shall be one (CLU-DOM-003)."""
+    """Whether a leaf node should extend its hub's JetStream instead of running its own (CLU-DOM-003)."""
     strict: bool = True
     sync_interval: Nanos = 2 * MINUTE
     sync_always: bool = False
     cipher: str = "chacha"
-    """Of what is stored, where there is a ``key`` (CFG-JS-005)."""
+    """The cipher for stored data, which is used only if ``key`` is set (CFG-JS-005)."""
     key: str = field(default="", repr=False)
     prev_key: str = field(default="", repr=False)
     unique_tag: str = ""
     max_ack_pending: int = 0
-    """Of any consumer; 0: no limit."""
+    """The upper bound on any consumer's ``max_ack_pending``, or 0 for no limit."""
     max_ha_assets: int = 0
     max_request_batch: int = 0
     duplicate_window: Nanos = 0
     default_max_consumers: int = 0
     batches: BatchLimits = DEFAULT_BATCH_LIMITS
     request_queue_limit: int = 0
-    """How many requests to the API may wait for the cluster; 0: nats-server's default."""
+    """The maximum number of queued JetStream API requests in a cluster, or 0 for nats-server's default."""
     info_queue_limit: int = 0
     by_block: bool = False
-    """Whether a block of a file says all this, and not a flag or a word alone."""
+    """Whether JetStream was configured with a block, as opposed to a flag or a single value such as ``enabled``."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What every client, or the server as a whole, may take (CFG-TOP-002)."""
+    """The per-client and server-wide limits (CFG-TOP-002)."""
 
     max_payload: int = MAX_PAYLOAD
     max_control_line: int = MAX_CONTROL_LINE
     max_pending: int = MAX_PENDING
     max_connections: int = MAX_CONNECTIONS
     max_subscriptions: int = 0
-    """Of one connection; 0: any number."""
+    """The maximum number of subscriptions per connection, or 0 for no limit."""
     max_subject_tokens: int = 0
     max_closed_clients: int = 10_000
     ping_interval: Nanos = 2 * MINUTE
@@ -337,7 +338,7 @@ class Limits:
 @final
 @dataclass(frozen=True, slots=True)
 class ServerOptions:
-    """One server process; a port of -1 takes a free one."""
+    """The options of one server. A port of -1 picks a free port."""
 
     host: str = ANY_HOST
     port: int = DEFAULT_PORT
@@ -350,43 +351,43 @@ class ServerOptions:
     log_time: bool = True
     log_time_utc: bool = False
     log_json: bool = False
-    """Whether each line of the log is a JSON object; only a flag of refjs says so."""
+    """Whether each log line is a JSON object. This option can only be set with the refjs flag ``--log_json``."""
     pid_file: str = ""
     ports_file_dir: str = ""
-    # What follows is told by configuration files, some of it by flags as well.
+    # The following options come from the configuration file. Some of them can also be set with flags.
     config_file: str = ""
-    """As it was named; empty where there is none."""
+    """The path of the configuration file as the user gave it, or an empty string if there is no file."""
     config_digest: str = ""
-    """``sha256:`` and the digest in hexadecimal."""
+    """The hexadecimal digest of the configuration, prefixed with ``sha256:``."""
     config_warnings: str = ""
-    """What the file gives reason to warn of, a line each; only told when the server starts."""
+    """The warnings about the configuration file, one per line. The warnings are printed only at startup."""
     not_served: tuple[NotServed, ...] = ()
-    """What was asked for and refjs does without; a strict server does not start then (CFG-CLI-010)."""
+    """The configured settings that refjs does not support. With ``--strict``, they prevent startup (CFG-CLI-010)."""
     client_advertise: str = ""
     tags: tuple[str, ...] = ()
     metadata: tuple[tuple[str, str], ...] = ()
     trace_system: bool = False
-    """Whether the system account's connections are traced as well (``-VV``)."""
+    """Whether the protocol trace includes the system account's connections (``-VV``)."""
     trace_headers: bool = False
     max_traced_size: int = 0
-    """How many bytes of a traced message are shown; 0: all."""
+    """The maximum number of payload bytes to log per traced message, or 0 for no limit."""
     log_size_limit: int = 0
     log_max_num: int = 0
     no_header_support: bool = False
     no_fast_producer_stall: bool = False
     default_js_domains: tuple[tuple[str, str], ...] = ()
-    """Pairs of account and the domain that its JetStream requests go to."""
+    """Pairs of an account name and the default domain for that account's JetStream requests."""
     feature_flags: tuple[tuple[str, bool], ...] = ()
     limits: Limits = field(default_factory=Limits)
     security: SecurityConfig = field(default_factory=SecurityConfig)
     single_user: bool = False
-    """Whether the one user of ``security`` was told by ``user`` and ``password``, and not in a list."""
+    """Whether the only user was configured with ``user`` and ``password`` rather than in a ``users`` list."""
     tls: TlsConfig | None = None
-    """Of the clients' listener."""
+    """The TLS settings of the client listener."""
     allow_non_tls: bool = False
     websocket: WebSocketConfig | None = None
     websocket_no_tls: bool = False
-    """Whether the WebSocket listener may do without TLS, which must be said."""
+    """Whether the WebSocket listener is explicitly allowed to run without TLS."""
     leafnodes: LeafConfig | None = None
     cluster: ClusterConfig | None = None
     monitor: MonitorConfig = field(default_factory=MonitorConfig)
@@ -394,7 +395,10 @@ class ServerOptions:
     js: JetStreamConfig = field(default_factory=JetStreamConfig)
 
     def addresses(self) -> Iterator[tuple[str, int]]:
-        """Yield the host and the port of every listener, the one for clients last: who is let in finds all others."""
+        """Yield the host and port of every listener.
+
+        The client listener comes last, so that all other ports are open by the time a client can connect.
+        """
         yield from self.monitor.addresses(self.host)
         for other in (self.leafnodes, self.cluster, self.websocket):
             if other is not None and other.port:
@@ -403,6 +407,6 @@ class ServerOptions:
 
     @property
     def jetstream_dir(self) -> Path:
-        """Where JetStream keeps its files (CFG-CLI-006)."""
-        base = Path(self.store_dir) if self.store_dir else Path(os.environ.get("TMPDIR") or "/tmp") / "nats"  # noqa: S108 (nats-server's)
+        """The directory in which JetStream stores its files (CFG-CLI-006)."""
+        base = Path(self.store_dir) if self.store_dir else Path(os.environ.get("TMPDIR") or "/tmp") / "nats"  # noqa: S108 - nats-server's default
         return base / "jetstream"

@@ -1,4 +1,4 @@
-"""The ports that nats-server takes where nothing is said, and how a free one is asked for."""
+"""nats-server's default host and ports, and the port number that requests a free port."""
 
 from __future__ import annotations
 

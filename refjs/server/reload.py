@@ -1,4 +1,4 @@
-"""A configuration read again: what may change while the server runs, what may not, and what the log says (CFG-RLD)."""
+"""Configuration reload rules, which define the settings that may change and how changes are logged (CFG-RLD)."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ _UNSUPPORTED: Final = "config reload not supported for"
 
 
 class _Fixed(NamedTuple):
-    """What may not change: nats-server's name of it, and its value as shown."""
+    """A setting that cannot be reloaded, with its name in nats-server and a function that formats its value."""
 
     name: str
     value: Callable[[ServerOptions], str]
 
 
 class _Reloadable(NamedTuple):
-    """What may change: how the log calls it, and its value as shown."""
+    """A setting that can be reloaded, with its name in the log and a function that formats its value."""
 
     name: str
     value: Callable[[ServerOptions], str]
 
 
 def _hidden(key: str) -> str:
-    """Return what tells two keys apart and does not show them, as nats-server's log would."""
+    """Return a short fingerprint of a key. nats-server would log the key itself."""
     return f"[{sha256(key.encode()).hexdigest()[:6]}]" if key else ""
 
 
@@ -108,11 +108,11 @@ _LOGGED_LAST: Final = (
 
 
 _NO_PID_FILE: Final = "Reloaded: pid_file = "
-"""Settings whose change is not logged."""
+"""The log line for a removed ``pid_file`` setting. This line is suppressed."""
 
 
 def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
-    """Return what the log says of a reload; raise ``ConfigError`` with the first thing that may not change."""
+    """Return the log lines for a reload. Raise ``ConfigError`` for the first change that cannot be applied."""
     for wrong in _refusals(old, new):
         raise ConfigError(wrong)
     lines: list[str] = []
@@ -143,9 +143,10 @@ def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
 
 
 def with_known_records(old: ServerOptions, new: ServerOptions) -> ServerOptions:
-    """Return ``new`` with the very records of ``old`` for the accounts and users that are the same.
+    """Return ``new``, reusing the objects from ``old`` for unchanged accounts and users.
 
-    That is for the thread that reads the file: the one that serves then sees at a glance what has not changed.
+    This function runs in the thread that parses the file. The event loop can then detect unchanged entries with a fast
+    identity check.
     """
     known = {account.name: account for account in old.security.accounts}
     accounts = tuple(_known_account(known.get(account.name), account) for account in new.security.accounts)
@@ -175,12 +176,12 @@ def _not_served(old: ServerOptions, new: ServerOptions) -> list[str]:
 
 
 def _links(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
-    """Yield what is said of links to other servers, but for the routes."""
+    """Yield the log lines for changes to the cluster and leaf node settings, excluding the route list."""
     before, after = old.cluster, new.cluster
     if before is not None and after is not None and after.name not in ("", before.name):
         yield f"Cluster name updated to {after.name}"
     has_remotes = old.leafnodes is not None and bool(old.leafnodes.remotes)
-    if has_remotes or _without_routes(before) != _without_routes(after):  # with remotes it is said of every reload
+    if has_remotes or _without_routes(before) != _without_routes(after):  # Any remote triggers this line.
         yield "Reloaded: cluster"
     if has_remotes:
         yield from leafnode_reload.changes(old.leafnodes, new.leafnodes)
@@ -195,7 +196,7 @@ def _without_routes(cluster: ClusterConfig | None) -> ClusterConfig | None:
 
 
 def _cluster_address(cluster: ClusterConfig | None) -> tuple[str, int]:
-    """Return where routes come in; a server that is alone has no such place."""
+    """Return the host and port of the route listener, or ``("", 0)`` for a standalone server."""
     return ("", 0) if cluster is None else (cluster.host, cluster.port)
 
 
@@ -223,7 +224,7 @@ def _describe_changes(fields: tuple[_Reloadable, ...], old: ServerOptions, new: 
 
 
 def _credentials(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
-    """Yield what is said of a lone user or a token."""
+    """Yield the log lines for changes to the single user's credentials or to the token."""
     before, after = _single_user(old), _single_user(new)
     if before[0] != after[0]:
         yield "Reloaded: authorization username"
@@ -240,7 +241,7 @@ def _single_user(options: ServerOptions) -> tuple[str, str]:
     return user.name, user.password
 
 
-# -- what is refused ---------------------------------------------------------------------------------------------------
+# -- changes that require a restart --------------------------------------------------------------------------------
 
 
 def _refusals(old: ServerOptions, new: ServerOptions) -> Iterator[str]:

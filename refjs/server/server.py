@@ -1,10 +1,10 @@
-"""A server in this process: one broker behind a TCP listener, and its monitor behind another.
+"""An in-process server, which consists of a broker, its listeners and the monitoring endpoint.
 
-Runs on whatever event loop it is started on; knows nothing of signals, exit codes and files of process ids, which are
-``refjs.server.commands.process``'s.
+The server runs on the event loop on which it is started. Signals, exit codes and PID files are handled by
+``refjs.server.commands``.
 """
 
-# ruff: noqa: PLC0415 - what few servers need is loaded by those
+# ruff: noqa: PLC0415 - rarely used features are imported on demand
 
 from __future__ import annotations
 
@@ -57,13 +57,16 @@ if TYPE_CHECKING:
     from refjs.server.monitor_listener import MonitorListener
 
 _WINDOW: Final = 32
-"""How many messages with entries go to a follower while it syncs: all that clients send meanwhile, and no more than 8
-MiB."""
+"""The maximum number of Raft append messages in flight to a follower.
+
+The window is large enough for everything that clients publish while the follower fsyncs, and limits the data in flight
+to 8 MiB.
+"""
 _TEMPORARY: Final = "The option `default_js_domain` is a temporary backwards compatibility measure and will be removed"
 
 
 class _Dependencies(TypedDict):
-    """What a broker is given of the process that it runs in."""
+    """The services that the process provides to the broker."""
 
     crypto: LibraryCrypto
     outside: ExternalServices
@@ -71,9 +74,9 @@ class _Dependencies(TypedDict):
 
 
 def _identity_of(options: ServerOptions) -> Identity:
-    """Return the keys of a server that may have to sign, of any other only what they look like.
+    """Return real keys if the server may need to sign, and a random identity without private keys otherwise.
 
-    Where users have keys, the library is needed anyway, and is loaded before the first of them comes.
+    If any user has an nkey, real keys are generated too, so that PyNaCl is loaded before the first login.
     """
     security, resolver = options.security, options.resolver
     has_nkeys = any(user.nkey for account in security.accounts for user in account.users)
@@ -86,10 +89,13 @@ def _identity_of(options: ServerOptions) -> Identity:
 
 @final
 class Server:
-    """Made, then ``start``-ed on a running event loop, then ``close``-d; ``failure`` is set by a bug or a lost disk."""
+    """A NATS server. Call ``start`` on a running event loop, and call ``close`` to stop the server.
+
+    The future ``failure`` receives an exception after an internal error or a disk failure.
+    """
 
     def __init__(self, options: ServerOptions, log: Log, sockets: Sockets | None = None) -> None:
-        """Make a server that is to listen on ``sockets``, or on those that it opens when it is started."""
+        """Create a server that listens on ``sockets``. By default, ``start`` opens the sockets."""
         self.options = options
         self._sockets = sockets
         self.log = log
@@ -99,9 +105,9 @@ class Server:
         self.name = options.name or self.server_id
         self.port = 0
         self.reread: Callable[[], Awaitable[str]] = no_file
-        """Reads the configuration again and goes on with it; returns why not, or an empty text."""
+        """A callback that reloads the configuration and returns an error message, or an empty string on success."""
         self.met: Callable[[], object] = lambda: None
-        """Called after the first connection was greeted."""
+        """A callback that runs after the first connection is accepted."""
         self._clock = Clock()
         self._started = self._clock.now()
         self._capacity = capacity_of(options.jetstream_dir)
@@ -110,16 +116,16 @@ class Server:
         self._node: EventLoop | None = None
         self._disk: files.FileDisk | None = None
         self._retired = False
-        """Whether it is a lame duck, to which no client is sent any more."""
+        """Whether the server is in lame duck mode, in which it is no longer advertised to clients."""
         self._listeners: Listeners | None = None
         self._leafnodes: LeafNodes | None = None
         self._routes: Routes | None = None
         self._monitor: MonitorListener | None = None
         self._elsewhere: tuple[tuple[str, ...], tuple[str, ...], tuple[str, ...]] = ((), (), ())
-        """Where clients, those by WebSocket and leaf nodes may go, since there are other servers."""
+        """The cluster's URLs for clients, WebSocket clients and leaf nodes."""
 
     async def start(self) -> None:
-        """Listen for clients and, where asked, for monitoring; raise ``StartError`` where that cannot be."""
+        """Start the broker and open all configured listeners. Raise ``StartError`` on failure."""
         self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         asyncio.get_running_loop().set_exception_handler(self._unhandled)
         if self._sockets is None:
@@ -161,13 +167,16 @@ class Server:
 
     @property
     def listeners(self) -> Listeners:
-        """Where clients come in; there once the server is started."""
-        assert self._listeners is not None, "the server has been started"
+        """The client listeners, which are available after ``start``."""
+        assert self._listeners is not None, "the server must be started first"
         return self._listeners
 
     def reload(self, options: ServerOptions) -> None:
-        """Go on with ``options``; raise ``ConfigError``, changing nothing, where what differs may not (CFG-RLD-002)."""
-        assert self._node is not None, "the server has been started"
+        """Apply new options to the running server (CFG-RLD-002).
+
+        If a changed setting cannot be reloaded, raise ``ConfigError`` and leave the server unchanged.
+        """
+        assert self._node is not None, "the server must be started first"
         from refjs.server.reload import changes
 
         lines = changes(self.options, options)
@@ -206,7 +215,8 @@ class Server:
             _set_placement(node.cluster, options)
         if self._routes is not None and options.cluster is not None:
             self._routes.reload(options.cluster, *self._reached(options.cluster))
-        everybody = options.security.callout is not None  # a user that the service let in goes at any reload
+        # Every reload disconnects the users that an auth callout admitted.
+        everybody = options.security.callout is not None
         if everybody or (before.security, before.resolver) != (options.security, options.resolver):
             if isinstance(self._outside.claims, MemoryClaims):
                 self._outside.claims.replace(options.resolver.preload)
@@ -222,10 +232,10 @@ class Server:
         self.log.note(f"Reloaded server configuration ({options.config_digest})")
 
     async def retire(self) -> None:
-        """Be a lame duck: accept no client, tell all of them, and return when they are gone (PRO-LIV-003)."""
+        """Enter lame duck mode, and return after all clients have disconnected (PRO-LIV-003)."""
         from refjs.server.lame_duck import retire
 
-        assert self._node is not None, "the server has been started"
+        assert self._node is not None, "the server must be started first"
         self.log.note("Entering lame duck mode, stop accepting new clients")
         self._retired = True
         self.listeners.close()
@@ -237,7 +247,7 @@ class Server:
         await retire(self._node, announcement)
 
     async def close(self) -> None:
-        """Stop listening, close every connection and let the store go."""
+        """Stop listening, close every connection and close the store."""
         if self._sockets is not None:
             self._sockets.close()
         if self._listeners is not None:
@@ -250,21 +260,21 @@ class Server:
             self._node.close()
         if self._routes is not None:
             self._routes.close()
-        await asyncio.sleep(0)  # the transports close in the next turn of the loop
+        await asyncio.sleep(0)  # The transports close in the next iteration of the event loop.
         self._close_store()
 
     def on_disconnect(self, left: Callable[[], None]) -> None:
-        """Have ``left`` called whenever a connection has ended and nothing is kept of it."""
-        assert self._node is not None, "the server has been started"
+        """Register a callback that runs after each closed connection has been cleaned up."""
+        assert self._node is not None, "the server must be started first"
         self._node.left = left
 
     def skip(self, duration: Nanos) -> None:
-        """Move this server's clock forward; what falls due on the way happens at its time."""
-        assert self._node is not None, "the server has been started"
+        """Advance the server's clock, firing each timer that becomes due at its scheduled time."""
+        assert self._node is not None, "the server must be started first"
         self._node.skip(duration)
 
     def ports(self) -> dict[str, list[str]]:
-        """Return every address in use, by kind, as the ports file lists them."""
+        """Return all listener URLs for the ports file, grouped by listener type."""
         ports = self._listeners.ports() if self._listeners is not None else {}
         if self._routes is not None and self.options.cluster is not None:
             ports["cluster"] = [f"nats://{each}" for each in addresses(self.options.cluster.host, self._routes.port)]
@@ -282,7 +292,7 @@ class Server:
         return protocol_trace.Tracer(self.log, shown_max=options.max_traced_size, headers_only=options.trace_headers)
 
     def _update_facts(self, loaded: Nanos) -> None:
-        """Let monitoring show what is configured, with the ports that are in use."""
+        """Update the configuration and the bound ports that monitoring reports."""
         ports = {"leaf": self._leafnodes.port} if self._leafnodes is not None else {}
         if self.listeners.websocket is not None:
             ports["websocket"] = self.listeners.websocket.port
@@ -337,21 +347,21 @@ class Server:
         self.log.note("JetStream Shutdown")
 
     def _switch_jetstream(self, node: EventLoop) -> None:
-        """Begin to serve JetStream, or end it, while the server runs (CFG-RLD-007)."""
+        """Enable or disable JetStream while the server is running (CFG-RLD-007)."""
         if self.options.jetstream:
             self.log.note("Restarting JetStream")
             try:
                 self._open_store()
             except StartError as error:
                 self.log.write(Level.ERROR, str(error))
-                self.options = replace(self.options, jetstream=False)  # so that the next reload tries again
+                self.options = replace(self.options, jetstream=False)  # The next reload will try again.
                 return
         node.switch_jetstream(self._disk if self.options.jetstream else None, self._store_keys())
         if not self.options.jetstream:
             self._close_store()
 
     def _check_shares(self) -> None:
-        """Raise ``StartError`` where accounts are promised more than JetStream may take (CFG-JS-002)."""
+        """Raise ``StartError`` if the account limits add up to more than the server's JetStream limits (CFG-JS-002)."""
         limits = [each.jetstream for each in self.options.security.accounts if each.jetstream is not None]
         failed = "Can't start JetStream: Error enabling jetstream on configured accounts"
         if self._capacity.max_memory(self.options.js) < sum(max(each.max_memory, 0) for each in limits):
@@ -360,7 +370,7 @@ class Server:
             raise StartError(f"{failed}: insufficient storage resources available (10047)")
 
     def _trust(self) -> SecurityConfig:
-        """Return which users may connect; in operator mode the claims of accounts can be asked for on return."""
+        """Return the security configuration. In operator mode, also set up the store for account JWTs."""
         security, resolver = self._secured(self.options), self.options.resolver
         claims: ClaimStore = MemoryClaims()
         if resolver.in_use:
@@ -370,16 +380,16 @@ class Server:
         return security
 
     def _secured(self, options: ServerOptions) -> SecurityConfig:
-        """Return the security of ``options``, with trusted operators where it names some; raise ``StartError``."""
+        """Return the security configuration with any trusted operators. Raise ``StartError`` if it is invalid."""
         in_use = options.resolver.in_use
         return operators.trusting(options, self._crypto.signature_matches) if in_use else options.security
 
     def _reached(self, config: ClusterConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """Return where clients of other servers may come to, over TCP and by WebSocket."""
+        """Return the TCP and WebSocket addresses that cluster peers should advertise for this server."""
         return ((), ()) if config.no_advertise or self._retired else self.listeners.connect_urls()
 
     def _join(self, config: ClusterConfig, sockets: Sockets) -> Routes:
-        """Return the routes to the other servers of the cluster, not yet open."""
+        """Create the route manager for the cluster, without opening it."""
         import secrets
 
         from refjs.cluster.hello import Hello
@@ -409,20 +419,20 @@ class Server:
         return routes
 
     def _advertise_urls(self, positions: Endpoints) -> None:
-        """Let clients and leaf nodes know where else they can go."""
-        assert self._node is not None, "the server has been started"
+        """Advertise the cluster's current URLs to clients and leaf nodes."""
+        assert self._node is not None, "the server must be started first"
         self._elsewhere = (positions.clients, positions.websockets, positions.leafnodes)
         self.broker.options.cluster_name = positions.cluster
         self._node.turn(Announced(self._announcement()))
 
     def _announcement(self, *, lame_duck: bool = False) -> Announcement:
-        """Return what INFO says of how this server, and the others, are reached."""
+        """Return the INFO fields with the addresses of this server and its cluster peers."""
         said = self.listeners.announcement(lame_duck=lame_duck)
         urls, ws_urls, leafnode_urls = self._elsewhere
         return replace(said, connect_urls=urls, ws_connect_urls=ws_urls, leafnode_urls=leafnode_urls)
 
     def _new_broker(self, announcement: Announcement, security: SecurityConfig) -> tuple[Broker, Node | None]:
-        """Return the broker, and the node around it where it is one of several."""
+        """Create the broker. Return the broker and its cluster node, which is None for a standalone server."""
         limits = self.options.limits
         options = BrokerOptions(
             server_name=self.name,
@@ -486,7 +496,7 @@ class Server:
         return encryption.ConfiguredKeys(js.cipher, js.key, js.prev_key) if js.key else NoKeys()
 
     def _profile(self) -> Profile:
-        """Return the behaviour of the release that is followed, but for what the configuration says of it."""
+        """Return the behaviour profile of the matched nats-server release, with the configured overrides."""
         js = self.options.js
         most = js.default_max_consumers or DEFAULT.default_max_consumers
         return replace(DEFAULT, strict_json=js.strict, default_max_consumers=most)
@@ -499,9 +509,10 @@ class Server:
         await self._monitor.open(Monitor(node.look, self._gauges, self.options.monitor.base_path), self.log, sockets)
 
     def _unhandled(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Judge what was not caught: a bug of ours, unless it is trouble with one connection, which ends with it.
+        """Handle an uncaught exception from the event loop.
 
-        What the broker does wrong never comes here: the node sees to it.
+        An I/O error or an error in a single connection is only logged. Any other exception is a bug and stops the
+        server. Exceptions from the broker never reach this handler, because ``EventLoop`` catches them.
         """
         error = context.get("exception")
         if not isinstance(error, Exception) or isinstance(error, OSError) or "protocol" in context:
@@ -515,7 +526,7 @@ class Server:
 
 
 def _set_placement(member: Node, options: ServerOptions) -> None:
-    """Tell a server of a cluster which streams it may keep, and how it is to spread them while it leads."""
+    """Set the node's placement tags, and the placement rules that it applies as the meta leader."""
     from refjs.cluster.placement import Spread
 
     member.cluster.tags = list(options.tags)

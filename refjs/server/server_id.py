@@ -1,4 +1,4 @@
-"""The id of a server that signs nothing, as nearly all are: it starts sooner than one with keys, and is smaller."""
+"""A random ID for a server that never signs anything. Skipping key generation saves startup time and memory."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from refjs.account.claims.nkey import KEY_SIZE, Role, encode_public
 
 @final
 class RandomIdentity:
-    """An ``Identity`` whose public keys look like those of any other server (PRO-INF-002), and have no private ones."""
+    """An ``Identity`` with well-formed random public keys and no private keys (PRO-INF-002)."""
 
     def __init__(self) -> None:
         self.public = encode_public(Role.SERVER, os.urandom(KEY_SIZE))
         self.xkey = encode_public(Role.CURVE, os.urandom(KEY_SIZE))
 
     def sign(self, message: bytes) -> NoReturn:
-        """Fail: nothing but an auth callout has a server sign, and with one it has keys."""
+        """Raise ``AssertionError``. Only auth callouts need signatures, and a server with a callout has real keys."""
         raise AssertionError(message)
 
     def seal(self, message: bytes, xkey: str) -> NoReturn:
-        """Fail as ``sign`` does."""
+        """Raise ``AssertionError``, because this identity has no private key."""
         raise AssertionError(message, xkey)
 
     def unseal(self, box: bytes, xkey: str) -> NoReturn:
-        """Fail as ``sign`` does."""
+        """Raise ``AssertionError``, because this identity has no private key."""
         raise AssertionError(box, xkey)

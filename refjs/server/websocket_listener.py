@@ -1,4 +1,4 @@
-"""The listener for WebSockets: clients in browsers, and others that speak NATS over HTTP's port (CFG-WS-001)."""
+"""The WebSocket listener, which serves browsers and other clients that use NATS over WebSocket (CFG-WS-001)."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ _UNSAFE: Final = "Websocket not configured with TLS. DO NOT USE IN PRODUCTION!"
 
 
 def own_security(options: ServerOptions) -> SecurityConfig | None:
-    """Return which users may connect by WebSocket where its block names them, instead of all others (CFG-WS-005)."""
+    """Return the authentication settings of the ``websocket`` block, or None if the block has none (CFG-WS-005).
+
+    For WebSocket clients, these settings replace the server's authentication settings.
+    """
     config = options.websocket
     if config is None or not (config.user or config.token or config.no_auth_user):
         return None
@@ -47,10 +50,10 @@ def own_security(options: ServerOptions) -> SecurityConfig | None:
 
 @final
 class WebSocketListener:
-    """Bound when made, open when there is a node to serve."""
+    """The WebSocket listener. The constructor binds the socket, and ``open`` starts accepting connections."""
 
     def __init__(self, config: WebSocketConfig, sockets: Sockets) -> None:
-        """Take the socket; raise ``StartError`` where it, or the TLS configuration, cannot be had."""
+        """Bind the socket. Raise ``StartError`` if binding fails or the TLS configuration is invalid."""
         self._config = config
         self._tls = tls_settings(config.tls)
         try:
@@ -60,10 +63,10 @@ class WebSocketListener:
         self.port = bound_port(self._socket)
         self._server: asyncio.Server | None = None
         self._waiting: set[websocket_layer.WebSocketLayer] = set()
-        """The connections that have not asked for a WebSocket yet."""
+        """The connections that have not completed the WebSocket upgrade yet."""
 
     def endpoint(self) -> Endpoint:
-        """Return what INFO says to clients of this listener (PRO-AUT-012)."""
+        """Return the address and TLS requirements that INFO advertises to WebSocket clients (PRO-AUT-012)."""
         if self._tls is None:
             return Endpoint(self._config.host, self.port)
         config = self._tls.config
@@ -71,7 +74,7 @@ class WebSocketListener:
         return Endpoint(self._config.host, self.port, tls_required=True, tls_verify=verify, tls_available=True)
 
     async def open(self, node: EventLoop, log: Log) -> None:
-        """Let clients in."""
+        """Start accepting WebSocket connections."""
 
         def welcome(*, leaf: bool, cookies: Cookies | None) -> Upper | None:
             if leaf:
@@ -96,23 +99,23 @@ class WebSocketListener:
             log.write(Level.WARN, _UNSAFE)
 
     def reload(self, config: WebSocketConfig) -> None:
-        """Let new connections have what ``config`` says but for the address; raise ``StartError`` where it is bad."""
+        """Apply ``config`` to new connections, keeping the listen address. Raise ``StartError`` if it is invalid."""
         tls = tls_settings(config.tls)
         self._config = replace(config, host=self._config.host, port=self._config.port)
         self._tls = tls
 
     def urls(self) -> list[str]:
-        """Return where clients find us, as the ports file lists it."""
+        """Return the listener's URLs for the ports file."""
         return [f"{self._scheme}://{address}" for address in addresses(self._config.host, self.port)]
 
     def advertised(self) -> tuple[str, ...]:
-        """Return the addresses that clients of other servers are told."""
+        """Return the addresses that other servers in the cluster advertise to their clients for this server."""
         if self._config.advertise:
             return (at(*split_address(self._config.advertise, self.port)),)
         return reachable(self._config.host, self.port)
 
     def close(self) -> None:
-        """Accept no more connections, nor those that have not asked for a WebSocket yet."""
+        """Stop accepting connections, and close the connections that have not been upgraded yet."""
         for layer in list(self._waiting):
             layer.close()
         if self._server is not None:

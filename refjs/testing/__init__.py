@@ -1,7 +1,8 @@
-"""Servers for tests: in virtual time, in the test's process, and as processes of their own.
+"""NATS servers for tests, which run in virtual time, in the test process or as subprocesses.
 
-``VirtualServer`` has neither sockets nor waiting, ``InProcessServer`` a port and a clock that the test moves,
-``RefjsServer`` and ``RealServer`` are processes, and ``ClusterProcesses`` are several of these as one cluster.
+``VirtualServer`` uses no sockets and runs in virtual time. ``InProcessServer`` listens on a real port and has a clock
+that the test can advance. ``RefjsServer`` and ``RealServer`` run refjs and nats-server as subprocesses.
+``ClusterProcesses`` runs several server subprocesses as a cluster.
 """
 
 from typing import TYPE_CHECKING

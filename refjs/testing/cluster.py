@@ -1,7 +1,7 @@
-"""Several servers as processes that form a cluster on this machine, started and stopped by tests and benchmarks.
+"""Runs a cluster of server processes on the local machine for tests and benchmarks.
 
-The same scenario runs on refjs and on the released nats-server.  A server that is stopped and started again keeps its
-ports, its name and its store.
+The same test can run against refjs and against a released nats-server. A restarted server keeps its ports, name and
+store directory.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from refjs.testing.route_proxy import RouteProxy
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports that are free at the moment."""
+    """Return ``count`` TCP ports that are currently free."""
     with ExitStack() as stack:
         sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
         return [each.getsockname()[1] for each in sockets]
@@ -24,7 +24,10 @@ def free_ports(count: int) -> list[int]:
 
 @final
 class ClusterProcesses:
-    """Servers ``n1``, ``n2``, ... of one cluster, which all know one another; with ``proxied`` over ``proxy``."""
+    """A fully connected cluster of server processes named ``n1``, ``n2`` and so on.
+
+    With ``proxied``, all routes pass through the ``RouteProxy`` in the attribute ``proxy``.
+    """
 
     def __init__(
         self,
@@ -42,7 +45,7 @@ class ClusterProcesses:
         self.proxy = RouteProxy(route_ports) if proxied else None
         known = route_ports if self.proxy is None else self.proxy.ports
         self.routes = ",".join(f"nats://127.0.0.1:{port}" for port in known.values())
-        """The URLs of all routes, as a further server of the cluster would need them."""
+        """The comma-separated route URLs, which an additional server can use to join the cluster."""
         self.servers: dict[str, ServerProcess] = {}
         for name, port in zip(names, ports[:size], strict=True):
             flags = ["--server_name", name, "--cluster_name", "test", "--routes", self.routes, *args]
@@ -69,10 +72,10 @@ class ClusterProcesses:
 
     @property
     def urls(self) -> list[str]:
-        """The addresses clients connect to."""
+        """The client URLs of all servers."""
         return [server.url for server in self.servers.values()]
 
     @property
     def log(self) -> str:
-        """What all servers wrote, one after the other."""
+        """The logs of all servers, concatenated."""
         return "\n".join(f"--- {name}\n{server.log}" for name, server in self.servers.items())

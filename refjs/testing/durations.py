@@ -1,6 +1,6 @@
-"""Durations in the public API: a string such as ``"30s"``, a ``timedelta``, or a bare number.
+"""Converts the durations of the public API, which are strings such as ``"30s"``, ``timedelta`` values or numbers.
 
-The core works in integer nanoseconds and cannot import ``datetime``, so its callers convert here.
+The core uses integer nanoseconds and cannot import ``datetime``, so callers convert durations with this module.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from refjs.types.time_text import parse_duration
 from refjs.types.units import MICROSECOND, MILLISECOND, Nanos
 
 Duration: TypeAlias = str | timedelta | float
-"""A string in Go's syntax, a ``timedelta``, or a number in the unit that the receiving function documents."""
+"""A duration given as a string in Go's syntax, a ``timedelta``, or a number whose unit depends on the function."""
 
 
 def nanoseconds(duration: Duration, *, unit: Nanos = 1) -> Nanos:
-    """Return ``duration`` in nanoseconds; a bare number counts multiples of ``unit``.
+    """Return ``duration`` in nanoseconds. A plain number is multiplied by ``unit``.
 
-    Raise ``ValueError`` if a string is not a duration.
+    Raise ``ValueError`` if a string is not a valid duration.
     """
     if isinstance(duration, timedelta):
         return duration // timedelta(microseconds=1) * MICROSECOND
@@ -34,11 +34,11 @@ def nanoseconds(duration: Duration, *, unit: Nanos = 1) -> Nanos:
 
 
 def milliseconds(duration: Duration) -> int:
-    """Return ``duration`` in milliseconds, for the fields of a plan; a bare number is already in milliseconds.
+    """Return ``duration`` in milliseconds, the unit of simulation plans. A plain number means milliseconds.
 
-    Raise ``ValueError`` if it is not a whole number of milliseconds.
+    Raise ``ValueError`` if the duration is not a whole number of milliseconds.
     """
     whole, rest = divmod(nanoseconds(duration, unit=MILLISECOND), MILLISECOND)
     if rest:
-        raise ValueError(f"{duration!r} is not a whole number of milliseconds, which a plan needs")
+        raise ValueError(f"{duration!r} is not a whole number of milliseconds, which simulation plans require")
     return whole

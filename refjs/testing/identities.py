@@ -1,7 +1,7 @@
-"""Keys and tokens for tests of operator mode: operators, accounts and users, made up in a line (PRO-AUT-004).
+"""Helpers that create operator, account and user keys and JWTs for tests of operator mode (PRO-AUT-004).
 
-A token is what its claims say, so each maker takes the members of the ``nats`` object as keyword arguments and adds
-only what every such token has; a test may leave anything out, or write nonsense (see ``token``).
+Each JWT helper takes the fields of the ``nats`` claim as keyword arguments and adds only the standard fields. A test
+can use ``token`` to omit fields or set invalid values.
 """
 
 from __future__ import annotations
@@ -26,24 +26,24 @@ UNLIMITED: Final[dict[str, object]] = {
     "conn": -1,
     "leaf": -1,
 }
-"""The limits of an account that has none, and no JetStream."""
+"""Account limits that leave everything unlimited but do not enable JetStream."""
 
 JETSTREAM: Final[dict[str, object]] = {"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1}
-"""Together with ``UNLIMITED``: as much JetStream as one likes."""
+"""Account limits that enable unlimited JetStream. Combine these limits with ``UNLIMITED``."""
 
 _COUNT: Final = itertools.count(1)
 
 
 @final
 class Key:
-    """An Ed25519 key pair; the same ``seed`` (32 bytes) makes the same pair."""
+    """An Ed25519 key pair. The same 32-byte ``seed`` always produces the same pair."""
 
     def __init__(self, role: Role, seed: bytes | None = None) -> None:
         self._key = SigningKey.generate() if seed is None else SigningKey(seed)
         self.public: Final = encode_public(role, bytes(self._key.verify_key))
-        """The public key as text."""
+        """The public key, encoded as an nkey string."""
         self.seed: Final = encode_seed(role, bytes(self._key))
-        """The seed as text."""
+        """The seed, encoded as an nkey string."""
 
     def sign(self, message: bytes) -> bytes:
         """Return the signature of ``message``."""
@@ -51,28 +51,29 @@ class Key:
 
 
 def operator_key() -> Key:
-    """Return a fresh operator key."""
+    """Generate a new operator key."""
     return Key(Role.OPERATOR)
 
 
 def account_key() -> Key:
-    """Return a fresh account key."""
+    """Generate a new account key."""
     return Key(Role.ACCOUNT)
 
 
 def user_key() -> Key:
-    """Return a fresh user key."""
+    """Generate a new user key."""
     return Key(Role.USER)
 
 
 def token(kind: str, subject: str, signer: Key, body: dict[str, object]) -> str:
-    """Return a token of ``kind`` about ``subject``.
+    """Return a JWT of type ``kind`` for ``subject``, signed by ``signer``.
 
-    ``name``, and what ``claims`` holds (``exp``, ``nbf``, ``iat``, ``aud``, ...), stand beside the rest of ``body``.
+    ``body["name"]`` and the entries of ``body["claims"]`` (such as ``exp``, ``nbf``, ``iat`` and ``aud``) become
+    top-level claims. All other entries of ``body`` go into the ``nats`` claim.
     """
     inner = dict(body)
     name, claims = inner.pop("name", ""), inner.pop("claims", {})
-    assert isinstance(claims, dict), "claims are an object"
+    assert isinstance(claims, dict), "claims must be a dict"
     payload: dict[str, object] = {
         "jti": f"T{next(_COUNT)}",
         "iat": int(time.time()),
@@ -86,7 +87,10 @@ def token(kind: str, subject: str, signer: Key, body: dict[str, object]) -> str:
 
 
 def first_version_token(kind: str, subject: str, signer: Key, body: dict[str, object], **beside: object) -> str:
-    """Return a token as tools wrote them until 2020; ``name``, ``tags`` and ``issuer_account`` stand ``beside`` it."""
+    """Return a JWT in the version 1 format, which NATS tools used until 2020.
+
+    Pass top-level claims such as ``name``, ``tags`` and ``issuer_account`` as keyword arguments.
+    """
     payload = {"iat": int(time.time()), "iss": signer.public, "sub": subject, "type": kind, **beside, "nats": body}
     signed = encode_part(json.dumps(payload).encode())
     header = encode_part(b'{"typ":"jwt","alg":"ed25519"}')
@@ -94,28 +98,28 @@ def first_version_token(kind: str, subject: str, signer: Key, body: dict[str, ob
 
 
 def operator_token(operator: Key, **body: object) -> str:
-    """Return the token of an operator, signed by itself."""
+    """Return a self-signed operator JWT."""
     return token("operator", operator.public, operator, {"name": "OP", **body})
 
 
 def account_token(account: Key, operator: Key, **body: object) -> str:
-    """Return the token of an account, without limits unless ``limits`` tells some."""
+    """Return an account JWT. The account is unlimited unless ``limits`` is given."""
     return token("account", account.public, operator, {"name": "ACC", "limits": UNLIMITED, **body})
 
 
 def user_token(user: Key, account: Key, **body: object) -> str:
-    """Return the token of a user, without limits unless ``body`` tells some; ``issuer_account`` goes there, too."""
+    """Return a user JWT, which is unlimited by default. Pass limits and ``issuer_account`` as keyword arguments."""
     limits: dict[str, object] = {"pub": {}, "sub": {}, "subs": -1, "data": -1, "payload": -1}
     return token("user", user.public, account, {"name": "user", **limits, **body})
 
 
 def scoped_user_token(user: Key, signer: Key, account: str, **body: object) -> str:
-    """Return the token of a user whose limits the scope of ``signer``, a signing key of ``account``, dictates."""
+    """Return a user JWT whose limits come from the scope of ``signer``, which is a signing key of ``account``."""
     return token("user", user.public, signer, {"name": "user", "issuer_account": account, **body})
 
 
 def credentials(user: str, key: Key) -> str:
-    """Return the text of a credentials file: the token ``user`` and the seed of its key."""
+    """Return the contents of a credentials file for the user JWT ``user`` and its key."""
     return (
         f"-----BEGIN NATS USER JWT-----\n{user}\n------END NATS USER JWT------\n\n"
         f"-----BEGIN USER NKEY SEED-----\n{key.seed}\n------END USER NKEY SEED------\n"

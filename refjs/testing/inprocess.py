@@ -1,6 +1,6 @@
-"""A real server inside this process: a port that any client can connect to, and a clock that can be moved.
+"""An in-process server with a real TCP port and a clock that tests can advance.
 
-It runs on an event loop in a thread of its own, so that blocking and asyncio clients alike can be tested against it.
+The server runs its event loop in a separate thread, so it works with both blocking and asyncio clients.
 """
 
 from __future__ import annotations
@@ -22,15 +22,16 @@ from refjs.types.units import Nanos
 
 _SECONDS: Final = 60.0
 _ROUNDS: Final = 5
-"""After so many rounds of the event loop it has noticed, and told the server, which clients are gone already."""
+"""The number of event loop iterations needed for the server to process pending disconnects."""
 _T = TypeVar("_T")
 
 
 @final
 class InProcessServer:
-    """A server with JetStream on a free port of 127.0.0.1; a context manager.
+    """A context manager that runs a JetStream server on a free port of 127.0.0.1.
 
-    Its log, and its files unless ``options`` names a store directory, are in a temporary directory that goes with it.
+    The log and the store are kept in a temporary directory, which is deleted on exit. ``options`` can specify another
+    store directory.
     """
 
     def __init__(self, options: ServerOptions | None = None) -> None:
@@ -59,7 +60,7 @@ class InProcessServer:
         self._call(self.server.close())
         self._end()
         if bug is not None:
-            raise AssertionError("the server stopped serving") from bug
+            raise AssertionError("the server stopped because of an internal error") from bug
 
     @property
     def port(self) -> int:
@@ -68,18 +69,18 @@ class InProcessServer:
 
     @property
     def url(self) -> str:
-        """The address that clients connect to."""
+        """The URL that clients connect to."""
         return f"nats://127.0.0.1:{self.port}"
 
     @property
     def log(self) -> str:
-        """All that the server logged."""
+        """The contents of the server's log."""
         return self._log_path.read_text(encoding="utf-8")
 
     def advance(self, duration: Duration) -> None:
-        """Move the server's clock forward by ``duration``, such as ``"30s"``; a bare number is in nanoseconds.
+        """Advance the server's clock by ``duration``, such as ``"30s"``. A plain number means nanoseconds.
 
-        The timers that expire on the way fire in order.
+        Timers that become due during that time fire in order.
         """
         self._call(self._advance(nanoseconds(duration)))
 

@@ -1,12 +1,12 @@
-"""The pytest plugin: a refjs server as a fixture, real or virtual.
+"""The pytest plugin, which provides refjs servers as fixtures.
 
-Installed with refjs, it is there without being named:
+pytest loads the plugin automatically when refjs is installed. Each test gets a new server from these fixtures:
 
-- ``refjs_server``: a server with JetStream on a free port, whose clock ``advance`` moves; one for each test.
-- ``virtual_server``: a server without sockets in virtual time; one for each test.
+- ``refjs_server``: a JetStream server on a free port, with an ``advance`` method that moves its clock forward.
+- ``virtual_server``: a server that uses no sockets and runs in virtual time.
 
-pytest loads this module in every environment that has refjs, also for projects that use neither fixture.  So it imports
-no server: a fixture loads its server when a test asks for it.
+pytest also loads the plugin for projects that use neither fixture. The server code is therefore imported only when a
+test requests a fixture.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def refjs_server() -> Iterator[InProcessServer]:
-    """Give a server with JetStream at ``refjs_server.url``; empty at the start of each test."""
+    """Provide a new, empty JetStream server at ``refjs_server.url``."""
     try:
-        from refjs.testing.inprocess import InProcessServer  # noqa: PLC0415 - see above
+        from refjs.testing.inprocess import InProcessServer  # noqa: PLC0415 - imported on first use
     except ModuleNotFoundError as error:
         missing = error.name or ""
         if missing.partition(".")[0] == "refjs":
-            raise  # one of our own: no extra brings it
+            raise  # A refjs module is missing, so installing an extra would not help.
         message = missing_extra("the fixture refjs_server", "server", missing)
         raise pytest.fail.Exception(message, pytrace=False) from None
     with InProcessServer() as server:
@@ -40,7 +40,10 @@ def refjs_server() -> Iterator[InProcessServer]:
 
 @pytest.fixture
 def virtual_server() -> VirtualServer:
-    """Give a server in virtual time: ``connect()`` gives a client in memory, ``advance("30s")`` moves the clock."""
-    from refjs.testing.virtual import VirtualServer  # noqa: PLC0415 - see above
+    """Provide a server that runs in virtual time.
+
+    ``connect()`` returns an in-memory client, and ``advance("30s")`` moves the clock forward.
+    """
+    from refjs.testing.virtual import VirtualServer  # noqa: PLC0415 - imported on first use
 
     return VirtualServer()

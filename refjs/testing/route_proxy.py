@@ -1,4 +1,4 @@
-"""A proxy between servers of a cluster, by which a test cuts one of them off, and no connection ends."""
+"""A proxy for cluster routes, which lets a test partition a server without closing any connections."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ _NAME: Final = re.compile(rb'"server_name":"([^"]+)"')
 
 @final
 class RouteProxy:
-    """Carries routes to the servers of ``ports`` (by name); a server is known by how it introduces itself.
+    """Forwards route connections to the servers in ``ports``, which maps server names to route ports.
 
-    What was sent to or by a server that is ``isolated`` waits, as behind a cable that is pulled and plugged in again.
+    The proxy identifies the dialing server by the name in its handshake. Traffic to and from a server in ``isolated``
+    is held until the partition is healed, as if a cable had been unplugged temporarily.
     """
 
     def __init__(self, ports: dict[str, int]) -> None:
@@ -50,7 +51,7 @@ class RouteProxy:
         self._loop.close()
 
     async def _carry(self, target: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Carry one connection in both directions."""
+        """Forward one connection in both directions."""
         ends = {target}
         with suppress(OSError):
             there, back = await asyncio.open_connection("127.0.0.1", self._targets[target])
@@ -67,7 +68,7 @@ class RouteProxy:
                 if not knows and (found := _NAME.search(data)):
                     knows = True
                     ends.add(found[1].decode())
-                while self.isolated & ends:  # noqa: ASYNC110 (changed by another thread)
+                while self.isolated & ends:  # noqa: ASYNC110 - another thread changes the set
                     await asyncio.sleep(_POLL_SECONDS)
                 writer.write(data)
                 await writer.drain()
@@ -75,7 +76,7 @@ class RouteProxy:
 
 
 async def _end_all() -> None:
-    """End every connection that is carried."""
+    """Cancel all proxied connections."""
     tasks = asyncio.all_tasks() - {asyncio.current_task()}
     for task in tasks:
         task.cancel()

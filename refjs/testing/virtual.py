@@ -1,7 +1,7 @@
-"""A server without sockets and without waiting: one broker, clients in memory, time that moves when told to.
+"""A server without sockets, which has in-memory clients and a clock that only the caller advances.
 
-The same seed and the same calls give the same bytes.  What happens at a deadline happens in the order of deadlines,
-however far time is moved at once.
+The same seed and the same calls always produce the same bytes. Timers fire in deadline order, no matter how far the
+clock is advanced in one call.
 """
 
 from __future__ import annotations
@@ -25,49 +25,49 @@ __all__ = ["EPOCH", "VirtualClient", "VirtualServer"]
 
 @final
 class VirtualClient:
-    """One connection: bytes are sent as a client would, and taken as they would arrive."""
+    """An in-memory client connection that sends and receives raw protocol bytes."""
 
     def __init__(self, server: VirtualServer, conn: ConnId) -> None:
         self.conn: Final = conn
         self.closed = False
-        """Whether the connection has ended, from either side."""
+        """Whether the client or the server has closed the connection."""
         self.close_reason = ""
-        """Why the server closed it; empty where it did not."""
+        """The reason the server closed the connection, or an empty string if the server did not close it."""
         self._server = server
         self._arrived: list[bytes] = []
 
     def send(self, data: bytes) -> None:
-        """Let ``data`` reach the server as one read; nothing happens on a closed connection."""
+        """Deliver ``data`` to the server as a single read. Do nothing if the connection is closed."""
         if not self.closed:
             self._server.feed(self.conn, data)
 
     def receive(self) -> bytes:
-        """Return, once, what the server has sent since the last call."""
+        """Return the bytes that the server has sent since the previous call."""
         arrived = b"".join(self._arrived)
         self._arrived.clear()
         return arrived
 
     def close(self) -> None:
-        """Close from the client's side; nothing happens where it is closed already."""
+        """Close the connection from the client's side. Do nothing if the connection is already closed."""
         if not self.closed:
             self.closed = True
             self._server.leave(self.conn)
 
     def deliver(self, data: bytes) -> None:
-        """Take what the server sends (called by the server)."""
+        """Queue data for the client to receive. The server calls this method."""
         self._arrived.append(data)
 
     def end(self, reason: str) -> None:
-        """Learn that the server closed the connection (called by the server)."""
+        """Mark the connection as closed by the server. The server calls this method."""
         self.closed = True
         self.close_reason = reason
 
 
 @final
 class VirtualServer(Driver[Broker, VirtualClient]):
-    """A broker in virtual time; ``disk`` may be one that fails, ``now`` is the time at the start."""
+    """A broker that runs in virtual time. ``now`` is the start time, and ``disk`` can be used to inject faults."""
 
-    def __init__(  # noqa: PLR0913 - every seam
+    def __init__(  # noqa: PLR0913 - one argument per injectable dependency
         self,
         options: BrokerOptions | None = None,
         *,
@@ -84,20 +84,20 @@ class VirtualServer(Driver[Broker, VirtualClient]):
         super().__init__(self._new_broker(now=now, seed=seed), now)
 
     def connect(self) -> VirtualClient:
-        """Open a connection; its INFO has arrived on return."""
+        """Open a client connection. The server's INFO is ready to receive when this method returns."""
         client = VirtualClient(self, self.next_conn())
         self.accept(client)
         return client
 
     def advance(self, duration: Duration) -> None:
-        """Move time forward by ``duration``, such as ``"30s"``; a bare number is in nanoseconds.
+        """Advance the clock by ``duration``, such as ``"30s"``. A plain number means nanoseconds.
 
-        Each timer that expires on the way fires at its own time.
+        Each timer that becomes due fires at its scheduled time.
         """
         self.advance_to(self.now + nanoseconds(duration))
 
     def restart(self) -> None:
-        """End every connection and start a new broker on the same disk."""
+        """Close every connection and start a new broker on the same disk."""
         for client in self.clients.values():
             client.end("Server Shutdown")
         self._seed += 1
@@ -108,4 +108,4 @@ class VirtualServer(Driver[Broker, VirtualClient]):
 
     def _disconnect(self, client: VirtualClient, reason: str) -> None:
         client.end(reason)
-        self.leave(client.conn)  # the broker learns of it before the turn's remaining effects are performed
+        self.leave(client.conn)  # Notify the broker of the disconnect before the remaining effects run.

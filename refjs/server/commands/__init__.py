@@ -1,1 +1,1 @@
-"""The command line of nats-server: ``flags`` are what it takes, and ``process`` is ``refjs serve``."""
+"""nats-server's command line. ``flags`` defines the flags, and ``process`` implements ``refjs serve``."""

@@ -1,4 +1,4 @@
-"""From flags, and the configuration file that they name, to what a server is to be: the flags win (CFG-CLI-007)."""
+"""Builds the server options from the configuration file and the flags, which override the file (CFG-CLI-007)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ _NO_KEY: Final = "TLS Server private key must be present and valid"
 
 
 def read_options(flags: Values, path: str = "") -> ServerOptions:
-    """Return what the file ``path`` (default: the flags' own) says, with the flags over it; raise ``ConfigError``."""
+    """Read the configuration file ``path`` (default: the file given with ``-c``) and apply the flags on top.
+
+    Raise ``ConfigError`` if the configuration is invalid.
+    """
     path = path or flags.texts.get("config", "")
     options = over(flags, top.read_config(path, flags.texts.get("store_dir", "")) if path else ServerOptions())
     if options.not_served and flags.on("strict"):
@@ -30,7 +33,7 @@ def read_options(flags: Values, path: str = "") -> ServerOptions:
 
 
 def over(flags: Values, base: ServerOptions) -> ServerOptions:
-    """Return ``base`` with what the flags say put over it (CFG-CLI-007); raise ``ConfigError``."""
+    """Return ``base`` with the flags applied (CFG-CLI-007). Raise ``ConfigError`` if a flag is invalid."""
     texts, numbers = flags.texts, flags.numbers
     if " " in texts.get("server_name", ""):
         raise ConfigError("server name cannot contain spaces")
@@ -67,13 +70,13 @@ def over(flags: Values, base: ServerOptions) -> ServerOptions:
     )
 
 
-def _switched(flags: Values, base: bool, *names: str) -> bool:  # noqa: FBT001 (what a switch is put over)
+def _switched(flags: Values, base: bool, *names: str) -> bool:  # noqa: FBT001 - base is a value, not a mode
     said = [flags.switches[name] for name in names if name in flags.switches]
     return any(said) if said else base
 
 
 def _security(flags: Values, base: SecurityConfig) -> SecurityConfig:
-    """Return the security of the file, its lone user or its token replaced by those of the flags."""
+    """Return the security configuration with its users or token overridden by the flags."""
     token, user, password = (flags.texts.get(name, "") for name in ("auth", "user", "pass"))
     if user or password:
         base = replace(base, users=(UserConfig(user, password),), token="")
@@ -81,7 +84,7 @@ def _security(flags: Values, base: SecurityConfig) -> SecurityConfig:
 
 
 def _cluster(flags: Values, base: ClusterConfig | None) -> ClusterConfig | None:
-    """Return the cluster block with what the flags say put over it."""
+    """Return the cluster configuration with the cluster flags applied."""
     texts, numbers = flags.texts, flags.numbers
     listen, routes = texts.get("cluster_listen", ""), texts.get("routes", "")
     if not listen and not routes and base is None:
@@ -101,11 +104,12 @@ def _cluster(flags: Values, base: ClusterConfig | None) -> ClusterConfig | None:
 
 
 def _listening(config: ClusterConfig, url: str) -> ClusterConfig:
-    """Return ``config`` with the listener and the credentials of a URL."""
+    """Return ``config`` with the listen address and the credentials taken from ``url``."""
     if "://" not in url:
         why = "missing protocol scheme" if url.startswith(":") else "first path segment in URL cannot contain colon"
         raise ConfigError(f"parse {go_quote(redacted(url).replace(f':{RANDOM_PORT}', ':0'))}: {why}")
-    if re.search("[/?#].*@", url.partition("://")[2]):  # part of the password would be reported as the port
+    # Without this check, an error message could show part of the password as the port.
+    if re.search("[/?#].*@", url.partition("://")[2]):
         raise ConfigError(f"parse {go_quote(redacted(url))}: invalid URL")
     host, _, port = re.split("[/?#]", url.partition("://")[2], maxsplit=1)[0].rpartition("@")[2].rpartition(":")
     if not port or not host:

@@ -1,7 +1,7 @@
-"""What a command line asks for: to serve, with the flags over the file, or to do a small thing and exit (CFG-CLI).
+"""Parses the command line into an action: start a server, or do a one-off task and exit (CFG-CLI).
 
-The flags are kept with what they say, because a reload reads the file anew and puts them over it again.  What reads
-configurations is loaded by what needs one.
+The parsed flags are kept, because a configuration reload applies them again on top of the file. The configuration
+modules are imported only by the actions that need them.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @final
 class Run(NamedTuple):
-    """Start a server; ``flags`` are what was put over the file."""
+    """Start a server. ``flags`` holds the command-line flags that override the configuration file."""
 
     options: ServerOptions
     flags: Values
@@ -24,38 +24,41 @@ class Run(NamedTuple):
 
 @final
 class ShowUsage(NamedTuple):
-    """Print the usage, after ``error_text`` on stderr where there is one; exit 0 (CFG-CLI-004)."""
+    """Print ``error_text`` (if any) to stderr, print the usage, and exit with code 0 (CFG-CLI-004)."""
 
     error_text: str
 
 
 @final
 class ShowTlsHelp(NamedTuple):
-    """Print how TLS is configured; exit 0."""
+    """Print the TLS configuration help and exit with code 0."""
 
 
 @final
 class ShowVersion(NamedTuple):
-    """Print the version; exit 0."""
+    """Print the version and exit with code 0."""
 
 
 @final
 class SendSignal(NamedTuple):
-    """Send a signal to a running server, as ``name`` or ``name=pid`` says; exit 0, or 1 with a complaint."""
+    """Send a signal, given as ``name`` or ``name=pid``, to a running server.
+
+    The exit code is 0 on success. On failure, the command prints an error and exits with code 1.
+    """
 
     wanted: str
 
 
 @final
 class Approve(NamedTuple):
-    """Print the sentence to stderr; exit 0."""
+    """Print a success message to stderr and exit with code 0."""
 
     sentence: str
 
 
 @final
 class Refuse(NamedTuple):
-    """Print the sentence to stderr; exit with the code."""
+    """Print an error message to stderr and exit with ``code``."""
 
     sentence: str
     code: int = 1
@@ -65,7 +68,7 @@ Verdict: TypeAlias = Run | ShowUsage | ShowTlsHelp | ShowVersion | SendSignal | 
 
 
 def parse(arguments: list[str]) -> Verdict:
-    """Return what the command line asks for; total over every list of words."""
+    """Return the action that the command line requests. Invalid arguments never raise an exception."""
     read = read_flags(arguments)
     if isinstance(read, BadFlag):
         return ShowUsage(read.error_text)
@@ -89,14 +92,14 @@ def parse(arguments: list[str]) -> Verdict:
 
 
 def _tested(flags: Values) -> Approve | Refuse:
-    from refjs.server.commands import config_test  # noqa: PLC0415 - no server that starts needs it
+    from refjs.server.commands import config_test  # noqa: PLC0415 - only needed for -t
 
     said, code = config_test.check_config(flags)
     return Refuse(f"nats-server: {said}", code) if code else Approve(f"nats-server: {said}")
 
 
 def _configured(flags: Values) -> Run | Refuse:
-    from refjs.server.commands.chosen_options import read_options  # noqa: PLC0415 - what is above needs no options
+    from refjs.server.commands.chosen_options import read_options  # noqa: PLC0415 - --help does not need it
     from refjs.server.conf.values import ConfigError  # noqa: PLC0415
     from refjs.server.settings.check import check  # noqa: PLC0415
 

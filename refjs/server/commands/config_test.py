@@ -1,4 +1,7 @@
-"""``-t``: a configuration file judged as a start would, and whether another one could take its place (CFG-CLI-003)."""
+"""The ``-t`` flag, which runs the startup checks on a configuration file (CFG-CLI-003).
+
+With ``--test_reload``, the command also checks whether a second file can be loaded without a restart.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ _RESTART_NEEDED: Final = 3
 
 
 def check_config(flags: Values) -> tuple[str, int]:
-    """Return what is to be said of the files that the flags name, and the exit code (CFG-CLI-013)."""
+    """Check the configuration files named by the flags. Return the report and the exit code (CFG-CLI-013)."""
     path, other = flags.texts["config"], flags.texts.get("test_reload", "")
     try:
         options = _tested(flags, path)

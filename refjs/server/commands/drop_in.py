@@ -1,7 +1,8 @@
-"""``refjs install-nats-server``: a program called ``nats-server`` that is refjs, for harnesses that start that.
+"""``refjs install-nats-server``: installs refjs under the name ``nats-server`` for existing test harnesses.
 
-It is a small script that becomes the server: the process id is its own, and its ports file is called after it.  Only a
-script that was written here is ever replaced or removed.
+The installed program is a small script that replaces itself with the server. The server therefore keeps the script's
+process ID and names its ports file after the script. The command only replaces or removes a script that it installed
+itself.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from typing import TypeAlias
 
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (it has no other name)
+    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - argparse has no public name for this type
 
 NAME: Final = "install-nats-server"
 PROGRAM: Final = "nats-server"
@@ -31,7 +32,10 @@ from refjs.cli.main import main
 
 sys.exit(main(["serve", *sys.argv[1:]]))
 """
-"""For the shell the third line runs Python on this very file, for Python it is a text; any path may stand in it."""
+"""A script that is valid as both shell and Python code, and works with any interpreter path.
+
+The shell executes the third line, which runs Python on the same file. Python treats the third line as a string literal.
+"""
 _EXECUTABLE: Final = 0o755
 _DONE: Final = 0
 _REFUSED: Final = 1
@@ -53,7 +57,7 @@ def add_parser(subparsers: SubParsers) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Write the program, or remove it; return the exit code."""
+    """Install or remove the ``nats-server`` script and return the exit code."""
     path: Path = arguments.directory / PROGRAM
     if os.path.lexists(path) and not is_drop_in(path):
         sys.stderr.write(
@@ -63,9 +67,9 @@ def run(arguments: argparse.Namespace) -> int:
     try:
         if arguments.remove:
             path.unlink(missing_ok=True)
-            sys.stdout.write(f"{path} is removed\n")
+            sys.stdout.write(f"{path} was removed\n")
         else:
-            import_module("refjs.server.commands.running")  # which says what is missing here
+            import_module("refjs.server.commands.running")  # Fail early if a dependency of the server is missing.
             _write(path)
             sys.stdout.write(f"{path} now runs refjs{_unless_found(path)}\n")
     except OSError as error:
@@ -75,7 +79,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def is_drop_in(path: Path) -> bool:
-    """Tell whether a program is refjs under the name of nats-server."""
+    """Return whether the file is a ``nats-server`` script that refjs installed."""
     try:
         with path.open("rb") as program:
             return _OURS.encode() in program.read(len(_SCRIPT) + len(_OURS))
@@ -84,7 +88,7 @@ def is_drop_in(path: Path) -> bool:
 
 
 def _write(path: Path) -> None:
-    """Write the program, whole or not at all: it may be running."""
+    """Write the script atomically, because the previous version may be running."""
     quoted = "'" + sys.executable.replace("'", "'\"'\"'") + "'"
     temporary = path.with_name(f".{PROGRAM}.{os.getpid()}")
     temporary.write_bytes(os.fsencode(_SCRIPT.format(ours=_OURS, python=quoted)))
@@ -93,7 +97,7 @@ def _write(path: Path) -> None:
 
 
 def _unless_found(path: Path) -> str:
-    """Return what must still be done so that ``nats-server`` means ``path``."""
+    """Return a hint about PATH, or an empty string if ``nats-server`` already resolves to ``path``."""
     found = shutil.which(PROGRAM)
     if found is not None and Path(found).resolve() == path.resolve():
         return ""

@@ -1,8 +1,8 @@
-"""The command line of nats-server: its flags, spellings and complaints (CFG-CLI-001 ... CFG-CLI-004).
+"""nats-server's command-line flags, with their aliases and error messages (CFG-CLI-001 ... CFG-CLI-004).
 
-One table says which flags exist, what each is for, and which of them refjs refuses for now.  The grammar is that of
-the original: one or two dashes, ``-flag value`` or ``-flag=value``, a switch takes a value only by ``=``, and the
-first word without a dash ends the flags.
+One table lists every flag, its help text, and whether refjs supports it. The syntax is the same as in nats-server. A
+flag starts with one or two dashes and is written as ``-flag value`` or ``-flag=value``. A boolean flag accepts a value
+only after ``=``. The first argument without a dash ends the flags.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from refjs.types.digits import read_u64
 
 @unique
 class Kind(Enum):
-    """What a flag takes."""
+    """The type of a flag's value."""
 
     SWITCH = "switch"
     NUMBER = "number"
@@ -26,9 +26,10 @@ class Kind(Enum):
 
 
 class Flag(NamedTuple):
-    """A flag: its spellings (the last one names it), what it takes, its argument and purpose as the usage shows them.
+    """A command-line flag, with its aliases, value type, argument placeholder and help text.
 
-    A flag without a purpose is one that nats-server has and refjs does without.
+    The last alias is the canonical name of the flag. A flag without help text exists in nats-server but is not
+    supported by refjs.
     """
 
     names: tuple[str, ...]
@@ -135,19 +136,19 @@ _INT64_LIMIT: Final = 1 << 63
 
 @final
 class Values:
-    """What the command line said, by the name of the flag."""
+    """The parsed values of the command-line flags, keyed by canonical flag name."""
 
     def __init__(self) -> None:
         self.texts: dict[str, str] = {}
         self.numbers: dict[str, int] = {}
         self.switches: dict[str, bool] = {}
         self.not_served: list[str] = []
-        """The flags that refjs does without, as they were spelled."""
+        """The unsupported flags that were given, as the user spelled them."""
         self.tls_optional = False
-        """Whether clients may come without a certificate, and what they show is verified."""
+        """Whether client certificates are optional. A certificate that a client does present is still verified."""
 
     def put(self, flag: Flag, spelling: str, value: str) -> str:
-        """Take a value; return the complaint, empty where there is none."""
+        """Store the value of a flag. Return an error message, or an empty string if the value is valid."""
         name = flag.names[-1]
         match flag.kind:
             case Kind.TEXT:
@@ -177,20 +178,20 @@ class Values:
         return ""
 
     def on(self, *names: str) -> bool:
-        """Tell whether one of the switches is on."""
+        """Return whether any of the named boolean flags is true."""
         return any(self.switches.get(name, False) for name in names)
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class BadFlag:
-    """A command line that is none, and why."""
+    """The error message for an invalid command line."""
 
     error_text: str
 
 
 def read_flags(arguments: list[str]) -> tuple[Values, list[str]] | BadFlag:
-    """Return what the flags say, and the words behind them; total over every list of words."""
+    """Return the parsed flags and the remaining arguments, or ``BadFlag`` if the command line is invalid."""
     values = Values()
     rest = list(arguments)
     while rest and rest[0].startswith("-") and rest[0] != "-":
@@ -216,7 +217,7 @@ def read_flags(arguments: list[str]) -> tuple[Values, list[str]] | BadFlag:
 
 
 def usage() -> str:
-    """Return the help text, made from the table."""
+    """Return the help text, which is generated from the flag table."""
     lines = ["", "Usage: nats-server [options]   (as refjs: refjs serve [options])"]
     for title, flags in _SECTIONS:
         lines += ["", f"{title} options:", *(_usage_line(flag) for flag in flags)]

@@ -1,11 +1,13 @@
-"""``refjs serve`` up to the moment in which a server runs: small things are done, and for a server the ports opened.
+"""The startup of ``refjs serve``, which runs a one-off action or opens the ports for a server.
 
-Everything is loaded when it is needed, and what serves clients comes last: a client that connects while it loads waits
-for INFO, and is not turned away.  Exit codes: 0 for a clean end, 1 for a server that cannot start, 2 for a bug or a
-lost disk, and for QUIT.
+Modules are imported lazily, and the code that serves clients is imported after the ports are open. A client that
+connects during startup therefore waits for INFO instead of being refused.
+
+The exit code is 0 after a clean shutdown and 1 if the server cannot start. The exit code is 2 after an internal error,
+a disk failure or SIGQUIT.
 """
 
-# ruff: noqa: PLC0415 - see above
+# ruff: noqa: PLC0415 - imports are lazy to speed up startup
 
 from __future__ import annotations
 
@@ -33,7 +35,7 @@ CANNOT_START: Final = 1
 
 
 def main(arguments: list[str]) -> int:
-    """Do what the command line asks for and return the exit code; a server runs until it is told to end."""
+    """Run the requested action and return the exit code. A server runs until a signal stops it."""
     verdict = parse(arguments)
     match verdict:
         case Run():
@@ -74,10 +76,11 @@ def _serve(options: ServerOptions, flags: Values) -> int:
     from refjs.server.machine.lazy_modules import without_openssl
 
     sockets = Sockets(options.addresses())
-    gc.disable()  # what is loaded stays
-    if not options.monitor.tls_port:  # TLS is a layer of ours for all others
+    gc.disable()  # Imported modules are never freed, so garbage collection would only slow down startup.
+    # Only HTTPS monitoring uses asyncio's TLS support. Other listeners use the refjs TLS layer.
+    if not options.monitor.tls_port:
         with without_openssl():
-            import refjs.server.machine.loop  # noqa: F401 - what is loaded next finds it
+            import refjs.server.machine.loop  # noqa: F401 - later imports reuse this module
     from refjs.server.commands.running import serve
 
     return serve(options, flags, sockets)

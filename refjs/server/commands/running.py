@@ -1,6 +1,6 @@
-"""A server as a process: its signals, and the files that tell its id and its ports (docs/spec/config-cli).
+"""Runs the server as a process, with signal handling, a PID file and a ports file (docs/spec/config-cli).
 
-INT and TERM end it cleanly, QUIT dumps the stacks first.
+SIGINT and SIGTERM shut the server down cleanly. SIGQUIT dumps the thread stacks before the shutdown.
 """
 
 from __future__ import annotations
@@ -36,12 +36,18 @@ CLEAN: Final = 0
 CANNOT_START: Final = 1
 BROKEN: Final = 2
 _SWITCH_SECONDS: Final = 0.001
-"""After how long a thread that works lets the one go on that serves all clients."""
+"""How long a worker thread may hold the GIL before it yields to the event loop thread."""
 _COLLECTIONS: Final = (10_000, 5, 2_000)
-"""When garbage is looked for (``gc.set_threshold``): all of it seldom, for messages leave none that only the collector
-finds, and never much at once, for nothing else is done meanwhile."""
+"""The garbage collector's thresholds (``gc.set_threshold``).
+
+Full collections are rare, because message handling creates no reference cycles. The other collections are kept small,
+because each collection pauses the server.
+"""
 _IDLE_SECONDS: Final = 1
-"""After how long with clients memory is given back; a server that is only probed loads less."""
+"""The delay between the first client connection and the start of memory trimming.
+
+The delay saves imports in a server that is only probed briefly.
+"""
 _ENDING: Final = {signal.SIGINT: CLEAN, signal.SIGQUIT: BROKEN}
 _TRAPPED: Final = {
     signal.SIGQUIT: "quit",
@@ -54,7 +60,10 @@ _TRAPPED: Final = {
 
 
 def serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
-    """Run a server until a signal ends it; return the exit code.  A reload puts ``flags`` over the file again."""
+    """Run a server until a signal stops it, and return the exit code.
+
+    Each configuration reload applies ``flags`` on top of the file again.
+    """
     try:
         log = Log(
             options.log_file,
@@ -70,7 +79,7 @@ def serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
         sys.stderr.write(f"error opening file: {_go_open_error(options.log_file, error)}\n")
         return CANNOT_START
     raise_limit()
-    gc.freeze()  # what was loaded stays
+    gc.freeze()  # Exclude the imported modules from garbage collection.
     gc.set_threshold(*_COLLECTIONS)
     gc.enable()
     sys.setswitchinterval(_SWITCH_SECONDS)
@@ -104,7 +113,10 @@ async def _serve(server: Server, flags: Values) -> int:
 
 
 def _meet_first_client(server: Server) -> None:
-    """Keep memory between the turns, before there is much of it, and soon give it back after crowds."""
+    """Tune the allocator to retain freed memory, and schedule memory trimming.
+
+    The allocator must be tuned before the heap grows. Trimming returns memory to the OS after many clients disconnect.
+    """
     memory.keep_between_turns()
     asyncio.get_running_loop().call_later(_IDLE_SECONDS, _trim_memory, server)
 
@@ -112,12 +124,12 @@ def _meet_first_client(server: Server) -> None:
 def _trim_memory(server: Server) -> None:
     trimmer = memory.MemoryTrimmer(asyncio.get_running_loop())
     server.on_disconnect(trimmer.left)
-    trimmer.left()  # for a crowd may have come and gone already
+    trimmer.left()  # Many clients may already have connected and disconnected.
 
 
 def _report(failure: asyncio.Future[None], log: Log) -> int:
     error = failure.exception()
-    assert error is not None, "a failure is set with its reason"
+    assert error is not None, "the failure future must hold an exception"
     if isinstance(error, LostBodyError):
         log.write(
             Level.FATAL, f"Stopped serving: a stream's index is lost: {error}; restart to recover the remaining data"
@@ -130,20 +142,24 @@ def _report(failure: asyncio.Future[None], log: Log) -> int:
 
 
 def _trap_signals(server: Server, flags: Values) -> asyncio.Future[int]:
-    """Handle the signals of CFG-CLI-008; return what gets the exit code when one of them asks for the end."""
+    """Install the signal handlers (CFG-CLI-008).
+
+    Return a future that receives the exit code when a signal requests a shutdown.
+    """
     loop = asyncio.get_running_loop()
     server.reread = partial(_reload, server, flags, asyncio.Lock())
     signals = _Signals(server, loop)
     for number in _TRAPPED:
         loop.add_signal_handler(number, signals.trapped, number)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, _TRAPPED)  # what came while the server was loaded comes now
-    faulthandler.register(signal.SIGQUIT, all_threads=True, chain=True)  # dump, then what is set above
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, _TRAPPED)  # Deliver the signals that arrived during startup.
+    # Dump the stacks, then call the normal handler.
+    faulthandler.register(signal.SIGQUIT, all_threads=True, chain=True)
     return signals.ended
 
 
 @final
 class _Signals:
-    """What signals ask of a running server."""
+    """The signal handlers of a running server."""
 
     def __init__(self, server: Server, loop: asyncio.AbstractEventLoop) -> None:
         self._server = server
@@ -151,12 +167,13 @@ class _Signals:
         self._retiring: asyncio.Task[None] | None = None
         self._reloads: list[asyncio.Future[str]] = []
         self.ended: asyncio.Future[int] = loop.create_future()
-        """Gets the exit code."""
+        """A future that receives the exit code when the server should shut down."""
 
     def trapped(self, number: signal.Signals) -> None:
-        """Do what ``number`` asks for."""
+        """Handle the signal ``number``."""
         if number is signal.SIGTERM:
-            self._loop.call_soon(self._terminate)  # SIGUSR2, sent right before it, is told of after it
+            # Defer SIGTERM, because a SIGUSR2 that was sent just before it is delivered after it.
+            self._loop.call_soon(self._terminate)
         elif number in _ENDING:
             self._end(_ENDING[number])
         self._server.log.note(f'Trapped "{_TRAPPED[number]}" signal')
@@ -173,7 +190,10 @@ class _Signals:
         self._end(CLEAN)
 
     def _terminate(self) -> None:
-        """End, unless the server is a lame duck: that ends when its clients are gone (PRO-LIV-003)."""
+        """Shut down, unless the server is in lame duck mode (PRO-LIV-003).
+
+        In lame duck mode, the server shuts down after its last client has disconnected.
+        """
         if self._retiring is None:
             self._end(CLEAN)
 
@@ -188,9 +208,10 @@ def _reopen_log(log: Log) -> None:
 
 
 async def _reload(server: Server, flags: Values, lock: asyncio.Lock) -> str:
-    """Read the configuration again; keep the old one, and say why, where the new one is bad, or changes too much.
+    """Reload the configuration file. Return an error message, or an empty string on success.
 
-    A long one takes a second to read: that is done in a thread, one after the other, while clients are served.
+    If the new configuration is invalid or needs a restart, the server logs the error and keeps the old configuration. A
+    large file can take a second to parse, so reloads run one at a time in a worker thread while clients are served.
     """
     failed = "Failed to reload server configuration"
     if not server.options.config_file:
@@ -199,7 +220,7 @@ async def _reload(server: Server, flags: Values, lock: asyncio.Lock) -> str:
     async with lock:
         try:
             loop = asyncio.get_running_loop()
-            _go_on_with(server, await loop.run_in_executor(None, _read_again, flags, server.options))
+            _apply_options(server, await loop.run_in_executor(None, _read_again, flags, server.options))
         except (ConfigError, StartError) as error:
             server.log.write(Level.ERROR, f"{failed}: {error}")
             return str(error)
@@ -207,14 +228,14 @@ async def _reload(server: Server, flags: Values, lock: asyncio.Lock) -> str:
 
 
 def _read_again(flags: Values, before: ServerOptions) -> ServerOptions:
-    from refjs.server.reload import with_known_records  # noqa: PLC0415 - most are never reloaded
+    from refjs.server.reload import with_known_records  # noqa: PLC0415 - most servers never reload
 
     options = read_options(flags)
     check(options)
     return with_known_records(before, options)
 
 
-def _go_on_with(server: Server, options: ServerOptions) -> None:
+def _apply_options(server: Server, options: ServerOptions) -> None:
     before = server.options
     server.reload(options)
     if options.pid_file != before.pid_file:
@@ -245,7 +266,7 @@ def _remove_ports(options: ServerOptions) -> None:
 
 
 def _write_ports(server: Server) -> None:
-    """Write the ports file, whole or not at all: harnesses read it as soon as it exists."""
+    """Write the ports file atomically, because test harnesses read the file as soon as it exists."""
     if not server.options.ports_file_dir:
         return
     path = _ports_file(server.options)

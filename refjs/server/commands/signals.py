@@ -1,4 +1,4 @@
-"""``--signal``: telling a running server what to do, by its process id or the file that holds it (CFG-CLI-009)."""
+"""The ``--signal`` flag, which signals a running server identified by its PID or PID file (CFG-CLI-009)."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ _PROGRAM: Final = "nats-server"
 
 
 class SignalError(Exception):
-    """The signal cannot be sent; the text says why, as nats-server says it."""
+    """The signal could not be sent. The error message matches nats-server's."""
 
 
 def send_signal(wanted: str) -> None:
-    """Send what ``wanted`` (``name`` or ``name=pid`` or ``name=file``) says; raise ``SignalError``.
+    """Send the signal given as ``name``, ``name=pid`` or ``name=file``. Raise ``SignalError`` on failure.
 
-    Without a process, the only server of this machine is meant.
+    If no process is specified, the signal goes to the only server running on this machine.
     """
     name, _, process = wanted.partition("=")
     pid = _pid(process)
@@ -73,7 +73,7 @@ def _process_ids() -> list[int]:
 
 
 def _is_server(pid: int) -> bool:
-    """Tell whether a process is a server: one that is called so, or ``refjs serve``."""
+    """Return whether the process is named ``nats-server`` or is running ``refjs serve``."""
     try:
         words = (_PROCESSES / str(pid) / "cmdline").read_bytes().decode(errors="replace").split("\0")
     except OSError:

@@ -1,4 +1,4 @@
-"""The text of ``--help_tls``: an example, and the names that may stand in it."""
+"""The output of ``--help_tls``: an example configuration and the supported cipher suites and curves."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ or with flags: refjs serve --tls --tlscert server-cert.pem --tlskey server-key.p
 
 
 def tls_help() -> str:
-    """Return the text."""
+    """Return the TLS help text."""
     lines = [_EXAMPLE, "Cipher suites:", *(f"    {name}" for name in CIPHERS)]
     lines += [
         "",

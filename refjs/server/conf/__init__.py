@@ -1,1 +1,1 @@
-"""The grammar of configuration files: text to values that know where they stand (docs/spec/config-cli, section 2)."""
+"""Parses configuration files into values that record their source location (docs/spec/config-cli, section 2)."""

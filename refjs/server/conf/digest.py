@@ -1,6 +1,6 @@
-"""The digest of a configuration: SHA-256 of its values as JSON, with variables and includes put in (CFG-CLI-003).
+"""Computes the configuration digest, which is the SHA-256 hash of the values encoded as JSON (CFG-CLI-003).
 
-What is not said does not count: comments, order, the spelling of numbers.
+Variables and includes are resolved before hashing. Comments, key order and number formatting do not affect the digest.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _SMALL: Final = 1e-6
 
 
 def digest(values: dict[str, Value]) -> str:
-    """Return ``sha256:`` and the digest of ``values`` in hexadecimal."""
+    """Return the hexadecimal digest of ``values``, prefixed with ``sha256:``."""
     hashed = hashlib.sha256()
     for piece in _pieces(values):
         hashed.update(piece.encode())
@@ -26,7 +26,7 @@ def digest(values: dict[str, Value]) -> str:
 
 
 def _pieces(values: dict[str, Value]) -> Iterator[str]:
-    """Yield the JSON text in pieces; a stack of what is still to come takes the place of recursion."""
+    """Yield the JSON encoding in pieces, using an explicit stack instead of recursion."""
     rest: list[str | Value] = ["\n", Value(values)]
     while rest:
         piece = rest.pop()
@@ -63,7 +63,7 @@ def _scalar(content: Content) -> str:
         case Date():
             return f'"{content.text}"'
         case list() | dict():
-            raise AssertionError("no scalar")
+            raise AssertionError("expected a scalar value")
         case _:
             assert_never(content)
 
@@ -73,9 +73,9 @@ def _string(text: str) -> str:
 
 
 def _number(number: float) -> str:
-    """Return the shortest digits that mean ``number``, with an exponent only where it is very large or small."""
+    """Format ``number`` with as few digits as possible. Only very large or small numbers get an exponent."""
     if number == 0 or _SMALL <= abs(number) < _LARGE:
-        from decimal import Decimal  # noqa: PLC0415 - few files have such numbers
+        from decimal import Decimal  # noqa: PLC0415 - few configuration files contain floats
 
         text = format(Decimal(repr(number)), "f")
         return text.rstrip("0").removesuffix(".") if "." in text else text

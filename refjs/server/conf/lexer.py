@@ -1,7 +1,8 @@
-"""A configuration file as tokens: maps, arrays, keys and what ends a value (CFG-GRM-001).
+"""Splits a configuration file into tokens for maps, arrays, keys and values (CFG-GRM-001).
 
-The grammar is as lenient as nats-server's: what looks like no number is a string, a lone ``/`` counts as nothing, and a
-brace too many is closed in silence.  Nesting is kept on a stack, not by recursion: no text is nested too deeply.
+The lexer is as lenient as nats-server's. A value that does not look like a number is a string. A single ``/`` and an
+extra closing brace are silently ignored. The lexer tracks nesting with an explicit stack, so nesting depth is
+unlimited.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _NO_INCLUDE: Final = {
 
 @unique
 class _In(Enum):
-    """What the lexer is inside of."""
+    """The kind of construct that encloses the lexer's current position."""
 
     TOP = "top-level"
     BRACES = "block-level"
@@ -48,13 +49,13 @@ _ENDS_OF_VALUE: Final = {
 
 
 def tokenize(text: str) -> list[Token]:
-    """Return the tokens of ``text``, the last of them ``END`` or, where the grammar is broken, ``FAULT``."""
+    """Return the tokens of ``text``. The last token is ``END``, or ``FAULT`` after a syntax error."""
     return _Lexer(text).run()
 
 
 @final
 class _Lexer:
-    """Reads one file; each step reads an item of what the lexer is inside of, and what ends it."""
+    """The lexer for one file. Each step reads one item of the current map or array, plus its terminator."""
 
     def __init__(self, text: str) -> None:
         self._text = Text(text)
@@ -81,7 +82,7 @@ class _Lexer:
     # -- items ----------------------------------------------------------------------------------------------------
 
     def _map_item(self) -> bool:
-        """Read a key and its value, or what ends the map; False at the end of the file."""
+        """Read a key and its value, or the end of the map. Return False at the end of the file."""
         text, inside = self._text, self._stack[-1]
         text.skip(SPACES)
         text.begin()
@@ -111,7 +112,7 @@ class _Lexer:
                 raise FaultError("Unexpected EOF.")
             text.next()
             text.begin()
-            text.next()  # whatever it is, belongs to the key
+            text.next()  # The character after the slash is always part of the key.
             self._bare_key()
             return True
         self._key()
@@ -141,7 +142,7 @@ class _Lexer:
         return True
 
     def _skipped_comment(self) -> bool:
-        """Skip a comment, where one begins here."""
+        """Skip a comment if one starts at the current position. Return whether a comment was skipped."""
         text = self._text
         if text.peek() == "#" or text.follows("//"):
             text.skip_line()
@@ -181,7 +182,7 @@ class _Lexer:
         self._separator()
 
     def _separator(self) -> None:
-        """Skip what stands between a key and its value, and read the value."""
+        """Skip the separator after a key, then read the value."""
         text = self._text
         text.skip(SPACES)
         if text.peek() in _SEPARATORS:
@@ -245,7 +246,10 @@ class _Lexer:
         self._end_of_value()
 
     def _close_braces(self) -> None:
-        """Close braces around keys; those around others end where the inner ones do, or go on behind a comma."""
+        """Close a pair of braces that groups keys.
+
+        Each enclosing pair of braces must then either close too or continue after a comma.
+        """
         text = self._text
         self._stack.pop()
         while self._stack[-1] is _In.BRACES:
@@ -261,7 +265,7 @@ class _Lexer:
             self._stack.pop()
 
     def _close(self) -> None:
-        """Close a map or an array, and what it ends."""
+        """Close the current map or array and read the terminator that follows it."""
         self._emit_end()
         self._end_of_value()
 
@@ -270,7 +274,7 @@ class _Lexer:
         self._emit(Kind.MAP_END if self._stack.pop() is _In.MAP else Kind.ARRAY_END)
 
     def _end_of_value(self) -> None:
-        """Read what stands between a value and the next item, and close what ends with the value."""
+        """Read the terminator after a value, and close any maps or arrays that end with the value."""
         text = self._text
         while True:
             inside = self._stack[-1]

@@ -1,6 +1,7 @@
-"""A configuration file as values: keys, nesting, variables and includes (CFG-GRM-004, CFG-GRM-005).
+"""Parses configuration tokens into nested values, resolving variables and includes (CFG-GRM-004, CFG-GRM-005).
 
-A value belongs to the key read last, whatever braces stand between them; later values of a key replace earlier ones.
+A value belongs to the most recent key, even if braces appear between the key and the value. If a key is repeated, the
+last value wins.
 """
 
 from __future__ import annotations
@@ -23,25 +24,25 @@ _LEAP_YEAR: Final = 2000
 _TRUE: Final = frozenset(("true", "yes", "on"))
 _INT64_LIMIT: Final = 1 << 63
 _KEY: Final = "pk"
-"""What a variable of the environment is the value of, while it is parsed."""
+"""The placeholder key under which the value of an environment variable is parsed."""
 
 _DEPTH_MAX: Final = 100
 
 
 class _Outer(NamedTuple):
-    """What is being parsed around: files that include, and variables of the environment."""
+    """The included files and environment variables that are currently being parsed, used to detect cycles."""
 
     files: tuple[str, ...] = ()
     variables: tuple[str, ...] = ()
 
 
 def parse_file(path: str, environment: Mapping[str, str]) -> dict[str, Value]:
-    """Return the top-level map of a file; raise ``ConfigError`` with nats-server's complaint."""
+    """Return the top-level map of a file. Raise ``ConfigError`` with nats-server's message on failure."""
     return _parse_file(path, environment, _Outer())
 
 
 def parse_text(text: str, path: str, environment: Mapping[str, str]) -> dict[str, Value]:
-    """Return the top-level map of ``text``, which stands in the file ``path``: includes are looked for beside it."""
+    """Return the top-level map of ``text``. Includes are resolved relative to the directory of ``path``."""
     return _Parser(path, environment, _Outer()).parse(text)
 
 
@@ -66,7 +67,10 @@ def _parse_file(path: str, environment: Mapping[str, str], outer: _Outer) -> dic
 
 
 def strange_encoding(data: bytes, path: str) -> str:
-    """Return a line about the file ``path`` where its encoding, which no complaint shows, is what is wrong with it."""
+    """Return a hint if the file has a byte-order mark or is UTF-16 or UTF-32, and an empty string otherwise.
+
+    The parse error alone would not reveal that the encoding is the problem.
+    """
     encoding = encoding_of(data)
     if encoding == "utf-8-sig":
         return f"\n{path} starts with a byte-order mark, which corrupts the first key: save it as UTF-8 without one"
@@ -77,7 +81,7 @@ def strange_encoding(data: bytes, path: str) -> str:
 
 @final
 class _Parser:
-    """Builds the values of one file, or of one variable of the environment."""
+    """Builds the values of one file or one environment variable."""
 
     def __init__(self, path: str, environment: Mapping[str, str], outer: _Outer) -> None:
         self._path = path
@@ -129,16 +133,16 @@ class _Parser:
             key = self._keys.pop()
             inside[key.text] = Value(content, self._location(key))
 
-    # -- what is elsewhere ----------------------------------------------------------------------------------------
+    # -- includes and variables ------------------------------------------------------------------------------------
 
     def _include(self, token: Token) -> None:
-        path = os.path.normpath(f"{os.path.dirname(self._path) or '.'}/{token.text}")  # noqa: PTH120 (text, not a path)
+        path = os.path.normpath(f"{os.path.dirname(self._path) or '.'}/{token.text}")  # noqa: PTH120 - Path alters the text
         try:
             included = _parse_file(path, self._environment, self._outer)
         except ConfigError as error:
             raise ConfigError(f"error parsing include file '{token.text}', {error}") from None
         inside = self._inside[-1]
-        assert isinstance(inside, dict), "an include stands in a map"
+        assert isinstance(inside, dict), "an include must be inside a map"
         inside.update(included)
 
     def _variable(self, token: Token) -> Content:
@@ -181,13 +185,13 @@ def _integer(text: str) -> int:
         power = _SUFFIXES.index(digits[-1].lower()) + 1
         scale = (1000 if digits == text else 1024) ** power
         digits = digits[:-1]
-    if len(digits) > 20 or not -_INT64_LIMIT <= int(digits) < _INT64_LIMIT:  # noqa: PLR2004 (no int64 has more)
+    if len(digits) > 20 or not -_INT64_LIMIT <= int(digits) < _INT64_LIMIT:  # noqa: PLR2004 - max int64 length
         raise ConfigError(f"integer '{digits}' is out of the range")
     return (int(digits) * scale + _INT64_LIMIT) % (2 * _INT64_LIMIT) - _INT64_LIMIT
 
 
 def _date(text: str) -> Date:
-    from datetime import UTC, datetime  # noqa: PLC0415 - few files have dates
+    from datetime import UTC, datetime  # noqa: PLC0415 - few configuration files contain dates
 
     year, month, day, hour, minute, second = (int(digits) for digits in _DIGITS.findall(text))
     try:

@@ -1,4 +1,4 @@
-"""The scalars of a configuration file: strings of every kind, booleans, numbers, dates, variables (CFG-GRM-002)."""
+"""Reads the scalar values of a configuration file: strings, booleans, numbers, dates and variables (CFG-GRM-002)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _END_OF_STRING: Final = frozenset(BLANKS + NEWLINES + ",;]}'" + END)
 _END_OF_NUMBER: Final = frozenset(BLANKS + NEWLINES + ",;}" + END)
 _PLAIN: Final = re.compile(r"[^ \t\n\r,;\]}'\\\0]+")
 _PLAIN_IN_QUOTES: Final = re.compile(r'[^"\\\n\0]+')
-"""What stands for itself, in a bare string and in double quotes."""
+"""Patterns for runs of ordinary characters in an unquoted string and in a double-quoted string."""
 _BOOLEANS: Final = frozenset(("true", "yes", "on", "false", "no", "off"))
 _ESCAPES: Final = {"t": "\t", "n": "\n", "r": "\r", '"': '"', "\\": "\\"}
 _ALLOWED: Final = 'Only the following escape characters are allowed: \\xXX, \\t, \\n, \\r, \\", \\\\.'
@@ -24,13 +24,14 @@ _SUFFIX: Final = re.compile("[kKmMgGtTpPeE]")
 
 
 class FaultError(Exception):
-    """The text is not of the grammar; says why."""
+    """The configuration file has a syntax error."""
 
 
 class EndError(Exception):
-    """The text ends where nothing of a string has been read: what was before it stands.
+    """The file ends in a string, right after the opening quote or an escape sequence.
 
-    Its place is the beginning of that string, and so many columns on as its escape sequences have behind the backslash.
+    The tokens before the string remain valid. The reported position is the start of the string plus ``escaped``
+    columns. ``escaped`` counts the characters that follow the backslashes in the string's escape sequences.
     """
 
     def __init__(self, escaped: int) -> None:
@@ -39,7 +40,10 @@ class EndError(Exception):
 
 
 def check_end(text: Text, since: int, escaped: int = 0) -> None:
-    """Raise where the text ends inside of a string, of which the part from ``since`` on is read at once."""
+    """Raise an error if the file ends inside a string.
+
+    ``since`` is the position just after the opening quote or the last escape sequence.
+    """
     if text.peek() == END:
         if text.ended and text.position == since:
             raise EndError(escaped)
@@ -47,7 +51,7 @@ def check_end(text: Text, since: int, escaped: int = 0) -> None:
 
 
 def quoted(text: Text) -> Token:
-    """Read a string in single quotes, in which nothing is escaped."""
+    """Read a single-quoted string. Single-quoted strings have no escape sequences."""
     text.next()
     text.begin()
     since = text.position
@@ -60,7 +64,7 @@ def quoted(text: Text) -> Token:
 
 
 def block(text: Text) -> Token:
-    """Read a string in parentheses, the closing one alone on its line."""
+    """Read a block string in parentheses. The closing parenthesis must be on a line of its own."""
     text.next()
     text.begin()
     while True:
@@ -72,7 +76,7 @@ def block(text: Text) -> Token:
 
 
 def text_value(text: Text) -> Token:
-    """Read a string in double quotes or a bare one; a bare one may be a boolean or a variable."""
+    """Read a double-quoted or unquoted string. An unquoted string may turn out to be a boolean or a variable."""
     in_quotes = text.peek() == '"'
     if in_quotes:
         text.next()
@@ -136,7 +140,7 @@ def _hexadecimal(text: Text) -> str:
 
 
 def number(text: Text) -> Token:
-    """Read a number, a date, or what turns out to be a string that begins with a digit."""
+    """Read a number, a date, or a string that begins with a digit."""
     text.begin()
     negative = text.peek() == "-"
     if negative:

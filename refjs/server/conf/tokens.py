@@ -1,4 +1,4 @@
-"""The tokens of a configuration file, and the text they are read from."""
+"""The token types of a configuration file, and a cursor over the file's text."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final, final
 from refjs.lazy_dataclass import dataclass
 
 END: Final = "\0"
-"""What stands behind the last character; a NUL in a file ends it as well."""
+"""The sentinel character for the end of the file. A NUL byte in a file also ends the file."""
 
 BLANKS: Final = " \t"
 NEWLINES: Final = "\n\r"
@@ -18,12 +18,16 @@ SPACES: Final = (
     f"{BLANKS}{NEWLINES}\v\f\x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a"
     "\u2028\u2029\u202f\u205f\u3000"
 )
-"""What may stand around keys; a value has but ``BLANKS`` around it, and all else belongs to it (CFG-GRM-001)."""
+"""The whitespace allowed around keys.
+
+Around a value, only spaces and tabs count as whitespace, and other whitespace characters are part of the value
+(CFG-GRM-001).
+"""
 
 
 @unique
 class Kind(Enum):
-    """What a token is; ``FAULT`` and ``END`` stand last."""
+    """The type of a token. A ``FAULT`` or ``END`` token is always the last token of a file."""
 
     KEY = "key"
     INCLUDE = "include"
@@ -44,7 +48,10 @@ class Kind(Enum):
 @final
 @dataclass(frozen=True, slots=True)
 class Token:
-    """One token; ``column`` counts bytes from the newline before it, hence from 0 on the first line and 1 on others."""
+    """A token and its position in the file.
+
+    ``column`` counts bytes from the preceding newline, so columns start at 0 on the first line and at 1 on later lines.
+    """
 
     kind: Kind
     text: str
@@ -54,7 +61,7 @@ class Token:
 
 @final
 class Text:
-    """The characters of a file, read one by one; knows the line it is on, and where the current token began."""
+    """A cursor over the characters of a file, which tracks the line number and the start of the current token."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -66,11 +73,11 @@ class Text:
         self._start_of_its_line = 0
 
     def peek(self) -> str:
-        """Return the next character without moving; ``END`` behind the last."""
+        """Return the next character without consuming it, or ``END`` at the end of the file."""
         return self._text[self.position] if self.position < len(self._text) else END
 
     def next(self) -> str:
-        """Return the next character and move behind it, but not beyond the end."""
+        """Consume and return the next character, or return ``END`` at the end of the file."""
         if self.position >= len(self._text):
             return END
         character = self._text[self.position]
@@ -81,25 +88,25 @@ class Text:
         return character
 
     def last_read(self, count: int) -> str:
-        """Return the ``count`` characters read last."""
+        """Return the last ``count`` characters that were consumed."""
         return self._text[self.position - count : self.position]
 
     def follows(self, word: str) -> bool:
-        """Tell whether ``word`` stands here."""
+        """Return whether the remaining text starts with ``word``."""
         return self._text.startswith(word, self.position)
 
     @property
     def ended(self) -> bool:
-        """Whether nothing is left."""
+        """Whether the cursor is at the end of the file."""
         return self.position >= len(self._text)
 
     def begin(self) -> None:
-        """Begin a token here."""
+        """Start a new token at the current position."""
         self._start = self.position
         self._start_of_its_line = self._line_start
 
     def take(self, pattern: re.Pattern[str]) -> str:
-        """Return what ``pattern``, which matches no newline, matches here, and move behind it."""
+        """Consume and return the text that ``pattern`` matches at the cursor. The pattern must not match newlines."""
         found = pattern.match(self._text, self.position)
         if found is None:
             return ""
@@ -107,12 +114,12 @@ class Text:
         return found[0]
 
     def skip(self, characters: str) -> None:
-        """Move behind all of ``characters`` that follow."""
+        """Skip characters as long as they are in ``characters``."""
         while self.position < len(self._text) and self._text[self.position] in characters:
             self.next()
 
     def skip_line(self) -> None:
-        """Move before the end of this line."""
+        """Skip to the end of the current line without consuming the newline."""
         self.take(_REST_OF_LINE)
 
     def taken(self) -> str:
@@ -120,7 +127,7 @@ class Text:
         return self._text[self._start : self.position]
 
     def token(self, kind: Kind, text: str) -> Token:
-        """Return the token that began at ``begin``."""
+        """Return a token whose position is the one marked by the last call to ``begin``."""
         if self._plain:
             column = self._start - self._start_of_its_line
         else:
@@ -129,5 +136,5 @@ class Text:
 
 
 def shown(character: str) -> str:
-    """Return a character as complaints show it."""
+    """Format a character for an error message."""
     return "\\n" if character == "\n" else character

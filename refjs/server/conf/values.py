@@ -1,4 +1,4 @@
-"""What a configuration file says: values that know where they stand."""
+"""Parsed configuration values and their source locations."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from refjs.lazy_dataclass import dataclass
 
 
 class Location(NamedTuple):
-    """Where something stands; complaints about it begin so."""
+    """A position in a configuration file, used as the prefix of error messages."""
 
     file: str
     line: int
@@ -24,7 +24,7 @@ NOWHERE: Final = Location("", 0, 0)
 @final
 @dataclass(frozen=True, slots=True)
 class Date:
-    """A point in time, ``YYYY-MM-DDThh:mm:ssZ``."""
+    """A timestamp in the format ``YYYY-MM-DDThh:mm:ssZ``."""
 
     text: str
 
@@ -32,7 +32,11 @@ class Date:
 @final
 @dataclass(slots=True)
 class Value:
-    """A value, and the place of its key (of itself, in an array); ``used``: whether a variable refers to it."""
+    """A configuration value and its source location.
+
+    ``location`` is the position of the key, or the position of the value itself for an array element. ``used`` is true
+    if a variable refers to the value.
+    """
 
     content: Content
     location: Location = NOWHERE
@@ -43,4 +47,4 @@ Content: TypeAlias = str | int | float | bool | Date | list[Value] | dict[str, V
 
 
 class ConfigError(Exception):
-    """A configuration that cannot be used; the text is nats-server's, one line for each mistake."""
+    """The configuration is invalid. The message matches nats-server's and has one line per error."""

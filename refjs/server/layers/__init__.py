@@ -1,6 +1,7 @@
-"""What lies between a socket and a connection: ``transport`` says how layers stand on each other.
+"""The TLS and WebSocket layers between a socket and a connection.
 
-``tls_layer`` serves TLS and ``tls_client`` asks for it, with the contexts of ``tls``.  ``websocket_layer`` serves a
-WebSocket, whose request ``websocket_upgrade`` judges, and ``websocket_client`` opens one; both speak in
-``websocket_frames``.  ``http_requests`` reads the requests of that and of monitoring.
+``transport`` defines how layers are stacked. ``tls_layer`` and ``tls_client`` are the server and client sides of TLS,
+and both use the SSL contexts from ``tls``. ``websocket_layer`` and ``websocket_client`` are the server and client sides
+of WebSocket. ``websocket_upgrade`` validates the upgrade request, and ``websocket_frames`` encodes and decodes frames.
+``http_requests`` parses HTTP requests for WebSocket upgrades and for monitoring.
 """

@@ -1,4 +1,4 @@
-"""What certificates say: their names, and the pins of their keys.  Loaded only where TLS is in use."""
+"""Extracts names and public key pins from certificates. This module is imported only if TLS is in use."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _NAMES: Final = {
     NameOID.POSTAL_CODE: "POSTALCODE",
     NameOID.EMAIL_ADDRESS: "EMAILADDRESS",
 }
-"""What ``cryptography`` writes as numbers, and configurations by name."""
+"""The attributes that ``cryptography`` prints as numeric OIDs, with the names used in configuration files."""
 _USUAL: Final = (
     NameOID.SERIAL_NUMBER,
     NameOID.COMMON_NAME,
@@ -37,16 +37,16 @@ class Names(NamedTuple):
     """The names in a certificate (PRO-AUT-005)."""
 
     subject: str
-    """As nats-server shows it."""
+    """The certificate subject, formatted as in nats-server."""
     subject_forms: tuple[str, ...]
-    """RFC 4514, with fewer and fewer attributes."""
+    """Alternative RFC 4514 forms of the subject, with progressively fewer attributes."""
     emails: tuple[str, ...]
     dns_names: tuple[str, ...]
     uris: tuple[str, ...]
 
 
 def names_of(certificate_der: bytes) -> Names:
-    """Return the names in a certificate (DER)."""
+    """Return the names in a DER-encoded certificate."""
     certificate = x509.load_der_x509_certificate(certificate_der)
     return Names(
         _shown(certificate.subject),
@@ -58,18 +58,18 @@ def names_of(certificate_der: bytes) -> Names:
 
 
 def hosts_of(certificate_pem: bytes) -> frozenset[str]:
-    """Return the host names that a certificate (PEM) is for, in lower case."""
+    """Return the DNS names of a PEM-encoded certificate, in lower case."""
     certificate = x509.load_pem_x509_certificate(certificate_pem)
     return frozenset(name.lower() for name in _alternatives(certificate, x509.DNSName))
 
 
 def kind_of(certificate_pem: bytes) -> str:
-    """Return what kind of key a certificate (PEM) is for, in some word for it."""
+    """Return a string that identifies the public key type of a PEM-encoded certificate."""
     return type(x509.load_pem_x509_certificate(certificate_pem).public_key()).__name__
 
 
 def can_be_read(certificate_pem: bytes) -> bool:
-    """Tell whether the first certificate in a file is one."""
+    """Return whether the first certificate in a PEM file can be parsed."""
     try:
         x509.load_pem_x509_certificate(certificate_pem)
     except ValueError:
@@ -78,18 +78,21 @@ def can_be_read(certificate_pem: bytes) -> bool:
 
 
 def key_pin(certificate_der: bytes) -> str:
-    """Return the SHA-256 of a certificate's public key (DER), in lower-case hexadecimal, as ``pinned_certs`` has it."""
+    """Return the SHA-256 hash of a DER certificate's public key in lower-case hex, as used in ``pinned_certs``."""
     key = x509.load_der_x509_certificate(certificate_der).public_key()
     return hashlib.sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).hexdigest()
 
 
 def end_of(certificate_pem: bytes) -> Nanos:
-    """Return when a certificate (PEM) expires, in ns since the Unix epoch."""
+    """Return the expiry time of a PEM-encoded certificate, in nanoseconds since the Unix epoch."""
     return int(x509.load_pem_x509_certificate(certificate_pem).not_valid_after_utc.timestamp()) * SECOND
 
 
 def _shown(name: x509.Name) -> str:
-    """Return a distinguished name in nats-server's order: the usual attributes, then others, whose values are DER."""
+    """Format a distinguished name in nats-server's order.
+
+    The standard attributes come first. Any other attributes follow with DER-encoded values.
+    """
     usual = [[each for each in name if each.oid == kind] for kind in _USUAL]
     parts = ["+".join(map(_text, each[-1:] if each[0].oid in _SINGLE else each)) for each in usual if each]
     others = [f"{each.oid.dotted_string}=#{_der(str(each.value)).hex()}" for each in name if each.oid not in _USUAL]
@@ -97,7 +100,10 @@ def _shown(name: x509.Name) -> str:
 
 
 def _forms(name: x509.Name) -> tuple[str, ...]:
-    """Return what a user may be called for a subject: ``rfc4514_string`` knows few of the names that people write."""
+    """Return the user names that can match a certificate subject.
+
+    ``rfc4514_string`` alone is not enough, because it supports few of the attribute names used in configurations.
+    """
     every = frozenset(each.oid for each in name)
     forms = [name.rfc4514_string()]
     for kinds in (every, every & {*_USUAL, NameOID.DOMAIN_COMPONENT}, every & frozenset(_USUAL)):
@@ -111,7 +117,7 @@ def _text(attribute: x509.NameAttribute[str | bytes]) -> str:
 
 
 def _der(value: str) -> bytes:
-    """Return a string in DER: a PrintableString where it can be one, else UTF-8."""
+    """Encode a string in DER, as a PrintableString if possible and as a UTF8String otherwise."""
     data = value.encode()
     size = len(data)
     length = bytes([size]) if size < 0x80 else bytes([0x82, *size.to_bytes(2, "big")])  # noqa: PLR2004 (X.690)

@@ -1,4 +1,7 @@
-"""HTTP/1 requests out of bytes, by h11: one at a time, because h11 keeps no connection of HTTP/1.0 open."""
+"""Parses HTTP/1 requests with h11.
+
+Each request gets a new parser, because h11 does not support keep-alive for HTTP/1.0.
+"""
 
 from __future__ import annotations
 
@@ -8,30 +11,30 @@ from typing import Final, final
 import h11
 
 TOO_LARGE: Final = 431
-"""What h11 hints at where the headers do not fit."""
+"""The HTTP status that h11 suggests when the request headers are too large."""
 _HEAD_MAX: Final = 1 << 20
 _BEYOND_ASCII: Final = re.compile(rb"[\x80-\xff]")
 
 
 @final
 class RequestReader:
-    """Reads one request; its body is of no interest, but what follows it is the next request's."""
+    """Parses one HTTP request. The body is discarded, and any bytes after the body belong to the next request."""
 
     def __init__(self) -> None:
         self._connection = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEAD_MAX)
         self._in_first_line = True
         self.head: h11.Request | None = None
-        """Its first line and headers, once they are there."""
+        """The request line and headers, or None until they have been received."""
         self.body_size = 0
-        """How many bytes of the body have come."""
+        """The number of body bytes received so far."""
         self.is_whole = False
 
     def receive(self, data: bytes) -> None:
-        """Take a part of the request; raise ``h11.RemoteProtocolError`` for what is none."""
+        """Parse more bytes of the request. Raise ``h11.RemoteProtocolError`` if the request is malformed."""
         if not data:
-            return  # for h11 that is the end of the connection
+            return  # h11 would treat empty data as the end of the connection.
         if self._in_first_line:
-            # Programs send a URL as it was typed; h11 takes what RFC 3986 allows.
+            # Percent-encode non-ASCII bytes in the URL. Some clients send them raw, but h11 enforces RFC 3986.
             line, end, rest = data.partition(b"\n")
             data = _BEYOND_ASCII.sub(lambda found: b"%%%02X" % found[0][0], line) + end + rest
             self._in_first_line = not end
@@ -49,15 +52,15 @@ class RequestReader:
 
     @property
     def is_withheld(self) -> bool:
-        """Whether the client sends the body only if it is asked to (``Expect: 100-continue``)."""
+        """Whether the client is waiting for ``100 Continue`` before it sends the request body."""
         return self._connection.they_are_waiting_for_100_continue
 
     def rest(self) -> bytes:
-        """Return what came after the request."""
+        """Return the bytes that were received after the end of the request."""
         return self._connection.trailing_data[0]
 
 
 def values(request: h11.Request, name: bytes) -> list[bytes]:
-    """Return the comma-separated values of all headers called ``name``, in lower case."""
+    """Return the comma-separated values of all headers named ``name``, in lower case."""
     found = [value for each, value in request.headers if each == name]
     return [part.strip().lower() for value in found for part in value.split(b",")]

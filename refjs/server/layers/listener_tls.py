@@ -1,4 +1,4 @@
-"""The TLS settings of a listener, which has none as a rule: OpenSSL is loaded for those that have some."""
+"""Builds a listener's TLS settings. OpenSSL is loaded only if a listener is configured for TLS."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from refjs.server.options import TlsConfig
 
 
 def tls_settings(config: TlsConfig | None) -> tls.TlsSettings | None:
-    """Return what a listener's ``tls`` block is good for; raise ``StartError`` where it is good for nothing."""
+    """Return the settings for a listener's ``tls`` block, if any. Raise ``StartError`` if the block is invalid."""
     try:
         return tls.TlsSettings(config) if config is not None else None
     except tls.TlsConfigError as error:

@@ -1,6 +1,7 @@
-"""TLS as configured: contexts of the ``ssl`` module made from ``tls`` blocks, and what a session tells about itself.
+"""Builds SSL contexts from ``tls`` configuration blocks, and describes established TLS sessions.
 
-Ciphers go by their IANA names, as nats-server writes them.  What OpenSSL cannot be asked for is refused by name.
+Cipher suites use their IANA names, as in nats-server. A setting that OpenSSL cannot provide is rejected with an error
+that names the setting.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ _CIPHERS: Final = {
     "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256": "ECDHE-ECDSA-CHACHA20-POLY1305",
 }
 _USUAL_CIPHERS: Final = "ECDHE+AESGCM+AES128:ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES128:ECDHE+AES256"
-"""For TLS 1.2, in nats-server's order."""
+"""The default TLS 1.2 cipher suites, in nats-server's order of preference."""
 _IANA_NAMES: Final = {openssl: iana for iana, openssl in _CIPHERS.items()}
 _TLS13_CIPHERS: Final = frozenset(
     ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"),
@@ -61,7 +62,7 @@ _CURVES: Final = {"CurveP256": "prime256v1", "CurveP384": "secp384r1", "CurveP52
 
 
 def server_context(config: TlsConfig) -> ssl.SSLContext:
-    """Return what accepts handshakes as ``config`` says; raise ``TlsConfigError`` where that cannot be."""
+    """Return the server-side SSL context for ``config``. Raise ``TlsConfigError`` if the settings are invalid."""
     pairs = config.pairs()
     context = _server_context(config, pairs)
     if len(pairs) > 1:
@@ -70,9 +71,9 @@ def server_context(config: TlsConfig) -> ssl.SSLContext:
 
 
 def client_context(config: TlsConfig) -> ssl.SSLContext:
-    """Return what makes handshakes as ``config`` says; raise ``TlsConfigError`` where that cannot be."""
+    """Return the client-side SSL context for ``config``. Raise ``TlsConfigError`` if the settings are invalid."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.hostname_checks_common_name = False  # as in Go: a certificate's names are the alternative ones
+    context.hostname_checks_common_name = False  # Like Go, match only subject alternative names.
     _restrict(context, config)
     _load_pairs(context, config.pairs())
     load_authorities(context, config, ssl.Purpose.SERVER_AUTH)
@@ -98,16 +99,16 @@ def _server_context(config: TlsConfig, pairs: Sequence[tuple[str, str]]) -> ssl.
 
 
 def _load_pairs(context: ssl.SSLContext, pairs: Sequence[tuple[str, str]]) -> None:
-    """Let a context show the first certificate of each kind of key, of which the other side takes one that it knows.
+    """Load the first certificate of each key type into the context, so that the peer can use a type it supports.
 
-    OpenSSL keeps one of each kind, and would keep the last.
+    OpenSSL stores one certificate per key type, and would keep the last one if all of them were loaded.
     """
     if len(pairs) == 1:
         load_pair(context, *pairs[0])
         return
     kinds: set[str] = set()
     for pair in pairs:
-        load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), *pair)  # each must be in order
+        load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), *pair)  # Validate every certificate and key pair.
         kind = certificates.kind_of(Path(pair[0]).read_bytes())
         if kind not in kinds:
             kinds.add(kind)
@@ -115,7 +116,10 @@ def _load_pairs(context: ssl.SSLContext, pairs: Sequence[tuple[str, str]]) -> No
 
 
 def _restrict(context: ssl.SSLContext, config: TlsConfig) -> None:
-    """Set the lowest version, the ciphers of TLS 1.2 (those of 1.3 are always there, as in nats-server) and curves."""
+    """Set the minimum TLS version, the TLS 1.2 cipher suites and the curves.
+
+    As in nats-server, the TLS 1.3 cipher suites are always enabled.
+    """
     version = _VERSIONS.get(config.min_version or "1.2")
     if version is None:
         raise TlsConfigError(f"tls: min_version {config.min_version} is not supported by refjs")
@@ -131,17 +135,20 @@ def _restrict(context: ssl.SSLContext, config: TlsConfig) -> None:
 
 
 def knows_cipher(name: str) -> bool:
-    """Tell whether OpenSSL has a cipher suite, by its IANA name."""
+    """Return whether OpenSSL supports the cipher suite with this IANA name."""
     return name in _CIPHERS or name in _TLS13_CIPHERS
 
 
 def knows_curves(curves: Sequence[str]) -> bool:
-    """Tell whether the key exchange can be restricted so: to one curve, or to all four, which is no restriction."""
+    """Return whether the curve list is supported. The list must contain no curve, one curve or all four curves."""
     return not curves or frozenset(_CURVES).issubset(curves) or (len(curves) == 1 and curves[0] in _CURVES)
 
 
 def _set_curves(context: ssl.SSLContext, curves: Sequence[str]) -> None:
-    """Restrict the key exchange to one curve; all four of nats-server are what OpenSSL offers by itself."""
+    """Restrict the key exchange if a single curve is configured.
+
+    By default, OpenSSL offers all four of the curves that nats-server supports.
+    """
     if not knows_curves(curves):
         shown = " ".join(curves)
         raise TlsConfigError(
@@ -152,11 +159,11 @@ def _set_curves(context: ssl.SSLContext, curves: Sequence[str]) -> None:
         context.set_ecdh_curve(_CURVES[curves[0]])
 
 
-# -- several certificates --------------------------------------------------------------------------------------------
+# -- multiple certificates (SNI) -----------------------------------------------------------------------------------
 
 
 def _by_name(config: TlsConfig, pairs: Sequence[tuple[str, str]]) -> dict[str, ssl.SSLContext]:
-    """Return, for each name that some certificates are for, what shows those; wildcards as they are written."""
+    """Map each host name or wildcard pattern to an SSL context with the certificates that cover that name."""
     hosts = [certificates.hosts_of(Path(cert_file).read_bytes()) for cert_file, _ in pairs]
     return {
         name: _server_context(config, [pair for pair, names in zip(pairs, hosts, strict=True) if _covers(names, name)])
@@ -175,7 +182,10 @@ def _wildcard(name: str) -> str:
 def _chooser(
     contexts: dict[str, ssl.SSLContext],
 ) -> Callable[[ssl.SSLSocket | ssl.SSLObject, str, ssl.SSLContext], None]:
-    """Return what picks the certificates that are for the name which a client asks for; any, where there are none."""
+    """Return an SNI callback that selects the certificates for the host name that the client requested.
+
+    If no certificate matches the name, the default context is used.
+    """
 
     def choose(session: ssl.SSLSocket | ssl.SSLObject, wanted: str | None, _context: ssl.SSLContext) -> None:
         name = (wanted or "").lower()
@@ -186,11 +196,11 @@ def _chooser(
     return choose
 
 
-# -- what a session tells --------------------------------------------------------------------------------------------
+# -- session details -----------------------------------------------------------------------------------------------
 
 
 def describe(session: ssl.SSLObject) -> TlsState:
-    """Return what a finished handshake tells of the session and of the verified certificate (PRO-AUT-005)."""
+    """Return the TLS version, cipher suite and verified peer certificate after a handshake (PRO-AUT-005)."""
     version = (session.version() or "").removeprefix("TLSv")
     cipher = session.cipher()
     name = cipher[0] if cipher is not None else ""
@@ -225,7 +235,7 @@ _FAILURES: Final = {
     "SSLV3_ALERT_CERTIFICATE_UNKNOWN": "remote error: tls: unknown certificate",
 }
 _EXPIRED: Final = "certificate has expired or is not yet valid"
-_UNVERIFIED: Final = {  # by OpenSSL's X509_V_ERR_...
+_UNVERIFIED: Final = {  # The keys are OpenSSL's X509_V_ERR_... codes.
     9: _EXPIRED,
     10: _EXPIRED,
     26: "certificate specifies an incompatible key usage",
@@ -235,7 +245,7 @@ _UNVERIFIED: Final = {  # by OpenSSL's X509_V_ERR_...
 
 
 def failure_text(error: ssl.SSLError) -> str:
-    """Return why a handshake failed, in nats-server's words where OpenSSL tells enough to know them."""
+    """Return the reason for a failed handshake, using nats-server's wording if OpenSSL gives enough detail."""
     if isinstance(error, ssl.SSLCertVerificationError):
         reason = _UNVERIFIED.get(error.verify_code, "certificate signed by unknown authority")
         return f"tls: failed to verify certificate: x509: {reason}"
@@ -245,9 +255,9 @@ def failure_text(error: ssl.SSLError) -> str:
 
 @final
 class TlsSettings:
-    """A ``tls`` block and what was made of it: what new connections use until a reload replaces it."""
+    """A ``tls`` block and its SSL context. New connections use these settings until a reload replaces them."""
 
     def __init__(self, config: TlsConfig) -> None:
-        """Read the files; raise ``TlsConfigError`` where they cannot be used."""
+        """Load the certificate and key files. Raise ``TlsConfigError`` if a file is missing or invalid."""
         self.config = config
         self.context = server_context(config)

@@ -1,7 +1,7 @@
-"""TLS that we ask for: the layer at the bottom of a connection to a hub, plain until ``secure`` shakes hands.
+"""Client-side TLS for outbound connections to leaf node hubs and cluster peers.
 
-The bytes go through OpenSSL in memory, as in ``tls_layer``: it works on any event loop, and closing waits for no
-answer.
+The connection is plaintext until ``secure`` performs the handshake. As in ``tls_layer``, OpenSSL works on memory
+buffers. This approach works with any event loop, and closing does not wait for the peer.
 """
 
 from __future__ import annotations
@@ -20,9 +20,10 @@ _READ_SIZE: Final = 1 << 18
 
 @final
 class TlsClientLayer(Layer):
-    """The client's end of one TLS session, once there is one; ``state`` tells of it, ``failure`` why it broke.
+    """The client side of a TLS session. ``state`` describes the session, and ``failure`` holds any TLS error.
 
-    With TLS 1.3 that is how a client hears that its certificate was refused: its own handshake was over by then.
+    With TLS 1.3, a rejected client certificate is reported through ``failure``, because the rejection arrives after the
+    client has finished its handshake.
     """
 
     def __init__(self, upper: Upper) -> None:
@@ -35,37 +36,37 @@ class TlsClientLayer(Layer):
         self.failure = ""
 
     async def secure(self, context: ssl.SSLContext, host: str) -> None:
-        """Shake hands with the server ``host``; raise ``ssl.SSLError`` or ``OSError`` where that comes to nothing."""
+        """Perform the TLS handshake with the server ``host``. Raise ``ssl.SSLError`` or ``OSError`` on failure."""
         self._session = context.wrap_bio(self._incoming, self._outgoing, server_hostname=host)
         self._handshake_done = asyncio.get_running_loop().create_future()
         self._handshake(self._session, self._handshake_done)
         await self._handshake_done
 
-    # -- coming and going ---------------------------------------------------------------------------------------
+    # -- connection lifecycle --------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Stand on ``transport``, in plain."""
+        """Attach the layer to ``transport``, initially without encryption."""
         super().connection_made(transport)
         self._upper.arrived(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Pass on that the connection is gone; in the midst of a handshake that is its failure."""
+        """Notify the upper layer that the connection is closed. A handshake in progress fails."""
         if self._handshake_done is not None and not self._handshake_done.done():
             self._handshake_done.set_exception(ConnectionResetError("TLS handshake error: EOF"))
         self._upper.connection_lost(exc)
 
     def close(self) -> None:
-        """Close once what waits is written, with TLS's own farewell."""
+        """Send a TLS close_notify alert, and close the connection after the write buffer is flushed."""
         if self.state is not None and self._session is not None:
-            with contextlib.suppress(ssl.SSLError):  # the other side has not said farewell yet; we do not wait for it
+            with contextlib.suppress(ssl.SSLError):  # Do not wait for the peer's close_notify alert.
                 self._session.unwrap()
             self._pump()
         self.lower.close()
 
-    # -- bytes --------------------------------------------------------------------------------------------------
+    # -- reading and writing ---------------------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        """Pass on what arrived: as it is, to the handshake, or deciphered."""
+        """Forward plaintext, continue the handshake or decrypt the data, depending on the TLS state."""
         session = self._session
         if session is None:
             self._upper.data_received(data)
@@ -77,7 +78,7 @@ class TlsClientLayer(Layer):
             self._read(session)
 
     def write(self, data: bytes) -> None:
-        """Encipher where there is a session, and write."""
+        """Write ``data``, encrypting it if a TLS session exists."""
         if self._session is None:
             self.put(data)
         else:
@@ -90,7 +91,7 @@ class TlsClientLayer(Layer):
         except ssl.SSLWantReadError:
             self._pump()
         except ssl.SSLError as error:
-            self._pump()  # the alert that tells the server why
+            self._pump()  # Send the TLS alert to the server.
             if not handshake_done.done():
                 handshake_done.set_exception(error)
         else:
@@ -118,6 +119,6 @@ class TlsClientLayer(Layer):
             self._upper.close("Client Closed")
 
     def _pump(self) -> None:
-        """Write what OpenSSL wants written."""
+        """Write OpenSSL's pending output to the socket."""
         if self._outgoing.pending:
             self.put(self._outgoing.read())

@@ -1,6 +1,6 @@
-"""The files that a ``tls`` block names: loaded into a context, or refused in nats-server's words.
+"""Loads the certificate, key and CA files of a ``tls`` block, with nats-server's error messages.
 
-OpenSSL says little of what is wrong with a file, and of several files not which one; so they are looked at first.
+The files are inspected before loading, because OpenSSL's errors do not say which file is invalid or why.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ _MISMATCH: Final = "KEY_VALUES_MISMATCH"
 
 
 class TlsConfigError(Exception):
-    """A ``tls`` block cannot be used; the text says why, as nats-server says it."""
+    """A ``tls`` block is invalid. The error message matches nats-server's."""
 
 
 def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-    """Let ``context`` show a certificate; raise ``TlsConfigError`` where that cannot be."""
+    """Load a certificate and its private key into ``context``. Raise ``TlsConfigError`` on failure."""
     certificate, key = _read(cert_file), _read(key_file)
     fault = _certificate_fault(certificate) or _key_fault(key)
     if fault:
         raise _refused(f"tls: {fault}")
     try:
-        # Without a password OpenSSL asks for one on the terminal, and a server that reloads stands still meanwhile.
+        # Pass an empty password. Otherwise OpenSSL would prompt for one on the terminal and block a reloading server.
         context.load_cert_chain(cert_file, key_file, password="")
     except (ssl.SSLError, OSError) as error:
         if isinstance(error, ssl.SSLError) and error.reason == _MISMATCH:
@@ -55,7 +55,7 @@ def _refused(reason: str) -> TlsConfigError:
 
 
 def _certificate_fault(data: bytes) -> str:
-    """Return what keeps a file from being one of certificates, empty where nothing does."""
+    """Return an error message if the data contains no PEM certificate, and an empty string otherwise."""
     kinds = _kinds(data)
     if _CERTIFICATE in kinds:
         return ""
@@ -69,7 +69,7 @@ def _certificate_fault(data: bytes) -> str:
 
 
 def _key_fault(data: bytes) -> str:
-    """Return what keeps a file from being one of a key, empty where nothing does."""
+    """Return an error message if the data contains no PEM private key, and an empty string otherwise."""
     kinds = _kinds(data)
     if any(kind.endswith(_KEY) for kind in kinds):
         return ""
@@ -82,12 +82,12 @@ def _key_fault(data: bytes) -> str:
 
 
 def _kinds(data: bytes) -> list[str]:
-    """Return what a PEM file has, in order."""
+    """Return the types of the blocks in a PEM file, in order."""
     return [kind.decode("latin-1") for kind in _BLOCK.findall(data)]
 
 
 def load_authorities(context: ssl.SSLContext, config: TlsConfig, purpose: ssl.Purpose) -> None:
-    """Let ``context`` trust the configured authorities, or those of the machine."""
+    """Load the configured CA certificates into ``context``, or the system's CA certificates by default."""
     if not config.ca_file:
         context.load_default_certs(purpose)
         return

@@ -1,8 +1,8 @@
-"""TLS under a conversation: the layer that shakes hands before the greeting, after it, or only if asked (PRO-AUT-012).
+"""Server-side TLS. The handshake happens before INFO, after INFO, or only if the client starts it (PRO-AUT-012).
 
-The bytes go through OpenSSL in memory (``ssl.MemoryBIO``), which works on any event loop and lets us look at the first
-byte before we decide: a client of ``allow_non_tls`` may go on in plain, and one that does not start a handshake where
-one is due is told from one that fails in it.
+OpenSSL works on memory buffers (``ssl.MemoryBIO``), so the layer runs on any event loop and can inspect the first byte
+from the client. With ``allow_non_tls``, the first byte shows whether the client continues in plaintext. The first byte
+also distinguishes a client that never starts a required handshake from a client whose handshake fails.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _NO_HANDSHAKE: Final = "tls: first record does not look like a TLS handshake"
 
 @unique
 class TlsStart(Enum):
-    """When TLS starts on a connection."""
+    """The point at which the TLS handshake starts on a connection."""
 
     FIRST = "first"
     AFTER_GREETING = "after greeting"
@@ -39,7 +39,7 @@ class TlsStart(Enum):
 @unique
 class _State(Enum):
     UNDECIDED = "undecided"
-    """The client's first byte decides."""
+    """The layer is waiting for the client's first byte to see whether the client uses TLS."""
     PLAIN = "plain"
     HANDSHAKE = "handshake"
     SECURED = "secured"
@@ -48,7 +48,7 @@ class _State(Enum):
 
 @final
 class TlsLayer(Layer):
-    """The TLS of one connection that was accepted; ``role`` is what log lines call it."""
+    """The TLS layer of one accepted connection. ``role`` names the connection type in log lines."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class TlsLayer(Layer):
         *,
         http: bool = False,
     ) -> None:
-        """Make the layer; with ``http`` a client that speaks HTTP in plain is told its mistake."""
+        """Create the layer. If ``http`` is true, a client that sends plain HTTP gets an HTTP error response."""
         self._upper = upper
         self._settings = settings
         self._start = start
@@ -69,14 +69,14 @@ class TlsLayer(Layer):
         self._state = _State.UNDECIDED
         self._timer: asyncio.TimerHandle | None = None
         self._held: list[bytes] = []
-        """What is written between the greeting and the end of the handshake."""
+        """Data written between INFO and the end of the handshake, which is held until it can be encrypted."""
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
 
-    # -- coming and going ---------------------------------------------------------------------------------------
+    # -- connection lifecycle --------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Greet, or wait for the handshake, as ``start`` says."""
+        """Send INFO or wait for the TLS handshake, depending on ``start``."""
         super().connection_made(transport)
         self._upper.arrived(self)
         fallback = self._settings.config.handshake_first_fallback
@@ -88,7 +88,7 @@ class TlsLayer(Layer):
             self._begin()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Pass on that the connection is gone; in the midst of a handshake that is its failure."""
+        """Notify the upper layer that the connection is closed. A handshake in progress fails."""
         self._disarm()
         if self._state is _State.HANDSHAKE:
             ended = "unexpected EOF" if self._begun else "EOF"
@@ -97,19 +97,19 @@ class TlsLayer(Layer):
         self._upper.connection_lost(exc)
 
     def close(self) -> None:
-        """Close once what waits is written, with TLS's own farewell."""
+        """Send a TLS close_notify alert, and close the connection after the write buffer is flushed."""
         if self._state is _State.SECURED:
-            with contextlib.suppress(ssl.SSLError):  # the other side has not said farewell yet; we do not wait for it
+            with contextlib.suppress(ssl.SSLError):  # Do not wait for the peer's close_notify alert.
                 self._session.unwrap()
             self._pump()
         self._state = _State.CLOSED
         self._disarm()
         self.lower.close()
 
-    # -- bytes --------------------------------------------------------------------------------------------------
+    # -- reading and writing ---------------------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        """Pass on what arrived: as it is, to the handshake, or deciphered."""
+        """Forward plaintext, continue the handshake or decrypt the data, depending on the TLS state."""
         match self._state:
             case _State.UNDECIDED:
                 self._decide(data)
@@ -124,9 +124,9 @@ class TlsLayer(Layer):
                 pass
 
     def write(self, data: bytes) -> None:
-        """Encipher and write; a plain connection's bytes, and the greeting, go as they are.
+        """Encrypt and write ``data``. The initial INFO and all data on a plaintext connection are not encrypted.
 
-        What is written to a session that is over is lost, as it would be on its way.
+        Data written after the TLS session has ended is discarded.
         """
         match self._state:
             case _State.SECURED:
@@ -159,14 +159,14 @@ class TlsLayer(Layer):
             self._upper.close("Client Closed")
 
     def _pump(self) -> None:
-        """Write what OpenSSL wants written."""
+        """Write OpenSSL's pending output to the socket."""
         if self._outgoing.pending:
             self.put(self._outgoing.read())
 
     # -- the handshake ------------------------------------------------------------------------------------------
 
     def _greet(self) -> None:
-        """Greet in plain; unless the client is to decide, the handshake is due at once."""
+        """Send INFO in plaintext, then expect the handshake unless TLS is optional."""
         self._greeted = True
         self._upper.greet(None)
         if self._state is _State.UNDECIDED and self._start is not TlsStart.IF_ASKED:
@@ -203,7 +203,7 @@ class TlsLayer(Layer):
         except ssl.SSLWantReadError:
             self._pump()
         except ssl.SSLError as error:
-            self._pump()  # the alert that tells the client why
+            self._pump()  # Send the TLS alert to the client.
             self._fail(tls.failure_text(error), Level.ERROR)
         else:
             self._secure()
@@ -219,7 +219,7 @@ class TlsLayer(Layer):
         self._disarm()
         try:
             state = tls.describe(self._session)
-        except Exception as error:  # noqa: BLE001 (of whatever kind the trouble with a certificate is)
+        except Exception as error:  # noqa: BLE001 - a bad certificate can raise many exception types
             self._fail(f"tls: failed to parse certificate: {error}", Level.ERROR)
             return
         pins = self._settings.config.pinned_certs
@@ -241,7 +241,7 @@ class TlsLayer(Layer):
         for data in self._held:
             self.write(data)
         self._held = []
-        self._read()  # the client may have spoken in the same breath
+        self._read()  # The client may have sent data together with the end of the handshake.
 
     def _time_out(self) -> None:
         (host, port), (peer, peer_port) = self._address("sockname"), self._address("peername")

@@ -1,8 +1,9 @@
-"""What stands under a connection: a socket's transport, and the layers between it and the protocol of NATS.
+"""The interfaces for stacking TLS and WebSocket layers between a socket and the NATS protocol.
 
-A layer is the protocol of what is below it and the transport of what is above it, so that a plain TCP connection pays
-nothing for TLS and WebSocket.  ``Upper`` is what a layer asks of the conversation: it is told in two steps that
-a connection came, because a layer may have to shake hands before anything can be said.
+Each layer acts as the asyncio protocol of the layer below and as the transport of the layer above. A plain TCP
+connection has no layers and therefore no overhead. ``Upper`` is the interface of the connection above a layer. A new
+connection is reported in two steps (``arrived`` and ``greet``), because a layer may have to finish a handshake before
+data can be sent.
 """
 
 from __future__ import annotations
@@ -17,104 +18,105 @@ from refjs.types.log_line import Level
 
 @runtime_checkable
 class Transport(Protocol):
-    """What we use of a transport; uvloop's are no subclasses of asyncio's.
+    """The transport methods that refjs uses. uvloop's transports are not subclasses of asyncio's.
 
-    Both take any of these calls while they close, and afterwards, and may be paused or resumed twice.
+    Both asyncio and uvloop transports accept these calls during and after closing, and tolerate being paused or resumed
+    twice.
     """
 
     def write(self, data: bytes) -> None:
         """Write or buffer ``data``."""
 
     def get_write_buffer_size(self) -> int:
-        """Return the number of bytes that wait."""
+        """Return the number of bytes in the write buffer."""
 
     def get_extra_info(self, name: str, default: tuple[str, int]) -> tuple[str, int]:
-        """Return what is known about the connection."""
+        """Return information about the connection, such as the peer address."""
 
     def pause_reading(self) -> None:
-        """Let what arrives wait in the socket."""
+        """Stop reading from the socket."""
 
     def resume_reading(self) -> None:
-        """Take in again what arrives."""
+        """Resume reading from the socket."""
 
     def close(self) -> None:
-        """Close once what waits is written."""
+        """Close the connection after the write buffer is flushed."""
 
     def abort(self) -> None:
-        """Close at once."""
+        """Close the connection immediately."""
 
 
 class Upper(Protocol):
-    """A conversation that may run over layers."""
+    """The interface that a layer uses to call the connection or layer above it."""
 
     def arrived(self, transport: Transport) -> None:
-        """Note the connection; nothing may be written yet."""
+        """Register the connection. Writing is not allowed until ``greet`` is called."""
 
     def greet(self, tls: TlsState | None) -> None:
-        """Speak, behind ``tls`` where the handshake came first."""
+        """Start the protocol. ``tls`` is set if the TLS handshake has already completed."""
 
     def secured(self, tls: TlsState) -> None:
-        """Note that a handshake followed the greeting."""
+        """Record that a TLS handshake completed after INFO was sent."""
 
     def data_received(self, data: bytes) -> None:
-        """Take what arrived."""
+        """Handle received data."""
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Note that the connection is gone."""
+        """Handle the loss of the connection."""
 
     def close(self, reason: str) -> None:
-        """Close for ``reason``, in monitoring's words."""
+        """Close the connection. ``reason`` is the close reason shown in monitoring."""
 
     def log(self, level: Level, text: str) -> None:
-        """Write a log line under the connection's name."""
+        """Write a log line prefixed with the connection's name."""
 
 
 class Layer(asyncio.Protocol):
-    """A layer: what it does not change passes through."""
+    """The base class for layers. By default, each transport call is forwarded to the transport below."""
 
     _put = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Stand on ``transport``."""
-        assert isinstance(transport, Transport), "a connection reads and writes"
+        """Attach the layer to ``transport``."""
+        assert isinstance(transport, Transport), "a transport must support reading and writing"
         self.lower: Transport = transport
 
     @abstractmethod
     def write(self, data: bytes) -> None:
-        """Write ``data`` in the form that this layer gives it."""
+        """Encode ``data`` for this layer and write the result."""
 
     def closing(self, reason: str) -> None:
-        """Prepare to be closed for ``reason``."""
+        """Prepare for closing, for example by sending a close frame that contains ``reason``."""
 
     def get_write_buffer_size(self) -> int:
-        """Return the number of bytes that wait."""
+        """Return the number of bytes in the write buffer."""
         return self.lower.get_write_buffer_size()
 
     def get_extra_info(self, name: str, default: tuple[str, int]) -> tuple[str, int]:
-        """Return what is known about the connection."""
+        """Return information about the connection, such as the peer address."""
         return self.lower.get_extra_info(name, default)
 
     def pause_reading(self) -> None:
-        """Let what arrives wait in the socket."""
+        """Stop reading from the socket."""
         self.lower.pause_reading()
 
     def resume_reading(self) -> None:
-        """Take in again what arrives."""
+        """Resume reading from the socket."""
         self.lower.resume_reading()
 
     def close(self) -> None:
-        """Close once what waits is written."""
+        """Close the connection after the write buffer is flushed."""
         self.lower.close()
 
     def abort(self) -> None:
-        """Close at once."""
+        """Close the connection immediately."""
         self.lower.abort()
 
     def put(self, data: bytes) -> None:
-        """Hand ``data`` down as it is."""
+        """Write ``data`` unchanged to the transport below."""
         self.lower.write(data)
         self._put += len(data)
 
     def handed_over(self) -> int:
-        """Return how many bytes the socket was given, in the unit of ``get_write_buffer_size``."""
+        """Return the total bytes passed to the socket transport, measured after all layers have encoded them."""
         return self.lower.handed_over() if isinstance(self.lower, Layer) else self._put

@@ -1,6 +1,7 @@
-"""A WebSocket that we open ourselves: the layer between a hub's HTTP port and the leaf protocol (LEAF-CON-009).
+"""The client side of a WebSocket, used for leaf node connections to a hub's WebSocket port (LEAF-CON-009).
 
-wsproto does the request, the frames and their masks; messages mean nothing here, their bytes are one stream.
+wsproto handles the upgrade request, framing and masking. Message boundaries are ignored, and the payloads form a single
+byte stream.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _PATH: Final = "/leafnode"
 
 @final
 class WebSocketClientLayer(Layer):
-    """The client's end of one WebSocket; ``host`` is what the request names."""
+    """The client side of one WebSocket. ``host`` is sent as the Host header of the upgrade request."""
 
     def __init__(self, upper: Upper, host: str, *, compressed: bool) -> None:
         self._upper = upper
@@ -40,27 +41,27 @@ class WebSocketClientLayer(Layer):
         self._accepted = False
 
     def arrived(self, transport: Transport) -> None:
-        """Stand on ``transport``; the request comes when the dialing side says so."""
+        """Attach the layer to ``transport``. The upgrade request is sent later, by ``greet``."""
         self.lower = transport
         self._upper.arrived(self)
 
     def greet(self, tls: TlsState | None) -> None:
-        """Ask for the upgrade."""
+        """Send the WebSocket upgrade request."""
         self.put(self._socket.send(Request(host=self._host, target=_PATH, extensions=self._extensions)))
 
     def secured(self, tls: TlsState) -> None:
-        """Do nothing: here a handshake is asked for, not noticed."""
+        """Do nothing, because this side starts the TLS handshake itself and needs no notification."""
 
     def log(self, level: Level, text: str) -> None:
-        """Let what the layer below has to say stand under the connection's name."""
+        """Log a message from the lower layer, prefixed with the connection's name."""
         self._upper.log(level, text)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Pass on that the connection is gone."""
+        """Notify the upper layer that the connection is closed."""
         self._upper.connection_lost(exc)
 
     def data_received(self, data: bytes) -> None:
-        """Take a part of the answer, or frames."""
+        """Parse received bytes as the upgrade response or as WebSocket frames."""
         try:
             self._socket.receive_data(data)
             for event in self._socket.events():
@@ -81,18 +82,18 @@ class WebSocketClientLayer(Layer):
             self._upper.close("Client Closed")
 
     def write(self, data: bytes) -> None:
-        """Write ``data`` as one message."""
+        """Write ``data`` as one WebSocket message."""
         if self._accepted:
             self.put(self._socket.send(BytesMessage(data)))
 
     def close(self, reason: str = "") -> None:
-        """Close once what waits is written."""
+        """Close the connection after the write buffer is flushed."""
         self.lower.close()
 
     def closing(self, reason: str) -> None:
-        """Say farewell, where there is a WebSocket already."""
+        """Send a close frame if the WebSocket upgrade has completed."""
         if self._accepted:
             try:
                 self.put(self._socket.send(CloseConnection(1000, reason)))
             except LocalProtocolError:
-                return  # the hub said farewell first
+                return  # The hub sent its close frame first.

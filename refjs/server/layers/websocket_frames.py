@@ -1,7 +1,7 @@
-"""The frames of one WebSocket, sans-IO: bytes, pings and the end out of frames, and frames out of bytes (CFG-WS-003).
+"""Sans-I/O encoding and decoding of WebSocket frames, including pings and close frames (CFG-WS-003).
 
-The framing is wsproto's.  Above it, as nats-server does, messages mean nothing: the bytes of text and binary frames
-are one stream.
+wsproto does the framing. As in nats-server, message boundaries are ignored, and the payloads of text and binary frames
+form a single byte stream.
 """
 
 from __future__ import annotations
@@ -15,9 +15,12 @@ from wsproto.extensions import Extension, PerMessageDeflate
 from wsproto.frame_protocol import CloseReason, Frame, FrameDecoder, FrameProtocol, Opcode, ParseFailed, RsvBits
 
 _SLICE: Final = 1 << 14
-"""How much is inflated at once: a bomb of one slice is a thousand times as large, and no more."""
+"""The number of bytes to decompress at a time.
+
+A decompression bomb can expand one slice by a factor of at most about 1,000.
+"""
 _END_OF_MESSAGE: Final = b"\0\0\xff\xff"
-"""What a sender leaves out of the end of a compressed message (RFC 7692, section 7.2.1)."""
+"""The trailing bytes that a sender removes from each compressed message (RFC 7692, section 7.2.1)."""
 _NOT_WORTH_DEFLATING: Final = 64
 _REASON_MAX: Final = 123
 
@@ -43,25 +46,25 @@ _STATUS: Final = {
     "Server Shutdown": CloseReason.GOING_AWAY,
     "Stale Connection": CloseReason.GOING_AWAY,
 }
-"""The status of the close frame by the reason for which a connection is closed; none is sent for any other."""
+"""The WebSocket close status for each close reason. No close frame is sent for any other reason."""
 
 
 class ReceivedFrames(NamedTuple):
-    """What a read brought: bytes of the stream, what is to be written at once, and why it is the end if it is."""
+    """The result of decoding one read: the payload bytes, the frames to reply with, and whether to close."""
 
     data: bytes
     answer: bytes
     ended: bool
     fault: str
-    """What the other side did wrong, empty where it said farewell or goes on."""
+    """The peer's protocol violation, or an empty string if the peer closed cleanly or is still connected."""
 
 
 @final
 class Frames:
-    """One WebSocket's two directions."""
+    """The frame encoder and decoder for one WebSocket."""
 
     def __init__(self, *, compressed: bool, max_payload: Callable[[], int]) -> None:
-        """Begin; no compressed message may become larger than ``max_payload`` returns then."""
+        """Create the codec. ``max_payload`` returns the current limit on the decompressed size of a message."""
         inflate = [_Inflate(max_payload)] if compressed else []
         self._compressed = compressed
         self._decoder = FrameDecoder(client=False, extensions=[*inflate])
@@ -71,7 +74,7 @@ class Frames:
         self._in_message = False
 
     def receive(self, data: bytes) -> ReceivedFrames:
-        """Take what arrived; after an end there is nothing more to take."""
+        """Decode received bytes. This method must not be called again after it has reported the end of the stream."""
         stream: list[bytes] = []
         answers: list[bytes] = []
         for start in range(0, len(data), _SLICE):
@@ -83,11 +86,11 @@ class Frames:
         return ReceivedFrames(b"".join(stream), b"".join(answers), ended=False, fault="")
 
     def _take(self, stream: list[bytes], answers: list[bytes]) -> tuple[str, bytes] | None:
-        """Take the frames that are there; return what is wrong and the close frame where this is the end."""
+        """Process the buffered frames. If the connection must close, return the error text and the close frame."""
         try:
             while (frame := self._decoder.process_buffer()) is not None:
                 payload = frame.payload
-                assert isinstance(payload, bytes), "only a message decoder makes anything else of it"
+                assert isinstance(payload, bytes), "the frame decoder must return the payload as bytes"
                 if self._is_data(frame):
                     stream.append(payload)
                 elif frame.opcode is Opcode.PING:
@@ -99,17 +102,17 @@ class Frames:
         return None
 
     def frame(self, data: bytes) -> bytes:
-        """Return ``data`` as one binary message, compressed where that was agreed upon and is worth it."""
+        """Encode ``data`` as one binary message. Larger messages are compressed if compression was negotiated."""
         protocol = self._deflated if self._compressed and len(data) > _NOT_WORTH_DEFLATING else self._plain
         return bytes(protocol.send_data(data))
 
     def closing(self, reason: str) -> bytes:
-        """Return the close frame for monitoring's ``reason``, empty where none is sent."""
+        """Return the close frame for a close reason, or empty bytes if that reason has no close frame."""
         status = _STATUS.get(reason)
         return _close(status, reason) if status is not None else b""
 
     def _is_data(self, frame: Frame) -> bool:
-        """Tell whether a frame, or a part of one, belongs to the stream; hold it to the order of fragments."""
+        """Return whether a frame, or part of a frame, carries data. Reject fragments that are out of order."""
         if frame.opcode.iscontrol():
             return False
         begins = not self._in_frame
@@ -124,9 +127,9 @@ class Frames:
 
 @final
 class _Inflate(Extension):
-    """The receiving half of permessage-deflate without context takeover.
+    """Decompression for permessage-deflate without context takeover.
 
-    wsproto's own forgets that a message is compressed when a control frame comes between its fragments.
+    wsproto's own extension loses the compression state if a control frame arrives between the fragments of a message.
     """
 
     name = "permessage-deflate"
@@ -134,10 +137,10 @@ class _Inflate(Extension):
     def __init__(self, max_payload: Callable[[], int]) -> None:
         self._max_payload = max_payload
         self._room = 0
-        """How much more the message that is being received may hold."""
+        """The number of bytes by which the current message may still grow."""
         self._control = False
         self._message: zlib._Decompress | None = None
-        """What inflates the message that is being received, None for one that is not compressed."""
+        """The decompressor for the current message, or None if the message is not compressed."""
 
     def enabled(self) -> bool:
         return True
@@ -166,14 +169,14 @@ class _Inflate(Extension):
         self._room -= len(inflated)
         return inflated if self._room >= 0 else CloseReason.MESSAGE_TOO_BIG
 
-    def frame_inbound_complete(self, proto: FrameDecoder | FrameProtocol, fin: bool) -> bytes | CloseReason | None:  # noqa: FBT001 (wsproto's)
+    def frame_inbound_complete(self, proto: FrameDecoder | FrameProtocol, fin: bool) -> bytes | CloseReason | None:  # noqa: FBT001 - wsproto's signature
         if self._control or self._message is None or not fin:
             return None
         return self.frame_inbound_payload_data(proto, _END_OF_MESSAGE)
 
 
 def _fault(error: ParseFailed) -> tuple[str, bytes]:
-    """Return what the log says of a violation, and the close frame for it."""
+    """Return the log message and the close frame for a protocol violation."""
     text = str(error)
     if error.code is CloseReason.INVALID_FRAME_PAYLOAD_DATA:
         text = "flate: corrupt input"
@@ -200,7 +203,7 @@ def _close(status: int, reason: str) -> bytes:
 
 
 def _close_reply(payload: bytes) -> tuple[str, bytes]:
-    """Return what is wrong with a close frame, and the answer: its echo where nothing is."""
+    """Validate a close frame and return the error text and the reply. A valid close frame is echoed."""
     if not payload:
         return "", bytes((0x80 | Opcode.CLOSE, 0))
     if len(payload) == 1:
@@ -218,5 +221,5 @@ def _close_reply(payload: bytes) -> tuple[str, bytes]:
 
 
 def _may_be_received(status: int) -> bool:
-    """Tell whether RFC 6455, section 7.4, allows a status on the wire."""
+    """Return whether RFC 6455, section 7.4, allows this close status on the wire."""
     return status in range(1000, 1004) or status in range(1007, 1015) or status in range(3000, 5000)

@@ -1,7 +1,7 @@
-"""A WebSocket under a conversation: the layer that is HTTP until the upgrade, and frames from then on (CFG-WS-001).
+"""The server side of a WebSocket, which handles HTTP until the upgrade and frames afterwards (CFG-WS-001).
 
-It stands on TCP, or on TLS that shakes hands first; towards that it is the conversation.  Who connects is known to the
-broker only once the upgrade is done.
+The layer runs over plain TCP, or over a TLS layer that performs its handshake first. The connection is reported to the
+broker only after the upgrade has completed.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ _NO_HOST: Final = "Missing mandatory Host: header"
 
 
 class Welcome(Protocol):
-    """Makes the connection on a WebSocket; None where the server does not speak what the client came for."""
+    """A factory for the connection that runs over an upgraded WebSocket."""
 
     def __call__(self, *, leaf: bool, cookies: Cookies | None) -> Upper | None:
-        """Return the conversation with a client, or with a leaf node."""
+        """Return a client or leaf node connection, or None if the server does not accept that connection type."""
 
 
 @final
 class WebSocketLayer(Layer):
-    """One connection to the WebSocket listener; also the ``Upper`` of the TLS layer that it may stand on."""
+    """One connection to the WebSocket listener. With TLS, this class is also the ``Upper`` of the TLS layer."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class WebSocketLayer(Layer):
         waiting: set[WebSocketLayer],
         max_payload: Callable[[], int],
     ) -> None:
-        """Be among ``waiting`` until the upgrade, or the end."""
+        """Create the layer, which stays in the set ``waiting`` until the connection is upgraded or closed."""
         self._config = config
         self._max_payload = max_payload
         self._welcome = welcome
@@ -60,35 +60,35 @@ class WebSocketLayer(Layer):
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
 
-    # -- coming and going ---------------------------------------------------------------------------------------
+    # -- connection lifecycle --------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Wait for the request, over plain TCP."""
+        """Wait for the upgrade request on a plain TCP connection."""
         super().connection_made(transport)
         self._await_request()
 
     def arrived(self, transport: Transport) -> None:
-        """Wait for the TLS handshake and the request after it."""
+        """Wait for the TLS handshake and then for the upgrade request."""
         self.lower = transport
         self._await_request()
 
     def greet(self, tls: TlsState | None) -> None:
-        """Note behind which TLS session the request will come; the client speaks first."""
+        """Record the TLS session. The server sends no data yet, because the client sends the first HTTP request."""
         self._tls = tls
 
     def secured(self, tls: TlsState) -> None:
-        """Note the TLS session."""
+        """Record the TLS session."""
         self._tls = tls
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Pass on that the connection is gone."""
+        """Notify the upper layer that the connection is closed."""
         self._disarm()
         self._closed = True
         if self._upper is not None:
             self._upper.connection_lost(exc)
 
     def closing(self, reason: str) -> None:
-        """Send the close frame that tells the client why."""
+        """Send the client a close frame that contains the close reason."""
         if self._frames is not None and not self._closed:
             close_reply = self._frames.closing(reason)
             if close_reply:
@@ -96,20 +96,20 @@ class WebSocketLayer(Layer):
             self._closed = True
 
     def close(self, reason: str = "") -> None:
-        """Close once what waits is written."""
+        """Close the connection after the write buffer is flushed."""
         self._disarm()
         self._closed = True
         self.lower.close()
 
     def log(self, level: Level, text: str) -> None:
-        """Write what the TLS layer has to say, of which only failures matter here."""
+        """Log handshake failures from the TLS layer, and ignore its other messages."""
         if text.startswith(_TLS_FAILED):
             self._log.write(Level.ERROR, f"websocket: {text.replace(':', f' from {self._peer()}:', 1)}")
 
-    # -- bytes --------------------------------------------------------------------------------------------------
+    # -- reading and writing ---------------------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        """Take a part of the request, or frames."""
+        """Parse received bytes as the upgrade request or as WebSocket frames."""
         if self._closed:
             return
         if self._frames is None:
@@ -118,12 +118,12 @@ class WebSocketLayer(Layer):
             self._read_frames(self._frames, data)
 
     def write(self, data: bytes) -> None:
-        """Write ``data`` as one message."""
+        """Write ``data`` as one WebSocket message."""
         if self._frames is not None and not self._closed:
             self.put(self._frames.frame(data))
 
     def _read_frames(self, frames: Frames, data: bytes) -> None:
-        assert self._upper is not None, "there are frames once there is a conversation"
+        assert self._upper is not None, "frames are read only after the upgrade has completed"
         received = frames.receive(data)
         if received.answer:
             self.put(received.answer)
@@ -142,7 +142,7 @@ class WebSocketLayer(Layer):
         self._timer = asyncio.get_running_loop().call_later(self._config.handshake_timeout / SECOND, self.close)
 
     def _read_request(self, data: bytes) -> None:
-        """Take requests, one after the other, until one is an upgrade."""
+        """Handle HTTP requests in sequence until a request upgrades the connection."""
         while data:
             reader = self._http
             try:
@@ -157,7 +157,7 @@ class WebSocketLayer(Layer):
                 return
 
     def _answer(self, request: h11.Request, early: bytes) -> bool:
-        """Answer a request; return whether it was the last."""
+        """Respond to an HTTP request. Return whether the connection was upgraded or closed."""
         verdict = check_upgrade(request, self._config)
         match verdict:
             case Rejected():

@@ -1,6 +1,6 @@
-"""The request that turns HTTP into a WebSocket: what is checked, in which order, and the answers (CFG-WS-002).
+"""Validates WebSocket upgrade requests and builds the HTTP responses (CFG-WS-002).
 
-Pure: a request and the configuration in, a verdict out.  Header names come in lower case, as h11 delivers them.
+The functions in this module perform no I/O. Header names are in lower case, because h11 normalizes them.
 """
 
 from __future__ import annotations
@@ -34,19 +34,19 @@ _PORTS: Final = {"http": 80, "https": 443}
 @final
 @dataclass(frozen=True, slots=True)
 class Upgraded:
-    """The connection is a WebSocket once ``response`` is sent."""
+    """An accepted upgrade request. The connection becomes a WebSocket after ``response`` is sent."""
 
     response: bytes
     compressed: bool
     leaf: bool
-    """Whether a leaf node connects, and no client."""
+    """Whether the peer is a leaf node rather than a client."""
     cookies: Cookies | None
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Rejected:
-    """The request is answered with an error; ``reason`` is for the log."""
+    """A rejected upgrade request, with the HTTP status for the response and the reason for the log."""
 
     status: HTTPStatus
     reason: str
@@ -56,7 +56,7 @@ Verdict: TypeAlias = Upgraded | Rejected
 
 
 def check_upgrade(request: h11.Request, config: WebSocketConfig) -> Verdict:
-    """Return whether ``request`` makes a WebSocket; the first check that fails decides."""
+    """Accept or reject a WebSocket upgrade request. The first check that fails determines the error."""
     headers = _Headers(request)
     if request.method != b"GET":
         return Rejected(HTTPStatus.METHOD_NOT_ALLOWED, "request method must be GET")
@@ -75,7 +75,10 @@ def check_upgrade(request: h11.Request, config: WebSocketConfig) -> Verdict:
 
 
 def rejection(status: HTTPStatus, *, head: bool = False) -> bytes:
-    """Return the answer to a request that is refused; the connection may try again.  HEAD gets no body."""
+    """Return the HTTP response for a rejected upgrade. The client may retry on the same connection.
+
+    The response to a HEAD request has no body.
+    """
     text = f"{status.phrase}\n"
     return (
         f"HTTP/1.1 {status} {status.phrase}\r\n"
@@ -88,7 +91,7 @@ def rejection(status: HTTPStatus, *, head: bool = False) -> bytes:
 
 
 def malformed(status: HTTPStatus, detail: str = "") -> bytes:
-    """Return the answer to what is no HTTP; the connection closes after it."""
+    """Return the HTTP response for a malformed request. The connection is closed after this response."""
     words = f"{status} {status.phrase}{detail}"
     return f"HTTP/1.1 {words}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n{words}".encode()
 
@@ -104,20 +107,20 @@ class _Headers:
         self._pairs = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in request.headers]
 
     def all(self, name: str) -> Iterator[str]:
-        """Yield the values of every header called ``name``."""
+        """Yield the value of every header named ``name``."""
         return (value for each, value in self._pairs if each == name)
 
     def first(self, name: str) -> str:
-        """Return the value of the first header called ``name``, empty where there is none."""
+        """Return the value of the first header named ``name``, or an empty string if the header is missing."""
         return next(self.all(name), "")
 
     def lists(self, name: str, word: str) -> bool:
-        """Tell whether ``word`` is among the comma-separated values of ``name``."""
+        """Return whether ``word`` is one of the comma-separated values of the header ``name``."""
         return any(word == part.strip().lower() for value in self.all(name) for part in value.split(","))
 
 
 def _fault(headers: _Headers) -> str:
-    """Return what keeps the request from being an upgrade to WebSocket, empty where nothing does."""
+    """Return an error message if the headers are not a valid WebSocket upgrade, and an empty string otherwise."""
     if not headers.first("host"):
         return "'Host' missing in request"
     if not headers.lists("upgrade", "websocket"):
@@ -140,7 +143,10 @@ def _is_key(key: str) -> bool:
 
 
 def _origin_fault(headers: _Headers, config: WebSocketConfig) -> str:
-    """Return why the page that connects may not, empty where it may; programs name no origin."""
+    """Return an error message if the request's origin is not allowed, and an empty string otherwise.
+
+    A request without an Origin header is allowed, because only browsers send that header.
+    """
     origin = headers.first("origin") or headers.first("sec-websocket-origin")
     if not origin or not (config.same_origin or config.allowed_origins):
         return ""
@@ -156,7 +162,7 @@ def _origin_fault(headers: _Headers, config: WebSocketConfig) -> str:
 
 
 def _split_origin(url: str) -> tuple[str, str, int] | None:
-    """Return scheme, host and port of a URL, None where it is none."""
+    """Return the scheme, host and port of a URL, or None if the URL is invalid."""
     try:
         parts = urlsplit(url)
         port = parts.port
@@ -174,10 +180,10 @@ def _asks_for_compression(headers: _Headers) -> bool:
 
 
 def _cookies(headers: _Headers, config: WebSocketConfig) -> Cookies | None:
-    """Return the credentials that the configured cookies carry (CFG-WS-004).
+    """Return the credentials from the configured cookies (CFG-WS-004).
 
-    Browsers send all cookies of a site, whatever its pages have put there; ``http.cookies`` gives up at the first one
-    that RFC 6265 does not allow.
+    Browsers send every cookie of a site, including malformed cookies. ``http.cookies`` is unsuitable, because it stops
+    at the first cookie that violates RFC 6265.
     """
     names = (config.user_cookie, config.password_cookie, config.token_cookie, config.jwt_cookie)
     if not any(names):
@@ -189,7 +195,7 @@ def _cookies(headers: _Headers, config: WebSocketConfig) -> Cookies | None:
             if len(value) > 1 and value[0] == value[-1] == '"':
                 value = value[1:-1]
             if _COOKIE_VALUE.fullmatch(value):
-                jar[name] = value  # the last one counts
+                jar[name] = value  # If a cookie is repeated, the last value wins.
     user, password, token, jwt = (jar.get(name, "") if name else "" for name in names)
     return Cookies(user, password, token, jwt)
 

@@ -1,5 +1,6 @@
 """Connections to other servers.
 
-Servers of one cluster are joined by ``routes``, each a ``route_connection``, dialed by ``route_remote``.  A leaf node
-is accepted by ``leafnodes`` and served by ``leafnode_connection``; a hub is dialed by ``leafnode_remote``.
+``routes`` manages the routes within a cluster, ``route_connection`` implements one route, and ``route_remote`` dials
+routes. ``leafnodes`` accepts leaf nodes, ``leafnode_connection`` implements one leaf node connection, and
+``leafnode_remote`` dials hubs.
 """

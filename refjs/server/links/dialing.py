@@ -1,4 +1,4 @@
-"""Why a server that we went to was not reached, in the words of nats-server's log."""
+"""Formats errors from outbound connection attempts to match nats-server's log."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.types.quoting import go_quote
 
 
 def why_not_reached(host: str, where: str, error: Exception) -> str:
-    """Return what ``error``, met on the way to ``host`` at the address ``where``, means."""
+    """Return the log text for a failed attempt to connect to ``host`` at the address ``where``."""
     if isinstance(error, socket.gaierror):
         return f"lookup for host {go_quote(host)}: no such host"
     if isinstance(error, OverflowError):

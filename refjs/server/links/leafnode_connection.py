@@ -1,4 +1,4 @@
-"""Leaf node connections as the edge sees them: a server that came, and a hub that we went to (LEAF-CON-001, 002)."""
+"""Socket handling for inbound leaf node connections and outbound connections to hubs (LEAF-CON-001, 002)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from refjs.wire.leaf_info import LeafInfo, parse_info
 
 @final
 class LeafConnection(SocketConnection):
-    """A server that connected to our leaf node port, over TCP or over layers, or to that for WebSockets."""
+    """An inbound leaf node connection, accepted on the leaf node port or the WebSocket port."""
 
     def __init__(self, host: Host, kind: ConnectionKind = ConnectionKind.LEAF) -> None:
         super().__init__(host)
@@ -32,7 +32,7 @@ class LeafConnection(SocketConnection):
         self._host.turn(TlsEstablished(self._conn, tls))
 
     def data_received(self, data: bytes) -> None:
-        """Parse what came and give it to the broker, once per read."""
+        """Parse received data and pass the operations to the broker, in one event per read."""
         operations = self._parser.feed(data) if not self._closing else []
         if operations:
             if self._host.tracer is not None:
@@ -42,9 +42,11 @@ class LeafConnection(SocketConnection):
 
 @final
 class HubConnection(SocketConnection):
-    """A hub that we connected to: it greets, TLS may follow, and then the broker answers.
+    """An outbound connection to a hub.
 
-    ``greeting`` becomes what its INFO says; ``over`` becomes how long to leave the hub alone, once this is at its end.
+    The hub sends INFO first, an optional TLS handshake follows, and then the broker replies. The future ``greeting``
+    receives the hub's INFO. When the connection closes, the future ``over`` receives the minimum delay before
+    reconnecting.
     """
 
     tag = "lid"
@@ -56,33 +58,33 @@ class HubConnection(SocketConnection):
         self.greeting: asyncio.Future[LeafInfo] = loop.create_future()
         self.over: asyncio.Future[Nanos] = loop.create_future()
         self.learn: Callable[[list[str]], None] = lambda _: None
-        """Told where else the hub can be reached, whenever it says so."""
+        """A callback that receives the hub's alternative URLs whenever the hub sends an INFO update."""
         self._retry_after: Nanos = 0
         self._joined = False
         self._early: list[LeafOperation] = []
 
     def greet(self, tls: TlsState | None) -> None:
-        """Wait: the hub speaks first."""
+        """Do nothing, because the hub sends the first message."""
 
     def secured(self, tls: TlsState) -> None:
-        """Do nothing: here a handshake is asked for, not noticed."""
+        """Do nothing, because this side starts the TLS handshake itself and needs no notification."""
 
     def join(self, remote: LeafRemoteOptions, info: LeafInfo, tls: TlsState | None) -> None:
-        """Let the broker answer the greeting, behind ``tls`` where there is a session."""
+        """Report the connection to the broker, which replies to the hub's INFO. ``tls`` is None without TLS."""
         self._joined = True
         self._host.turn(HubReached(self._conn, *self._peer, remote, info, tls))
         if self._early:
             self._host.turn(LeafReceived(self._conn, self._early))
 
     def data_received(self, data: bytes) -> None:
-        """Parse what came; the first INFO is the greeting, all else is for the broker."""
+        """Parse received data. The first INFO resolves ``greeting``, and all other operations go to the broker."""
         operations = self._parser.feed(data) if not self._closing else []
         if not operations:
             return
         if self._host.tracer is not None:
             self._host.tracer.incoming_of_leaf(self._name, operations)
         if self._joined:
-            if data.find(b"INFO ") >= 0:  # far faster than to look at every operation
+            if data.find(b"INFO ") >= 0:  # A byte search is much faster than checking each operation.
                 self._learn(operations)
             self._host.turn(LeafReceived(self._conn, operations))
             return
@@ -108,6 +110,6 @@ class HubConnection(SocketConnection):
         super().connection_lost(exc)
         if not self.greeting.done():
             self.greeting.set_exception(ConnectionResetError("connection closed before INFO"))
-            self.greeting.exception()  # a caller may wait for it, or have given up
+            self.greeting.exception()  # Mark the exception as retrieved, in case the caller has timed out.
         if not self.over.done():
             self.over.set_result(self._retry_after)

@@ -1,4 +1,4 @@
-"""The leaf node block read again: remotes may come, go and be disabled, all else stays as it was (CFG-RLD-004)."""
+"""Reload rules for the leaf node block, where only adding, removing or disabling remotes is allowed (CFG-RLD-004)."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from refjs.types.time_text import format_duration
 _UNSUPPORTED: Final = "config reload not supported for LeafNode:"
 
 RemoteKey: TypeAlias = "tuple[tuple[str, ...], str]"
-"""What makes two remotes the same one: URLs and local account."""
+"""The identity of a leaf node remote, which consists of its URLs and its local account."""
 
 
 def key_of(remote: LeafRemote) -> RemoteKey:
-    """Return by what a remote is known again."""
+    """Return the key that identifies a remote across reloads."""
     return remote.urls, remote.account or GLOBAL
 
 
@@ -50,7 +50,7 @@ _FIXED_OF_REMOTES: Final[tuple[tuple[str, Callable[[LeafRemote], str]], ...]] = 
 
 
 def refusals(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
-    """Yield why ``new`` cannot take the place of ``old`` while the server runs."""
+    """Yield an error message for each change from ``old`` to ``new`` that a reload cannot apply."""
     before, after = old or LeafConfig(), new or LeafConfig()
     logged = False
     for name, value in _FIXED:
@@ -70,7 +70,7 @@ def refusals(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
 
 
 def _rest(before: LeafConfig, after: LeafConfig) -> bool:
-    """Tell whether something else differs than which remotes there are, and which of them are disabled."""
+    """Return whether the configurations differ in more than added, removed, enabled or disabled remotes."""
     known = {key_of(remote): remote for remote in before.remotes}
     same = all(_enabled(known.get(key_of(remote), remote)) == _enabled(remote) for remote in after.remotes)
     return not same or _without_remotes(before) != _without_remotes(after)
@@ -85,7 +85,7 @@ def _without_remotes(config: LeafConfig) -> LeafConfig:
 
 
 def changes(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
-    """Yield what the log says of remotes that were enabled, disabled or removed."""
+    """Yield the log lines for remotes that were enabled, disabled or removed."""
     before, after = old or LeafConfig(), new or LeafConfig()
     wanted = {key_of(remote): remote for remote in after.remotes}
     for remote in before.remotes:

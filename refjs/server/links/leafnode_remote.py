@@ -1,4 +1,4 @@
-"""A hub to connect to, again and again: which URL is next, with which credentials, behind which TLS (LEAF-RMT-001)."""
+"""Maintains an outbound connection to a hub, including URL selection, credentials and TLS (LEAF-RMT-001)."""
 
 from __future__ import annotations
 
@@ -35,27 +35,27 @@ from refjs.wire.leaf_info import LeafInfo
 
 _PASSWORD: Final = re.compile(r"//([^:/@]*):[^@]*@")
 _WEB: Final = {"ws": 80, "wss": 443}
-"""The schemes of WebSockets, and their usual ports."""
+"""The WebSocket URL schemes and their default ports."""
 _JITTER: Final = 0.5
-"""The random part of a wait, of its length."""
+"""The maximum random jitter, as a fraction of the reconnect delay."""
 _REPORTED_EVERY: Final = 3600
 _JWT: Final = re.compile(r"-+BEGIN NATS USER JWT-+\s+(\S+)\s+-+END NATS USER JWT-+")
 _SEED: Final = re.compile(r"-+BEGIN USER NKEY SEED-+\s+(\S+)\s+-+END USER NKEY SEED-+")
 
 
 class CredentialsError(Exception):
-    """The credentials of a remote cannot be used; the text says why."""
+    """The credentials of a leaf node remote are missing or invalid."""
 
 
 @final
 class Credentials:
-    """How this server logs in to a hub: by the URL, by a key, or by a file with a JWT and its key."""
+    """The credentials for a hub, taken from the URL, an nkey seed or a credentials file."""
 
     def __init__(self, remote: LeafRemote) -> None:
         self._remote = remote
 
     def sign(self, url: Url, nonce: str) -> LeafRemoteOptions:
-        """Return what to answer a greeting that came from ``url`` with the challenge ``nonce``."""
+        """Return the CONNECT options for the hub at ``url``, signing the hub's ``nonce`` if a key is configured."""
         remote = self._remote
         user, password = url.user, url.password or ""
         jwt = public = signature = ""
@@ -93,7 +93,7 @@ def _read_credentials(name: str) -> tuple[str, str]:
 
 
 def _signed(seed: str, nonce: str) -> tuple[str, str]:
-    """Return the public key of ``seed`` and its signature of ``nonce``, as CONNECT has them."""
+    """Return the public key for ``seed`` and the signature of ``nonce``, both encoded for CONNECT."""
     try:
         _, raw = decode_seed(seed)
     except NkeyError as error:
@@ -105,10 +105,10 @@ def _signed(seed: str, nonce: str) -> tuple[str, str]:
 
 @final
 class Urls:
-    """The addresses of a hub, tried in turn."""
+    """The URLs of a hub, which are tried in round-robin order."""
 
     def __init__(self, remote: LeafRemote) -> None:
-        """Read the configured ones; raise ``StartError`` where one is of a kind that is not known."""
+        """Parse the configured URLs. Raise ``StartError`` if a URL is invalid."""
         self._known = [_read_url(url) for url in remote.urls]
         if not remote.no_randomize:
             random.shuffle(self._known)
@@ -116,12 +116,12 @@ class Urls:
         self._last = -1
 
     def next(self) -> Url:
-        """Return the one to try now."""
+        """Return the next URL to try."""
         self._last = (self._last + 1) % len(self._known)
         return self._known[self._last]
 
     def learn(self, addresses: list[str]) -> None:
-        """Take in where else the hub says that it can be reached; the credentials are the same."""
+        """Add the addresses that the hub advertises, using the same credentials as the configured URL."""
         if self._ignores_discovered:
             return
         known = {where(url) for url in self._known}
@@ -132,7 +132,7 @@ class Urls:
 
 
 def _read_url(text: str) -> Url:
-    """Return what a URL says; whatever its scheme, but for those of WebSockets, the hub is reached by TCP."""
+    """Parse a hub URL. Every scheme other than ``ws`` and ``wss`` connects over TCP."""
     url = server_url(text)
     if url is None:
         raise StartError(f'error parsing leafnode url ["{redacted(text)}"]')
@@ -150,7 +150,7 @@ def _port(url: Url) -> int:
 
 @final
 class HubRemote:
-    """One remote of the configuration, connected to as long as the server runs."""
+    """A configured leaf node remote, which keeps reconnecting to its hub while the server runs."""
 
     def __init__(self, remote: LeafRemote, reconnect: Nanos, node: EventLoop) -> None:
         self._remote = remote
@@ -159,51 +159,51 @@ class HubRemote:
         self._urls = Urls(remote)
         self._credentials = Credentials(remote)
         self._attempts = 0
-        self._connection_task: HubConnection | None = None
+        self._connection: HubConnection | None = None
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
-        """Connect from now on."""
+        """Start connecting to the hub."""
         self._task = asyncio.create_task(self._run())
 
     def rest(self) -> None:
-        """Connect no more; a connection that is there stays."""
+        """Stop reconnecting, but keep the current connection open."""
         if self._task is not None:
             self._task.cancel()
 
     def stop(self) -> None:
-        """Leave the hub for good."""
+        """Stop reconnecting and close the current connection."""
         self.rest()
-        if self._connection_task is not None:
-            self._connection_task.close("Client Closed")
+        if self._connection is not None:
+            self._connection.close("Client Closed")
 
     def view(self) -> RemoteView:
-        """Return what monitoring shows of the hub."""
-        is_connected = self._connection_task is not None and not self._connection_task.over.done()
+        """Return the monitoring data for this remote."""
+        is_connected = self._connection is not None and not self._connection.over.done()
         urls = tuple(_PASSWORD.sub("//\\1:xxxxx@", url) for url in self._remote.urls)
         return RemoteView(self._remote.account or GLOBAL, urls, is_connected)
 
     async def _run(self) -> None:
-        """Connect, and when that is over, wait and connect again, for ever."""
+        """Connect to the hub in an endless loop, waiting after each failure or disconnect."""
         while True:
             url = self._urls.next()
             self._node.log.write(Level.DEBUG, f'Trying to connect as leafnode to remote server on "{where(url)}"')
             retry_after: Nanos = 0
             try:
-                self._connection_task = await self._connect(url)
-                retry_after = await self._connection_task.over
+                self._connection = await self._connect(url)
+                retry_after = await self._connection.over
             except (TimeoutError, OSError, OverflowError, CredentialsError, TlsConfigError) as error:
                 self._report(url, error)
             wait = max(retry_after, self._reconnect) / SECOND
-            await asyncio.sleep(wait * (1 + _JITTER * random.random()))  # noqa: S311 (no secret)
+            await asyncio.sleep(wait * (1 + _JITTER * random.random()))  # noqa: S311 - jitter only
 
     async def _connect(self, url: Url) -> HubConnection:
-        """Return the conversation with a hub that has been answered."""
-        connection_task = HubConnection(self._node)
-        upper: Upper = connection_task
+        """Connect to the hub, reply to its INFO, and return the connection."""
+        connection = HubConnection(self._node)
+        upper: Upper = connection
         if url.scheme in _WEB:
             upper = websocket_client.WebSocketClientLayer(
-                connection_task, where(url), compressed=self._remote.websocket_compression
+                connection, where(url), compressed=self._remote.websocket_compression
             )
         layer = TlsClientLayer(upper)
         await asyncio.get_running_loop().create_connection(lambda: layer, url.host, _port(url))
@@ -211,22 +211,22 @@ class HubRemote:
             if self._handshake_first(url):
                 await self._secure(layer, url)
             upper.greet(layer.state)
-            await self._greet(connection_task, layer, url)
+            await self._greet(connection, layer, url)
         except BaseException:
-            connection_task.close("Read Error")
+            connection.close("Read Error")
             raise
-        return connection_task
+        return connection
 
-    async def _greet(self, connection_task: HubConnection, layer: TlsClientLayer, url: Url) -> None:
-        """Wait for INFO, take TLS where it is wanted, and let the broker answer."""
-        info = await asyncio.wait_for(connection_task.greeting, self._remote.first_info_timeout / SECOND)
+    async def _greet(self, connection: HubConnection, layer: TlsClientLayer, url: Url) -> None:
+        """Wait for the hub's INFO, upgrade to TLS if required, and hand the connection to the broker."""
+        info = await asyncio.wait_for(connection.greeting, self._remote.first_info_timeout / SECOND)
         options = self._credentials.sign(url, info.nonce)
         if layer.state is None and self._wants_tls(url, info):
             await self._secure(layer, url)
         self._attempts = 0
         self._urls.learn(info.urls)
-        connection_task.learn = self._urls.learn
-        connection_task.join(options, info, layer.state)
+        connection.learn = self._urls.learn
+        connection.join(options, info, layer.state)
 
     async def _secure(self, layer: TlsClientLayer, url: Url) -> None:
         config = self._remote.tls if self._remote.tls is not None else TlsConfig()
@@ -240,7 +240,10 @@ class HubRemote:
         return url.scheme not in _WEB and (self._remote.tls is not None or url.scheme == "tls" or info.tls_required)
 
     def _report(self, url: Url, error: Exception) -> None:
-        """Log a failed attempt: the first one, and then one now and then, is an error."""
+        """Log a failed connection attempt.
+
+        The first failure and every 3,600th failure are logged as errors. All other failures are logged at debug level.
+        """
         self._attempts += 1
         level = Level.ERROR if self._attempts == 1 or self._attempts % _REPORTED_EVERY == 0 else Level.DEBUG
         text = f'Error trying to connect as leafnode to remote server "{where(url)}"'

@@ -1,4 +1,4 @@
-"""The leaf nodes of a server process: the listener for those that come, and the hubs that it goes to (CFG-LEAF-001)."""
+"""Manages the leaf node listener and the outbound connections to hubs (CFG-LEAF-001)."""
 
 from __future__ import annotations
 
@@ -21,15 +21,19 @@ from refjs.types.log_line import Level
 
 _LOCAL: Final = ("127.", "[::1]")
 UNCOMPRESSED: Final = ("", "off", "disabled", "accept")
-"""The ways to say that nothing must be compressed."""
+"""The values of the ``compression`` setting that do not require compression."""
 
 
 @final
 class LeafNodes:
-    """Bound first, so that the port is known before anything is told; opened when there is a node to serve."""
+    """The leaf node listener and remotes of a server.
+
+    The constructor binds the socket, so that the port is known before it is advertised. ``open`` starts accepting
+    connections after the broker has been created.
+    """
 
     def __init__(self, config: LeafConfig, server: ServerOptions, sockets: Sockets) -> None:
-        """Take the socket; raise ``StartError`` where that, or something that is configured, cannot be had."""
+        """Bind the socket. Raise ``StartError`` if binding fails or the configuration is invalid."""
         self._config = config
         self._tls = _settings(config)
         self.port = 0
@@ -45,7 +49,7 @@ class LeafNodes:
             self.port = bound_port(self._socket)
 
     def check(self, server: ServerOptions) -> None:
-        """Raise ``StartError`` for remotes of ``server`` that nats-server refuses, or that refjs cannot connect to."""
+        """Raise ``StartError`` if a configured remote has an invalid URL or an unknown local account."""
         names = {GLOBAL, *(account.name for account in server.security.accounts)}
         for remote in (server.leafnodes or LeafConfig()).remotes:
             leafnode_remote.Urls(remote)
@@ -53,7 +57,7 @@ class LeafNodes:
                 raise StartError(f'cannot find local account "{remote.account}" specified in leafnode remote')
 
     def options(self) -> LeafOptions:
-        """Return what the broker obeys."""
+        """Return the leaf node options for the broker."""
         config = self._config
         host, port = config.host, self.port
         if config.advertise:
@@ -75,7 +79,7 @@ class LeafNodes:
         )
 
     async def open(self, node: EventLoop, log: Log) -> None:
-        """Let leaf nodes in, and go to the hubs."""
+        """Start accepting leaf nodes and connecting to the configured hubs."""
         for wanted in {self._config.compression, *(remote.compression for remote in self._config.remotes)}:
             if wanted not in UNCOMPRESSED:
                 text = f'compression "{wanted}" is not supported by refjs, links are not compressed'
@@ -99,7 +103,7 @@ class LeafNodes:
         self._run_remotes(node)
 
     def reload(self, config: LeafConfig, node: EventLoop) -> None:
-        """Leave hubs that are no longer there, or disabled, and go to those that are new (CFG-RLD-004)."""
+        """Disconnect from removed or disabled remotes, and connect to new remotes (CFG-RLD-004)."""
         self._config = replace(self._config, remotes=config.remotes)
         self._run_remotes(node)
 
@@ -113,11 +117,11 @@ class LeafNodes:
                 self._running[key].start()
 
     def views(self) -> list[RemoteView]:
-        """Return what monitoring shows of the hubs."""
+        """Return the monitoring data for the remotes."""
         return [remote.view() for remote in self._running.values()]
 
     def close(self) -> None:
-        """Accept and dial no more; connections stay as they are."""
+        """Stop accepting and dialing connections. Existing connections stay open."""
         for remote in self._running.values():
             remote.rest()
         if self._server is not None:
@@ -134,7 +138,7 @@ def _settings(config: LeafConfig) -> tls.TlsSettings | None:
 
 
 def _security(config: LeafConfig) -> SecurityConfig | None:
-    """Return the users of the listener's own, None where it has none (LEAF-AUT-001)."""
+    """Return the users defined for the leaf node listener, or None if no users are defined (LEAF-AUT-001)."""
     users = list(config.users)
     if config.user or config.nkey:
         users.append(LeafUser(config.user, config.password, config.nkey, config.account))

@@ -1,4 +1,4 @@
-"""Connections between servers of a cluster as the edge sees them: one that came, and one that we made."""
+"""Socket handling for inbound and outbound routes between the servers of a cluster."""
 
 from __future__ import annotations
 
@@ -36,32 +36,32 @@ _ANSWER_SECONDS: Final = 5.0
 
 
 class RouteCluster(Host, Protocol):
-    """What a route needs of the routes of its server."""
+    """The interface through which a route connection uses the server's route manager."""
 
     def hello(self) -> Hello:
-        """Return what this server says of itself."""
+        """Return the ``Hello`` message that describes this server."""
 
     def now(self) -> Nanos:
-        """Return the time."""
+        """Return the current time."""
 
     def check_peer(self, route: AcceptedRoute) -> None:
-        """Accept the server that has answered the greeting, or not."""
+        """Accept or reject an inbound route after the peer has sent its ``Hello``."""
 
     def urgency(self, host: str, text: str) -> Level:
-        """Return how loud it is to be said that a server at ``host`` and this one do not come together."""
+        """Return the log level for a failed route handshake with the server at ``host``."""
 
     def on_messages(self, route: RouteConnection, messages: list[PeerMessage]) -> None:
-        """Take what another server said."""
+        """Handle messages received from a peer."""
 
     def join(self, route: DialedRoute) -> bool:
-        """Take a route that was welcomed; tell whether it is needed."""
+        """Register an outbound route that the peer accepted. Return False if the route is not needed."""
 
     def on_hello_update(self, route: RouteConnection) -> None:
-        """Take notice that another server is not what it was."""
+        """Handle an updated ``Hello`` from a peer."""
 
 
 class RouteConnection(SocketConnection):
-    """A connection to another server; ``theirs`` is what that says of itself, ``joined`` whether it is one in use."""
+    """A route to a peer. ``theirs`` is the peer's ``Hello``, and ``joined`` is true once the route is in use."""
 
     tag = "rid"
     solicited = False
@@ -74,7 +74,7 @@ class RouteConnection(SocketConnection):
         self.joined = False
         self.configured = False
         self.address = ""
-        """Where we went to for it, as host and port; empty where the other side came."""
+        """The ``host:port`` address that was dialed, or an empty string for an inbound route."""
         self.started = self.heard = self.active = host.now()
         self.pinged: Nanos = 0
         self.rtt: Nanos = 0
@@ -82,16 +82,16 @@ class RouteConnection(SocketConnection):
 
     @property
     def number(self) -> int:
-        """The connection's number."""
+        """The connection ID."""
         return self._conn
 
     @property
     def is_over(self) -> bool:
-        """Whether the connection is gone, or about to go."""
+        """Whether the connection is closing or closed."""
         return bool(self._closing)
 
     def view(self) -> RouteView:
-        """Return what monitoring shows of the route."""
+        """Return the monitoring data for this route."""
         theirs = self.theirs
         return RouteView(
             number=self._conn,
@@ -112,19 +112,19 @@ class RouteConnection(SocketConnection):
         )
 
     def secured(self, tls: TlsState) -> None:
-        """Do nothing: the dialing server answers behind the handshake."""
+        """Do nothing, because the dialing server sends the first message after the TLS handshake."""
 
-    # -- what comes -----------------------------------------------------------------------------------------------
+    # -- receiving -------------------------------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        """Parse what came and pass it on, all messages of a read together."""
+        """Parse received data and deliver all messages from one read as a single batch."""
         self.heard = self._cluster.now()
         messages: list[PeerMessage] = []
         for operation in self._parser.feed(data):
             if self._closing:
                 return
             self._take(operation, messages)
-        if messages and self.joined and not self._closing:  # nothing counts before the other side was let in
+        if messages and self.joined and not self._closing:  # Ignore messages until the peer has been accepted.
             self.active = self.heard
             self._cluster.on_messages(self, messages)
 
@@ -152,7 +152,7 @@ class RouteConnection(SocketConnection):
                 assert_never(operation)
 
     def _hear(self, batch: MessageBatch, messages: list[PeerMessage]) -> None:
-        """Note messages that come from the server that they name, and are for this one."""
+        """Collect a batch of messages, after checking that the peer is the sender and this server is the recipient."""
         theirs = self.theirs.name if self.theirs is not None else ""
         stray = strays(batch.messages, theirs, self._cluster.hello().name)
         if stray:
@@ -167,37 +167,41 @@ class RouteConnection(SocketConnection):
 
     @abstractmethod
     def meet(self, operation: Greeted | Answered | Welcomed) -> None:
-        """Take a line by which servers meet."""
+        """Handle a message of the route handshake."""
 
     def refused(self, reason: str) -> None:
-        """Take notice that the other side will not have us."""
+        """Handle the peer's rejection of this route."""
 
     def violate(self, reason: str) -> None:
-        """End the connection, because what came makes no sense."""
+        """Log a protocol violation and close the connection."""
         self.log(Level.ERROR, f"Protocol violation: {reason}")
         self.close("Protocol Violation")
 
-    # -- what goes ------------------------------------------------------------------------------------------------
+    # -- sending ---------------------------------------------------------------------------------------------------
 
     def send_to_peers(self, outgoing: Outgoing) -> None:
-        """Write what a turn has for the other server, in one piece."""
+        """Send all messages that one event produced for the peer, in a single write."""
         data = b"".join(outgoing.pieces)
         self.out_msgs += outgoing.count
         self.out_bytes += len(data)
         self.send(data)
 
     def ping(self) -> None:
-        """Ask for a sign of life."""
+        """Send a PING to the peer."""
         self.pinged = self._cluster.now()
         self.send(frames.PING)
 
     def cut(self, reason: str) -> None:
-        """End the connection at once, without waiting for what was written."""
+        """Abort the connection without flushing the write buffer."""
         self._end(reason)
         self._transport.abort()
 
     def _check_backlog(self, waiting: int) -> None:
-        """Hold back the writers to a slow server; only time cuts it off, since it has no other source."""
+        """Throttle publishers if the peer is slow.
+
+        A route is closed only by the write deadline and never by ``max_pending``, because the peer has no other source
+        for the messages.
+        """
         part, whole = _CONGESTED_BYTES
         if waiting * whole > self._host.limits.max_pending * part:
             self._host.congested = True
@@ -207,17 +211,17 @@ class RouteConnection(SocketConnection):
 
 @final
 class AcceptedRoute(RouteConnection):
-    """A server that connected to us; ``credentials`` are the user and the password that it came with."""
+    """An inbound route. ``credentials`` holds the user name and password that the peer sent."""
 
     credentials: tuple[str, str] = ("", "")
 
     def greet(self, tls: TlsState | None) -> None:
-        """Introduce this server."""
+        """Send this server's ``Hello`` to the peer."""
         self.send(frames.greeting(self._cluster.hello()))
         asyncio.get_running_loop().call_later(_ANSWER_SECONDS, self._give_up)
 
     def _give_up(self) -> None:
-        """End a connection whose server has not introduced itself."""
+        """Close the connection if the peer has not sent its ``Hello`` in time."""
         if self.theirs is None and not self._closing:
             self.close("Authentication Timeout")
 
@@ -229,12 +233,12 @@ class AcceptedRoute(RouteConnection):
         self._cluster.check_peer(self)
 
     def welcome(self) -> None:
-        """Let the other side in."""
+        """Accept the route and notify the peer."""
         self.joined = True
         self.send(frames.WELCOME)
 
     def refuse(self, reason: str) -> None:
-        """Tell the other side why it is not let in, and close."""
+        """Send the rejection reason to the peer and close the connection."""
         if reason != DUPLICATE:
             self._log_error(reason)
         self.send(frames.refusal(reason))
@@ -243,7 +247,11 @@ class AcceptedRoute(RouteConnection):
 
 @final
 class DialedRoute(RouteConnection):
-    """A server that we connected to: ``greeting`` is its introduction, ``welcome`` why it refuses us, if so."""
+    """An outbound route.
+
+    The future ``greeting`` receives the peer's ``Hello``. The future ``welcome`` receives the rejection reason, or an
+    empty string if the route was accepted.
+    """
 
     solicited = True
 
@@ -255,19 +263,20 @@ class DialedRoute(RouteConnection):
         self.over: asyncio.Future[None] = loop.create_future()
 
     def greet(self, tls: TlsState | None) -> None:
-        """Wait: the dialed server speaks first."""
+        """Do nothing, because the dialed server sends the first message."""
 
     def meet(self, operation: Greeted | Answered | Welcomed) -> None:
         if isinstance(operation, Greeted) and not self.greeting.done():
             self.greeting.set_result(operation.hello)
         elif isinstance(operation, Welcomed) and self.theirs is not None and not self.welcome.done():
-            self.joined = self._cluster.join(self)  # at once: what follows in the same read may have to be answered
+            # Join immediately, because later messages in the same read may need a reply.
+            self.joined = self._cluster.join(self)
             self.welcome.set_result("" if self.joined else DUPLICATE)
         else:
             self.violate("invalid route handshake")
 
     def answer(self, ours: Hello, theirs: Hello) -> None:
-        """Introduce this server to ``theirs``."""
+        """Record the peer's ``Hello`` and reply with this server's ``Hello``."""
         self.theirs = theirs
         self.send(frames.answer(ours))
 
@@ -281,6 +290,6 @@ class DialedRoute(RouteConnection):
         for future in (self.greeting, self.welcome):
             if not future.done():
                 future.set_exception(gone)
-                future.exception()  # a caller may wait for it, or have given up
+                future.exception()  # Mark the exception as retrieved, in case the caller has timed out.
         if not self.over.done():
             self.over.set_result(None)

@@ -1,4 +1,4 @@
-"""A server to connect to, again and again: one that a route is configured to, or one that others told us of."""
+"""Maintains an outbound route to a server that is either configured or discovered through a peer."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ from refjs.types.units import SECOND, Nanos
 _CONNECT_SECONDS: Final = 2.0
 _GREETING_SECONDS: Final = 2.0
 _APART: Final[Nanos] = SECOND
-"""How long to wait before another attempt."""
+"""The delay between connection attempts."""
 _APART_MAX: Final[Nanos] = 30 * SECOND
-"""To how much that grows with ``connect_backoff``."""
+"""The maximum delay between connection attempts if ``connect_backoff`` is enabled."""
 _JITTER: Final = 0.3
 _REPORTED_FIRST: Final = 10
 _REPORTED_EVERY: Final = 3600
@@ -33,17 +33,17 @@ _OR_FOR_CLIENTS: Final = "; check that this is not a client port"
 
 
 class RouteKeeper(RouteCluster, Protocol):
-    """What a remote needs of the routes of its server."""
+    """The interface through which a ``RouteRemote`` uses the server's route manager."""
 
     def linked(self, server_id: str) -> bool:
-        """Tell whether there is a route to a server already."""
+        """Return whether a route to the given server already exists."""
 
     def reached(self) -> None:
-        """Note that a remote knows now which server it leads to."""
+        """Handle the discovery of which server is listening at a dialed address."""
 
 
 def read_route(text: str) -> Url:
-    """Return the URL of a route, or an address as another server tells its own; what is neither leads nowhere."""
+    """Parse a route URL or an address advertised by a peer. Invalid text yields a URL that cannot be dialed."""
     return server_url(text) or Url("", redacted(text))
 
 
@@ -54,7 +54,7 @@ def where(url: Url) -> str:
 
 @final
 class RouteRemote:
-    """One address; ``theirs`` is the server that was found there, once there was one."""
+    """A route address to dial. ``theirs`` identifies the server at that address once it has been reached."""
 
     def __init__(self, url: Url, config: ClusterConfig, keeper: RouteKeeper, *, configured: bool) -> None:
         self.url = url
@@ -67,16 +67,19 @@ class RouteRemote:
         self.given_up = False
 
     def start(self) -> None:
-        """Connect from now on."""
+        """Start connecting to the address."""
         self._task = asyncio.create_task(self._run())
 
     def stop(self) -> None:
-        """Connect no more; a connection that is there stays."""
+        """Stop reconnecting, but keep the current connection open."""
         if self._task is not None:
             self._task.cancel()
 
     async def _run(self) -> None:
-        """Connect wherever there is no route to that server, until it turns out to be this one, or is given up."""
+        """Reconnect whenever no route to the peer exists.
+
+        The loop ends if the address belongs to this server or if the retries are exhausted.
+        """
         while not self.given_up:
             if self.theirs is None or not self._keeper.linked(self.theirs.server_id):
                 await self._attempt()
@@ -84,10 +87,10 @@ class RouteRemote:
                 return
             wait = _APART << min(self._attempts, 5) if self.config.connect_backoff else _APART
             seconds = min(wait, _APART_MAX) / SECOND
-            await asyncio.sleep(seconds * (1 + _JITTER * random.random()))  # noqa: S311 (no secret)
+            await asyncio.sleep(seconds * (1 + _JITTER * random.random()))  # noqa: S311 - jitter only
 
     async def _attempt(self) -> None:
-        """Connect, and return when that is over."""
+        """Make one connection attempt, and return when the attempt fails or the connection closes."""
         self._keeper.log.write(Level.DEBUG, f"Trying to connect to route on {where(self.url)}")
         route = DialedRoute(self._keeper)
         route.configured = self.configured
@@ -99,11 +102,11 @@ class RouteRemote:
         except (TimeoutError, OSError, OverflowError, TlsConfigError) as error:
             self._report(error)
         finally:
-            if route.number and not route.joined:  # one in use stays when we are stopped
+            if route.number and not route.joined:  # Keep an active route open if this task is cancelled.
                 route.close("Client Closed")
 
     async def _connect(self, route: DialedRoute) -> bool:
-        """Go to the other server; tell whether it welcomes us, which it does not where there is a route already."""
+        """Dial the peer and return whether the route was accepted. A duplicate route is not accepted."""
         layer = TlsClientLayer(route)
         host, port = self.url.host, self.url.port or DEFAULT_ROUTE_PORT
         await asyncio.wait_for(
@@ -130,19 +133,23 @@ class RouteRemote:
         try:
             refused = await asyncio.wait_for(route.welcome, _GREETING_SECONDS)
         except ConnectionResetError as error:
-            raise ConnectionResetError(layer.failure or "connection closed before the other side answered") from error
+            raise ConnectionResetError(layer.failure or "connection closed before the peer responded") from error
         if refused not in ("", DUPLICATE):
             raise ConnectionRefusedError(refused)
         return not refused
 
     def learn(self, theirs: Hello) -> None:
-        """Note which server this address leads to."""
+        """Record which server is listening at this address."""
         known, self.theirs = self.theirs, theirs
         if known is None or known.server_id != theirs.server_id:
             self._keeper.reached()
 
     def _report(self, error: Exception) -> None:
-        """Log a failed attempt: the first ones, and then one now and then, are errors; give up what was only rumour."""
+        """Log a failed connection attempt, and give up on a discovered route after ``connect_retries`` retries.
+
+        The first 10 failures and every 3,600th failure are logged as errors. All other failures are logged at debug
+        level.
+        """
         self._attempts += 1
         often = self._attempts <= _REPORTED_FIRST or self._attempts % _REPORTED_EVERY == 0
         text = f"Error trying to connect to route (attempt {self._attempts})"

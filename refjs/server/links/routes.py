@@ -1,7 +1,7 @@
-"""The routes of a server: which servers are connected, by which of two connections, and what all are told.
+"""Manages a server's routes: tracks connected peers, resolves duplicate routes and gossips cluster addresses.
 
-Two servers may connect to each other at the same time; the connection that the one with the greater id made is the one
-that stays.  Each server tells where others are, so that it is enough to know one.
+If two servers dial each other at the same time, the route dialed by the server with the greater ID is kept. Each server
+advertises the addresses of its peers, so one configured route is enough to join a cluster.
 """
 
 from __future__ import annotations
@@ -48,28 +48,28 @@ _PING_INTERVAL: Final[Nanos] = 2 * SECOND
 _PING_MAX: Final = 2
 _REPEATED: Final[Nanos] = 60 * SECOND
 _ALIVE: Final[Nanos] = 3 * SECOND
-"""A server that was heard of so recently is there."""
+"""A peer is considered alive if it has sent data within this period."""
 
 
 class Decide(Protocol):
-    """Is told whether a server may come, or stay."""
+    """A callback that receives the result of checking a peer's credentials."""
 
     def __call__(self, *, matches: bool) -> None:
-        """Let it, or not."""
+        """Accept or reject the peer, depending on whether its credentials match."""
 
 
 def _server_tls(config: ClusterConfig) -> TlsSettings | None:
-    """Return how servers that come are secured; raise ``StartError`` where the configuration is good for nothing."""
+    """Return the TLS settings for inbound routes. Raise ``StartError`` if the TLS configuration is invalid."""
     return tls_settings(replace(config.tls, verify=True) if config.tls is not None else None)
 
 
 def _secured(hello: Hello, config: ClusterConfig) -> Hello:
-    """Return ``hello`` with what ``config`` asks of servers that come."""
+    """Return ``hello`` with the authentication and TLS requirements from ``config``."""
     return replace(hello, auth_required=bool(config.user), tls_required=config.tls is not None)
 
 
 class Endpoints(NamedTuple):
-    """A cluster's name, and where clients, those by WebSocket and leaf nodes can go."""
+    """The cluster name and the URLs advertised to clients, WebSocket clients and leaf nodes."""
 
     cluster: str = ""
     clients: tuple[str, ...] = ()
@@ -79,10 +79,14 @@ class Endpoints(NamedTuple):
 
 @final
 class Routes:
-    """Bound first, so that the port is known before anything is told; opened when there is a node to serve."""
+    """The route listener and the routes of a server.
+
+    The constructor binds the socket, so that the port is known before it is advertised. ``open`` starts accepting
+    connections after the broker has been created.
+    """
 
     def __init__(self, config: ClusterConfig, hello: Hello, sockets: Sockets) -> None:
-        """Take the socket; raise ``StartError`` where it, or the TLS configuration, cannot be had."""
+        """Bind the socket. Raise ``StartError`` if binding fails or the TLS configuration is invalid."""
         self._config = config
         self._tls = _server_tls(config)
         self._socket = None
@@ -97,21 +101,21 @@ class Routes:
         self._bootstrap = Bootstrap(hello.name)
         self._remotes: dict[str, RouteRemote] = {}
         self._links: dict[str, RouteConnection] = {}
-        """The routes in use, by the name of the server."""
+        """The active routes, keyed by the peer's server name."""
         self._server: asyncio.Server | None = None
         self._watch: asyncio.TimerHandle | None = None
         self._logged_errors: dict[int, Nanos] = {}
-        """When the log last said why a server was not let in, by where it came from and what was said."""
+        """The time at which each route handshake error was last logged, keyed by a hash of the host and message."""
         self._closed = False
         self._agreed = False
-        """Whether we have founded a cluster with others, or asked for it."""
+        """Whether this server has already started to bootstrap a JetStream cluster with its peers."""
         self._announced = Endpoints()
         self.limits = Limits()
         self.tracer: Tracer | None = None
         self.stalled_clients = 0
         self.stalls = True
         self.announce: Callable[[Endpoints], None] = lambda _: None
-        """Told whenever any of it changes."""
+        """A callback that runs whenever the cluster name or the advertised URLs change."""
 
     def _advertised(self) -> str:
         if not self.port:
@@ -122,7 +126,7 @@ class Routes:
         return reachable(host, port)[0]
 
     async def open(self, node: EventLoop) -> None:
-        """Let servers in, and go to those that are configured."""
+        """Start accepting routes and dialing the configured routes."""
         self._node = node
         self.log = node.log
         self.limits = self._limits()
@@ -136,19 +140,20 @@ class Routes:
             loop = asyncio.get_running_loop()
             self._server = await loop.create_server(self._accept, sock=self._socket, backlog=BACKLOG)
             self.log.note(f"Listening for route connections on {at(self._config.host, self.port)}")
-        self._go_where_configured()
-        self._look_after()
+        self._dial_configured_routes()
+        self._ping_peers()
         self._refresh()
 
     def check(self, config: ClusterConfig) -> None:
-        """Raise ``StartError`` where ``reload`` would find TLS that is good for nothing."""
+        """Raise ``StartError`` if ``config`` has invalid TLS settings. Call this method before ``reload``."""
         _server_tls(config)
 
     def reload(self, config: ClusterConfig, urls: tuple[str, ...], ws_urls: tuple[str, ...]) -> None:
-        """Go on with ``config``, whose TLS is ``check``ed; ``urls`` and ``ws_urls`` are where clients reach us now.
+        """Apply a cluster configuration that has passed ``check``.
 
-        We go to the servers that it names, and to others only as to those that one hears of.  A server that came with a
-        user or a password that is wrong now has to leave; all others stay.
+        ``urls`` and ``ws_urls`` are this server's current client URLs. Routes that are no longer configured are treated
+        as discovered routes. An inbound route is closed if its user name or password is no longer valid. All other
+        routes stay open.
         """
         before, self._config = self._config, config
         self._tls = _server_tls(config)
@@ -157,7 +162,7 @@ class Routes:
         self._send_hello_update(replace(named, route=self._advertised(), connect_urls=urls, ws_connect_urls=ws_urls))
         for remote in self._remotes.values():
             remote.config, remote.configured = config, False
-        self._go_where_configured()
+        self._dial_configured_routes()
         if (before.user, before.password) != (config.user, config.password):
             for route in list(self._links.values()):
                 if isinstance(route, AcceptedRoute):
@@ -173,14 +178,14 @@ class Routes:
         return replace(limits, write_deadline=self._config.write_deadline or limits.write_deadline)
 
     def _send_hello_update(self, hello: Hello) -> None:
-        """Tell all servers what has changed of this one, if anything."""
+        """Send ``hello`` to all peers if it differs from the previous ``Hello``."""
         hello = _secured(hello, self._config)
         if hello != self._hello:
             self._hello = hello
             for route in self._links.values():
                 route.send(frames.hello_update(hello))
 
-    def _go_where_configured(self) -> None:
+    def _dial_configured_routes(self) -> None:
         for url in map(read_route, self._config.routes):
             known = self._remotes.get(where(url))
             if known is not None and known.url == url and not known.given_up:
@@ -200,7 +205,7 @@ class Routes:
         return TlsLayer(route, self._tls, TlsStart.AFTER_GREETING, "route connection")
 
     def close(self) -> None:
-        """Leave the cluster."""
+        """Close the route listener and all routes."""
         self._closed = True
         if self._watch is not None:
             self._watch.cancel()
@@ -213,12 +218,12 @@ class Routes:
         for route in list(self._links.values()):
             route.close("Server Shutdown")
 
-    # -- what the node wants --------------------------------------------------------------------------------------
+    # -- called by the event loop ----------------------------------------------------------------------------------
 
     def send_to_peers(self, effects: Sequence[NodeEffect]) -> Sequence[Effect]:
-        """Write to each server what a turn has for it, in one piece, and return the rest.
+        """Send each peer its messages in a single write, and return the local effects.
 
-        It is lost where there is no route.
+        Messages for a peer that has no route are dropped.
         """
         here, batch = frames.split(effects)
         for peer, outgoing in batch.items():
@@ -228,7 +233,7 @@ class Routes:
         return here
 
     def retire(self) -> None:
-        """Let clients be sent here no more, and connect nowhere; the routes that are there stay."""
+        """Stop advertising this server to clients, and stop creating routes. Existing routes stay open."""
         self._hello = replace(self._hello, connect_urls=(), ws_connect_urls=(), leafnode_urls=())
         for remote in self._remotes.values():
             remote.stop()
@@ -238,14 +243,14 @@ class Routes:
             route.send(frames.hello_update(self._hello))
 
     def views(self) -> list[RouteView]:
-        """Return what monitoring shows of the routes in use."""
+        """Return the monitoring data for the active routes."""
         return [route.view() for route in self._links.values()]
 
-    # -- what connections want (``refjs.server.connection.Host``) -----------------------------------------------
+    # -- called by connections (``refjs.server.connection.Host``) --------------------------------------------------
 
     @property
     def congested(self) -> bool:
-        """Whether writers should slow down."""
+        """Whether publishers should be throttled."""
         return self._node.congested
 
     @congested.setter
@@ -254,23 +259,23 @@ class Routes:
 
     @property
     def max_payload(self) -> int:
-        """The largest message a client may publish, in bytes."""
+        """The maximum size of a published message, in bytes."""
         return self._node.max_payload
 
     def turn(self, event: Event) -> None:
-        """Give the node an event."""
+        """Pass an event to the node."""
         self._node.turn(event)
 
     def label(self, _conn: ConnId) -> str:
-        """Return nothing: the broker knows no routes."""
+        """Return an empty string, because the broker does not track route connections."""
         return ""
 
     def enter(self, _conversation: SocketConnection) -> ConnId:
-        """Give a new connection its number."""
+        """Return the ID for a new connection."""
         return self._node.number()
 
     def leave(self, conn: ConnId, reason: str) -> None:
-        """Take notice that a connection is gone; where it was the route to a server, that server is."""
+        """Handle a closed connection. If the connection was an active route, report the peer as lost."""
         for name, route in list(self._links.items()):
             if route.number == conn:
                 del self._links[name]
@@ -280,38 +285,37 @@ class Routes:
                 self._node.hear(PeerLost(ServerId(name)))
                 self._refresh()
 
-    # -- what routes want (``refjs.server.links.route_remote.Keeper``)
-    # --------------------------------------------------
+    # -- called by routes (``refjs.server.links.route_remote.RouteKeeper``) ----------------------------------------
 
     def hello(self) -> Hello:
-        """Return what this server says of itself."""
+        """Return the ``Hello`` message that describes this server."""
         return self._hello
 
     def now(self) -> Nanos:
-        """Return the time."""
+        """Return the current time."""
         return self._node.clock.now()
 
     def linked(self, server_id: str) -> bool:
-        """Tell whether there is a route to a server already."""
+        """Return whether a route to the given server already exists."""
         return any(route.theirs is not None and route.theirs.server_id == server_id for route in self._links.values())
 
     def reached(self) -> None:
-        """Note that a remote knows now which server it leads to."""
+        """Handle the discovery of which server is listening at a dialed address."""
         self._refresh()
 
     def on_messages(self, _route: RouteConnection, messages: list[PeerMessage]) -> None:
-        """Take what another server said."""
+        """Handle messages received from a peer."""
         self._node.hear(PeersReceived(messages))
 
     def on_hello_update(self, route: RouteConnection) -> None:
-        """Take notice that another server is not what it was."""
+        """Handle an updated ``Hello`` from a peer."""
         self._learn(route)
         self._refresh()
 
     def check_peer(self, route: AcceptedRoute) -> None:
-        """Accept the server that has answered the greeting, or not."""
+        """Accept or reject an inbound route after the peer has sent its ``Hello``."""
         theirs = route.theirs
-        assert theirs is not None, "whoever answers says who it is"
+        assert theirs is not None, "the peer must have sent its Hello"
         route.credentials = theirs.user, theirs.password
         reason = why_not(self._hello, theirs)
         if reason:
@@ -320,7 +324,7 @@ class Routes:
             self._check_password(route, partial(self._decide, route, theirs))
 
     def _check_password(self, route: AcceptedRoute, decide: Decide) -> None:
-        """Let ``decide`` know whether a server came with the right user and password, now or a moment later."""
+        """Check a peer's credentials and pass the result to ``decide``. A bcrypt check completes asynchronously."""
         config, (user, password) = self._config, route.credentials
         if not config.user and not config.password:
             decide(matches=True)
@@ -334,7 +338,8 @@ class Routes:
             )
 
     def _decide(self, route: AcceptedRoute, theirs: Hello, *, matches: bool) -> None:
-        if route.is_over:  # while its password was checked: nothing would ever take it out again
+        # The route closed during the password check and would never be removed if it were registered now.
+        if route.is_over:
             return
         if self._closed or not matches:
             route.refuse("Server Shutdown" if self._closed else "Authorization Violation")
@@ -346,7 +351,7 @@ class Routes:
             self._adopt(route, theirs)
 
     def join(self, route: DialedRoute) -> bool:
-        """Take a route that was welcomed; tell whether it is needed."""
+        """Register an outbound route that the peer accepted. Return False if the route is not needed."""
         theirs = route.theirs
         if self._closed or theirs is None or not self._is_needed(route, theirs):
             return False
@@ -354,11 +359,11 @@ class Routes:
         return True
 
     def urgency(self, host: str, text: str) -> Level:
-        """Return how loud it is to be said that a server at ``host`` and this one do not come together.
+        """Return the log level for a failed route handshake with the server at ``host``.
 
-        It comes again every second, and is an error once a minute.
+        The peer retries every second, so the same failure is logged as an error only once per minute.
         """
-        now, error_text = self.now(), hash((host, text))  # a stranger's text may be long
+        now, error_text = self.now(), hash((host, text))  # Store a hash, because untrusted text may be long.
         self._logged_errors = {key: at for key, at in self._logged_errors.items() if now - at < _REPEATED}
         if error_text in self._logged_errors:
             return Level.DEBUG
@@ -368,18 +373,21 @@ class Routes:
     # -- connected servers -----------------------------------------------------------------------------------------
 
     def _is_needed(self, route: RouteConnection, theirs: Hello) -> bool:
-        """Tell whether a new connection to a server is better than the one that there is, if any."""
+        """Return whether a new route should be used, given any existing route to the same peer."""
         known = self._links.get(theirs.name)
         if known is None or known.theirs is None or known.is_over or self.now() - known.heard > _ALIVE:
             return True
         if known.theirs.server_id != theirs.server_id:
             return False
         if known.solicited == route.solicited:
-            return True  # a server that connects again knows that the old route is gone
+            return True  # A server dials again only after it has lost the old route.
         return route.solicited == (self._hello.server_id > theirs.server_id)
 
     def _server_with_same_name(self, theirs: Hello) -> Hello | None:
-        """Return the connected server that has the name of another; one at the same place was that server itself."""
+        """Return the connected peer that has the same name as ``theirs`` but is a different server, if any.
+
+        A peer with the same name and route address is treated as the same server after a restart.
+        """
         known = self._links.get(theirs.name)
         other = known.theirs if known is not None else None
         if other is None or other.server_id == theirs.server_id or other.route == theirs.route != "":
@@ -387,7 +395,7 @@ class Routes:
         return other
 
     def _adopt(self, route: RouteConnection, theirs: Hello) -> None:
-        """Use a connection from now on."""
+        """Make this connection the active route to the peer."""
         known = self._links.get(theirs.name)
         self._links[theirs.name] = route
         if known is not None:
@@ -400,9 +408,9 @@ class Routes:
         self._refresh()
 
     def _learn(self, route: RouteConnection) -> None:
-        """Go to those that another server knows of, and that we do not."""
+        """Dial the servers that a peer advertises and that this server is not already dialing."""
         theirs = route.theirs
-        assert theirs is not None, "a route in use leads to somebody"
+        assert theirs is not None, "an active route must have a known peer"
         for address in (theirs.route, *theirs.routes):
             remote = self._remotes.get(address)
             if remote is not None and address == theirs.route:
@@ -416,7 +424,7 @@ class Routes:
             remote.start()
 
     def _refresh(self) -> None:
-        """Found a cluster where it is time, and tell all servers what has changed of this one."""
+        """Bootstrap the JetStream cluster if it is ready, and send any changes in this server's state to all peers."""
         if self._closed:
             return
         theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
@@ -457,13 +465,16 @@ class Routes:
     def _elsewhere(
         self, ours: tuple[str, ...], theirs: list[tuple[str, ...]], before: tuple[str, ...]
     ) -> tuple[str, ...]:
-        """Return what clients are told of where they can go: nothing where that was never but here (PRO-INF-007)."""
+        """Return the URLs to advertise to clients (PRO-INF-007).
+
+        The result is empty if ``no_advertise`` is set or if no other server has ever advertised a URL.
+        """
         others = [url for urls in theirs for url in urls]
         is_known = bool(others or before) and not self._config.no_advertise
         return tuple(dict.fromkeys((*ours, *others))) if is_known else ()
 
-    def _look_after(self) -> None:
-        """Ask every server for a sign of life, and give up those that gave none."""
+    def _ping_peers(self) -> None:
+        """Ping every peer, and close the routes to peers that have stopped responding."""
         interval = self._config.ping_interval or _PING_INTERVAL
         allowed = interval * ((self._config.ping_max or _PING_MAX) + 1)
         for route in list(self._links.values()):
@@ -473,4 +484,4 @@ class Routes:
             else:
                 route.ping()
         self._refresh()
-        self._watch = asyncio.get_running_loop().call_later(interval / SECOND, self._look_after)
+        self._watch = asyncio.get_running_loop().call_later(interval / SECOND, self._ping_peers)

@@ -1,1 +1,4 @@
-"""The operator's log: nats-server's lines in ``logs``, JSON in ``json_lines``, ``-V`` in ``protocol_trace``."""
+"""The server log.
+
+``logs`` writes nats-server's log format, ``json_lines`` writes JSON, and ``protocol_trace`` implements ``-V``.
+"""

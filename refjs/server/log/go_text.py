@@ -1,16 +1,16 @@
-"""Values as Go prints them: how the log shows settings that a reload changes, or may not change (CFG-RLD)."""
+"""Formats values as Go prints them, for the log lines and errors of a configuration reload (CFG-RLD)."""
 
 from __future__ import annotations
 
 from refjs.types.units import SECOND, Nanos
 
 
-def go_flag(value: bool) -> str:  # noqa: FBT001 (what is shown)
+def go_flag(value: bool) -> str:  # noqa: FBT001 - a value, not a mode
     """Return ``true`` or ``false``."""
     return "true" if value else "false"
 
 
 def go_seconds(duration: Nanos) -> str:
-    """Return ``duration`` in seconds, with as many decimals as it has."""
+    """Format ``duration`` in seconds, without trailing zeros."""
     whole, rest = divmod(duration, SECOND)
     return f"{whole}.{rest:09d}".rstrip("0") if rest else str(whole)

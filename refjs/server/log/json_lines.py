@@ -1,8 +1,12 @@
-"""The operator's log as JSON, an object a line, for programs that collect logs (``--log_json``).
+"""Formats the server log as one JSON object per line, for log collectors (``--log_json``).
 
-The words are those of the plain log.  What they say of a connection in front of the message stands in members of its
-own: ``address``, ``kind`` (``cid`` for clients, ``wid`` over WebSocket, ``lid`` for leaf nodes), ``connection`` (the
-number that monitoring shows), and, once they are known, ``client`` (version, language, name) and ``user``.
+The messages are the same as in the plain log, but the connection prefix is split into separate fields:
+
+- ``address``: the peer's host and port
+- ``kind``: ``cid`` for clients, ``wid`` for WebSocket clients, ``lid`` for leaf nodes
+- ``connection``: the connection ID shown in monitoring
+- ``client``: the client's version, language and name, once known
+- ``user``: the authenticated user, once known
 """
 
 from __future__ import annotations
@@ -28,7 +32,7 @@ _CONNECTION: Final = re.compile(rf"(\S+:\d+) - ([a-z]+):(\d+)(?: - {_QUOTED})?(?
 
 
 def json_line(level: Level, text: str, *, now: Nanos, pid: int) -> str:
-    """Return the line for ``text``, its end included; ``now`` is in ns since the Unix epoch."""
+    """Return the JSON log line for ``text``, including the newline. ``now`` is Unix time in nanoseconds."""
     members = Members()
     members.time("time", now)
     members.text("level", _LEVELS[level])
@@ -45,6 +49,6 @@ def json_line(level: Level, text: str, *, now: Nanos, pid: int) -> str:
         members.some_text("user", user or "")
         members.text("message", message)
     line = members.done()
-    if not line.isprintable():  # JSON itself allows C1 controls and DEL
+    if not line.isprintable():  # JSON encoding leaves DEL and the C1 control characters unescaped.
         line = "".join([char if char.isprintable() else json.dumps(char)[1:-1] for char in line])
     return line + "\n"

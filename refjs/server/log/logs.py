@@ -1,4 +1,4 @@
-"""The operator's log, line for line in nats-server's format (CFG-CLI-010)."""
+"""The server log, in nats-server's line format (CFG-CLI-010)."""
 
 from __future__ import annotations
 
@@ -24,11 +24,12 @@ _BACKUP: Final = re.compile(r"(?:[.][0-9]{2,4}){6}[.][0-9]{9}")
 class Log:
     """Writes ``[pid] date time [LVL] text``, or JSON (``refjs.server.log.json_lines``), to stderr or to a file.
 
-    Debug and trace lines appear only where they were asked for.  A file that outgrows ``size_max`` bytes is put aside
-    under the time of that moment; of all files, the one in use among them, ``files_max`` are kept (0: any number).
+    Debug and trace lines are written only if those levels are enabled. When the log file exceeds ``size_max`` bytes, it
+    is renamed with a timestamp suffix. At most ``files_max`` log files are kept, including the current file (0 means no
+    limit).
     """
 
-    def __init__(  # noqa: PLR0913 - as configured
+    def __init__(  # noqa: PLR0913 - one argument per logging option
         self,
         path: str = "",
         *,
@@ -52,13 +53,13 @@ class Log:
         self._out = self._open()
 
     def write(self, level: Level, text: str) -> None:
-        """Write one line, unless its level is switched off.
+        """Write one line if its log level is enabled.
 
-        Unprintable characters are escaped here, so no text from a client can start a line or control a terminal.
+        Unprintable characters are escaped, so text from a client cannot forge a log line or control a terminal.
         """
         if (level is Level.DEBUG and not self.debugging) or (level is Level.TRACE and not self.tracing):
             return
-        with suppress(OSError):  # no process reads, or the disk is full: a server without a log goes on serving
+        with suppress(OSError):  # Keep serving if the log pipe is closed or the disk is full.
             self._out.write(self._line(level, text))
             if self._size_max > 0 and self._path and self._out.tell() > self._size_max:
                 self._rotate()
@@ -70,11 +71,14 @@ class Log:
         return f"[{self._pid}]{timestamp} [{level.value}] {escape_unprintable(text)}\n"
 
     def note(self, text: str) -> None:
-        """Write a line of level INF."""
+        """Write a line at the INF level."""
         self.write(Level.INFO, text)
 
     def configure(self, path: str, *, debug: bool, trace: bool, with_time: bool, utc: bool) -> None:
-        """Go on as configured anew, in another file where ``path`` is another; raise ``OSError`` where it cannot be."""
+        """Apply new log settings, switching files if ``path`` changed.
+
+        Raise ``OSError`` if the file cannot be opened.
+        """
         if path != self._path:
             before, self._path = self._path, path
             old = self._out
@@ -88,11 +92,11 @@ class Log:
         self.debugging, self.tracing, self._with_time, self._utc = debug, trace, with_time, utc
 
     def _rotate(self) -> None:
-        """Put the file aside, begin another one, and remove the oldest where there are too many."""
+        """Rename the log file, start a new file, and delete the oldest backups that exceed the limit."""
         nanos = time.time_ns()
         moment = time.strftime("%Y.%m.%d.%H.%M.%S", time.localtime(nanos // _NANOSECONDS))
         backup = f"{self._path}.{moment}.{nanos % _NANOSECONDS:09d}"
-        Path(self._path).rename(backup)  # where that is refused, the file is written on
+        Path(self._path).rename(backup)  # If the rename fails, logging continues in the same file.
         former, self._out = self._out, self._open()
         limit, self._size_max = self._size_max, 0
         former.close()
@@ -106,7 +110,7 @@ class Log:
         self._size_max = limit
 
     def reopen(self) -> bool:
-        """Open the log file anew, as log rotation asks; False where the log is no file."""
+        """Reopen the log file after an external log rotation. Return False if the log goes to stderr."""
         if not self._path:
             return False
         former, self._out = self._out, self._open()
@@ -122,7 +126,7 @@ class Log:
 
     def _open(self) -> TextIO:
         if self._path:
-            # With ``-V`` the log has messages in it: other users may not read it, whatever the umask says.
+            # With ``-V`` the log contains message payloads, so it must not be world-readable, whatever the umask.
             descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, _MODE)
             return os.fdopen(descriptor, "a", buffering=1, encoding="utf-8", errors="backslashreplace")
         return sys.stderr
@@ -134,5 +138,5 @@ class Log:
 
 
 def _is_backup(name: str, other: str) -> bool:
-    """Tell whether ``other`` is the name of what was put aside of the log file ``name``."""
+    """Return whether ``other`` is the name of a rotated backup of the log file ``name``."""
     return other.startswith(name) and _BACKUP.fullmatch(other[len(name) :]) is not None

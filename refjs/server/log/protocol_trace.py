@@ -1,4 +1,4 @@
-"""The protocol trace of ``-V``: each operation as nats-server's log shows it."""
+"""The protocol trace (``-V``), which logs each operation in nats-server's format."""
 
 from __future__ import annotations
 
@@ -29,14 +29,15 @@ _SECRETS: Final = frozenset(("pass", "auth_token", "sig", "proxy_sig", "jwt"))
 _REDACTED: Final = b"[REDACTED]"
 _STRING: Final = rb'"(?:[^"\\]|\\.)*"'
 _FIELD: Final = re.compile(rb"(%b)(?:(\s*:\s*)(%b))?" % (_STRING, _STRING))
-"""A JSON string; if it is the name of a field that holds a string, also the colon and that value."""
+"""Matches a JSON string. If the string names a field with a string value, the colon and the value match too."""
 
 
 @final
 class Tracer:
-    """Writes ``<<-`` lines for what a client says and ``->>`` lines for what it is told.
+    """Logs received operations as ``<<-`` lines and sent operations as ``->>`` lines.
 
-    Of a message ``shown_max`` bytes are shown (0: all); with ``headers_only``, nothing but its headers.
+    Payloads are truncated to ``shown_max`` bytes (0 means no limit). With ``headers_only``, only the headers of a
+    message are logged.
     """
 
     def __init__(self, log: Log, *, shown_max: int = 0, headers_only: bool = False) -> None:
@@ -45,7 +46,7 @@ class Tracer:
         self._headers_only = headers_only
 
     def incoming(self, name: str, operations: list[Operation]) -> None:
-        """Trace parsed operations; secrets are blanked out."""
+        """Trace the operations received from a client, with secrets redacted."""
         for operation in operations:
             line = _line(operation)
             if line:
@@ -54,14 +55,14 @@ class Tracer:
                 self._payload(name, "<<-", operation.body, operation.header_size)
 
     def outgoing(self, name: str, data: bytes) -> None:
-        """Trace the operations in ``data``, which holds whole ones."""
+        """Trace the outgoing operations in ``data``, which must contain only complete operations."""
         position = 0
         while position < len(data):
             end = data.index(_CRLF, position)
             line = data[position:end]
             position = end + len(_CRLF)
             verb = line.split(b" ", 1)[0]
-            if verb == b"INFO":  # too much of it in a log, thinks nats-server
+            if verb == b"INFO":  # nats-server does not trace INFO either.
                 continue
             if verb == b"CONNECT":
                 line = _connect_line(line.removeprefix(b"CONNECT "))
@@ -74,7 +75,7 @@ class Tracer:
                 position += size + len(_CRLF)
 
     def incoming_of_leaf(self, name: str, operations: list[LeafOperation]) -> None:
-        """Trace what another server says over a leaf node connection."""
+        """Trace the operations received on a leaf node connection."""
         for operation in operations:
             self._write(name, f"<<- [{_text(_line_of_leaf(operation))}]")
             if isinstance(operation, LeafMessage):
@@ -94,7 +95,7 @@ class Tracer:
 
 
 def _line(operation: Operation) -> bytes:
-    """Return the control line as the client may have written it; empty for what is not traced."""
+    """Reconstruct the control line of a client operation. Return empty bytes if the operation is not traced."""
     match operation:
         case Connect():
             return _connect_line(operation.options)
@@ -118,7 +119,7 @@ def _line(operation: Operation) -> bytes:
 
 
 def _line_of_leaf(operation: LeafOperation) -> bytes:
-    """Return the control line as the other server may have written it."""
+    """Reconstruct the control line of a leaf node operation."""
     match operation:
         case LeafMessage():
             return leaf.message_line(operation)

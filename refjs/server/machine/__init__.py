@@ -1,5 +1,5 @@
-"""What a server needs of its machine: files behind the ``Disk`` seam, a clock, cryptography, memory.
+"""Access to the host machine: files (the ``Disk`` interface), the clock, cryptography and memory.
 
-``capacity`` is how much JetStream may take where no configuration says, ``gauges`` what monitoring shows of the
-process.
+``capacity`` computes JetStream's default memory and storage limits. ``gauges`` provides the process metrics for
+monitoring.
 """

@@ -1,6 +1,6 @@
-"""What JetStream may take of this machine where no configuration says (CFG-CLI-006).
+"""Computes JetStream's default memory and storage limits from the machine's resources (CFG-CLI-006).
 
-Found out once, when a server starts: later there is less free because of what JetStream itself has stored.
+The limits are computed once at startup, because JetStream's own data later reduces the free space.
 """
 
 from __future__ import annotations
@@ -14,27 +14,27 @@ from refjs.lazy_dataclass import dataclass
 from refjs.server.options import JetStreamConfig
 
 _DEFAULT_MEMORY: Final = 256 << 20
-"""The memory limit of JetStream if the size of the memory is unknown."""
+"""JetStream's memory limit if the size of the physical memory is unknown."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """Three quarters of the memory, and of what is free on the disk, in bytes."""
+    """JetStream's default limits in bytes: 75% of the physical memory and 75% of the free disk space."""
 
     memory: int
     storage: int
 
     def max_memory(self, js: JetStreamConfig) -> int:
-        """Return what JetStream may take of the memory."""
+        """Return JetStream's memory limit, which is the configured value or the default."""
         return self.memory if js.max_memory < 0 else js.max_memory
 
     def max_storage(self, js: JetStreamConfig) -> int:
-        """Return what JetStream may take of the disk."""
+        """Return JetStream's storage limit, which is the configured value or the default."""
         return self.storage if js.max_storage < 0 else js.max_storage
 
     def bounds(self, js: JetStreamConfig) -> JetStreamBounds:
-        """Return what the core is told of all this."""
+        """Return the JetStream limits in the form that the core expects."""
         return JetStreamBounds(
             max_memory=js.max_memory,
             max_storage=js.max_storage,
@@ -50,12 +50,12 @@ class Capacity:
 
 
 def capacity_of(directory: Path) -> Capacity:
-    """Return what this machine has; ``directory`` tells which disk, and need not exist yet."""
+    """Return the default limits for this machine. ``directory`` selects the disk and need not exist yet."""
     there = directory
     while not there.exists():
         there = there.parent
     if not hasattr(os, "statvfs") or not hasattr(os, "sysconf"):  # Windows
-        from shutil import disk_usage  # noqa: PLC0415 - it would slow down the start of every other server
+        from shutil import disk_usage  # noqa: PLC0415 - this import slows startup
 
         return Capacity(_DEFAULT_MEMORY, disk_usage(there).free // 4 * 3)
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")

@@ -1,4 +1,4 @@
-"""The wall clock of the server: nanoseconds since the Unix epoch that never run backwards, and never stand still."""
+"""The server's wall clock, in nanoseconds since the Unix epoch. The clock never runs backwards or stops."""
 
 from __future__ import annotations
 
@@ -9,15 +9,16 @@ from typing import Final, final
 from refjs.types.units import Nanos
 
 SLEW_PERCENT: Final = 90
-"""How fast the clock runs, in percent of time, while the system's clock is behind what was already told."""
+"""The clock's speed, as a percentage of real time, after the system clock has been set back."""
 
 
 @final
 class Clock:
-    """Reads the system's clock, and goes on a little slower than time where that was set back, until it has caught up.
+    """Follows the system clock, but slows down instead of jumping if the system clock is set back.
 
-    Timers depend on it: a clock that stood still until then would stop heartbeats and elections for as long.  A test
-    may move it ahead of the system's, and give it other sources than ``time.time_ns()`` and ``time.monotonic_ns()``.
+    The clock runs slowly until the system clock has caught up. Stopping the clock instead would also stop the timers
+    for heartbeats and elections. A test can advance the clock or replace its time sources, ``time.time_ns()`` and
+    ``time.monotonic_ns()``.
     """
 
     def __init__(
@@ -27,10 +28,10 @@ class Clock:
         self._steady = steady
         self._last: Nanos = 0
         self._ahead: Nanos = 0
-        self._slewed_at: Nanos = 0  # by the steady clock; 0 while the system's clock is followed
+        self._slewed_at: Nanos = 0  # The monotonic time of the last slewed reading, or 0 if the clock is not slewing.
 
     def now(self) -> Nanos:
-        """Return the current time; never less than before."""
+        """Return the current time, which is never less than a previously returned time."""
         now = self._wall() + self._ahead
         if now < self._last or self._slewed_at:
             now = self._slew(now)
@@ -38,7 +39,7 @@ class Clock:
         return now
 
     def _slew(self, system: Nanos) -> Nanos:
-        """Return what to show while the system's clock, which shows ``system``, is behind; that once it is not."""
+        """Return the slowed-down time, or the system time ``system`` once the system clock has caught up."""
         steady = self._steady()
         passed = steady - self._slewed_at if self._slewed_at else 0
         shown = self._last + passed * SLEW_PERCENT // 100
@@ -46,5 +47,5 @@ class Clock:
         return max(shown, system)
 
     def move_to(self, moment: Nanos) -> None:
-        """Jump forward to ``moment`` and run on from there; nothing happens where it has passed."""
+        """Advance the clock to ``moment``. Do nothing if ``moment`` is in the past."""
         self._ahead += max(0, moment - self.now())

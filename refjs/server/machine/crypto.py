@@ -1,4 +1,4 @@
-"""Cryptography for the core: passwords by bcrypt, signatures by libsodium (PRO-AUT-002, PRO-AUT-003)."""
+"""Cryptography for the core, using bcrypt for passwords and libsodium for signatures (PRO-AUT-002, PRO-AUT-003)."""
 
 from __future__ import annotations
 
@@ -6,30 +6,31 @@ import os
 from importlib.util import find_spec
 from typing import Final, final
 
-if find_spec("nacl") is None:  # it is loaded late, and its lack is told at the start, not by the first client's login
+# PyNaCl is imported lazily, so check for it at startup instead of failing at the first login.
+if find_spec("nacl") is None:
     raise ModuleNotFoundError("No module named 'nacl'", name="nacl")
 
 _PASSWORD_MAX: Final = 72
-"""What bcrypt looks at, in bytes; nats-server takes longer passwords and ignores the rest."""
+"""The number of password bytes that bcrypt uses. nats-server accepts longer passwords and ignores the excess."""
 
 
 @final
 class LibraryCrypto:
-    """The core's ``Crypto``, answered by well-kept libraries."""
+    """The implementation of the core's ``Crypto`` interface, based on bcrypt and PyNaCl."""
 
     def password_matches(self, digest: bytes, password: bytes) -> bool:
-        """Tell whether ``digest``, a bcrypt hash, is one of ``password``."""
-        import bcrypt  # noqa: PLC0415 - most servers know no hashed password
+        """Return whether ``password`` matches the bcrypt hash ``digest``."""
+        import bcrypt  # noqa: PLC0415 - most servers have no hashed passwords
 
         try:
             return bcrypt.checkpw(password[:_PASSWORD_MAX], b"$2b" + digest[3:])
-        except ValueError:  # no hash
+        except ValueError:  # The digest is not a valid bcrypt hash.
             return False
 
     def signature_matches(self, key: bytes, message: bytes, signature: bytes) -> bool:
-        """Tell whether ``signature`` is the Ed25519 one of ``message``."""
-        from nacl.exceptions import CryptoError  # noqa: PLC0415 - most servers see no signature
-        from nacl.signing import VerifyKey  # noqa: PLC0415 - as above
+        """Return whether ``signature`` is a valid Ed25519 signature of ``message`` for the public key ``key``."""
+        from nacl.exceptions import CryptoError  # noqa: PLC0415 - most servers never verify a signature
+        from nacl.signing import VerifyKey  # noqa: PLC0415
 
         try:
             VerifyKey(key).verify(message, signature)
@@ -38,5 +39,5 @@ class LibraryCrypto:
         return True
 
     def random(self, size: int) -> bytes:
-        """Return bytes of the operating system's generator."""
+        """Return ``size`` random bytes from the operating system."""
         return os.urandom(size)

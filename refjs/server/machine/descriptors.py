@@ -1,4 +1,4 @@
-"""Open files: as many as the system allows, and some kept back for the store, which connections cannot take."""
+"""Raises the file descriptor limit, and reserves descriptors for the store so that connections cannot use them all."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from refjs.types.log_line import Level
 _NO_ROOM: Final = "Temporary Client Accept Error(accept tcp: too many open files), connection closed"
 _UNLIMITED: Final = 1 << 30
 _KEPT_BACK: Final = 192
-"""For the files of the store, what the loop and the interpreter hold, and what is being closed.
+"""The number of file descriptors reserved for store files, the event loop, the interpreter and closing sockets.
 
-The store keeps up to 256 files open for later, and closes them where there is no room for that.
+The store caches up to 256 open files, but closes them if the process runs out of descriptors.
 """
 
 
 def raise_limit() -> int:
-    """Let this process open as many files as it may ask for; return how many that is."""
-    import resource  # noqa: PLC0415 - Windows has none
+    """Raise the soft limit on open files to the hard limit, and return the resulting limit."""
+    import resource  # noqa: PLC0415 - not available on Windows
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     with suppress(ValueError, OSError):
@@ -30,9 +30,9 @@ def raise_limit() -> int:
 
 
 def room_for_connections() -> int:
-    """Return how many connections may be open at once; at least one."""
+    """Return the number of connections that the file descriptor limit allows, which is at least 1."""
     try:
-        import resource  # noqa: PLC0415 - Windows has none
+        import resource  # noqa: PLC0415 - not available on Windows
     except ImportError:
         return _UNLIMITED
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -41,12 +41,12 @@ def room_for_connections() -> int:
 
 @final
 class RejectedConnection(asyncio.Protocol):
-    """A connection for which there is no room: closed at once, and the operator is told."""
+    """A connection that is closed immediately because too few file descriptors are left."""
 
     def __init__(self, log: Log) -> None:
         self._log = log
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Close without a word."""
+        """Log an error and close the connection without sending any data."""
         self._log.write(Level.ERROR, _NO_ROOM)
         transport.close()

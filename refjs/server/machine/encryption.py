@@ -1,7 +1,8 @@
-"""What JetStream stores, encrypted: AES-GCM and ChaCha20-Poly1305 of ``cryptography`` behind the ``Cipher`` seam.
+"""JetStream encryption at rest, which implements ``Cipher`` with AES-GCM and ChaCha20-Poly1305.
 
-From the key of the configuration comes a master key (scrypt), from that one key for each stream (HKDF), and a name by
-which files are found that were written with it.  Nonces are random; a piece is bound to its place in its file.
+A master key is derived from the configured key with scrypt. HKDF derives a key for each stream from the master key,
+plus a key name that identifies the files encrypted with that master key. Nonces are random. Each encrypted chunk is
+authenticated together with its position in its file.
 """
 
 from __future__ import annotations
@@ -28,18 +29,18 @@ _NAME_SIZE: Final = 6
 
 @final
 class Aead:
-    """One key of one stream."""
+    """The authenticated cipher for one stream and one key."""
 
     def __init__(self, kind: str, key: bytes) -> None:
         self._aead = AESGCM(key) if kind == AES else ChaCha20Poly1305(key)
 
     def seal(self, data: bytes, context: bytes) -> bytes:
-        """Return ``data``, sealed for its place."""
+        """Encrypt ``data`` and bind it to ``context``, which identifies where the data is stored."""
         nonce = os.urandom(_NONCE_SIZE)
         return nonce + self._aead.encrypt(nonce, data, context)
 
     def open(self, sealed: bytes, context: bytes) -> bytes:
-        """Return what was sealed; raise ``WrongKey`` where this is not its key or its place."""
+        """Decrypt ``sealed``. Raise ``WrongKey`` if the key or the context does not match."""
         try:
             return self._aead.decrypt(sealed[:_NONCE_SIZE], sealed[_NONCE_SIZE:], context)
         except (InvalidTag, ValueError) as error:
@@ -48,7 +49,7 @@ class Aead:
 
 @final
 class ConfiguredKeys:
-    """``key`` and ``prev_key`` of the configuration, with ``kind`` for what is written (CFG-JS-005)."""
+    """The keyring for the configured ``key`` and ``prev_key``. ``kind`` is the cipher for new data (CFG-JS-005)."""
 
     def __init__(self, kind: str, key: str, prev_key: str = "") -> None:
         self._masters: dict[str, tuple[str, bytes]] = {}
@@ -60,7 +61,7 @@ class ConfiguredKeys:
         self.former = (*former, "")
 
     def cipher(self, key: str, purpose: str) -> Cipher | None:
-        """Return the cipher of a stream under the key of that name."""
+        """Return a stream's cipher for the key named ``key``, or None if the name is empty (no encryption)."""
         if not key:
             return None
         kind, master = self._masters[key]

@@ -1,10 +1,10 @@
-"""Real files behind the ``Disk`` seam, and the lock that keeps a store directory to one process.
+"""The ``Disk`` implementation for real files, including the lock that limits a store directory to one process.
 
-Appended data is visible at once and durable after a sync; a sync may run in another thread while appending goes on,
-because it opens the files for itself.  ``replace`` is durable when it returns, but for a directory that it
-had to make.
+Appended data is visible immediately and durable after an fsync. An fsync can run in another thread while appends
+continue, because it uses its own file descriptors. ``replace`` is durable when it returns, unless it had to create a
+directory.
 
-On Windows the directory is not locked, directories are not synced, and syncs run in the calling thread.
+On Windows, the store directory is not locked, directories are not fsynced, and fsyncs run in the calling thread.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ from refjs.storage.disk import DiskError, NotAllowed
 
 _OPEN_FILES_MAX: Final = 128
 _PATHS_MAX: Final = 1024
-"""Of how many names the paths are remembered: a file is synced again and again."""
+"""The size of the cache that maps file names to paths. The same files are fsynced repeatedly."""
 _OPEN_SYNCS_MAX: Final = 32
-"""How many files one sync opens at once."""
+"""The maximum number of files that one batch of fsyncs keeps open at the same time."""
 _TOO_MANY_OPEN: Final = (errno.EMFILE, errno.ENFILE)
 _LOCK: Final = ".lock"
 _OURS: Final = (_LOCK, UNSYNCED)
 _LOCKED: Final = (errno.EWOULDBLOCK, errno.EACCES)
-"""How ``flock`` says that another process has the lock; over NFS it is ``fcntl``'s, which may say either."""
+"""The ``flock`` errors for a lock held by another process. Over NFS, ``fcntl`` locks can return either error."""
 _NO_LOCKS: Final = (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EINVAL)
-"""How it says that this file system has no locks."""
+"""The ``flock`` errors for a file system that does not support locks."""
 _NO_HARD_LINKS: Final = (
     errno.EPERM,
     errno.EACCES,
@@ -52,7 +52,7 @@ _NO_HARD_LINKS: Final = (
     errno.EXDEV,
     errno.EMLINK,
 )
-"""How file systems refuse a hard link: FAT, SMB shares and some container volumes have none."""
+"""The errors from file systems without hard links, such as FAT, SMB shares and some container volumes."""
 
 K = TypeVar("K")
 
@@ -63,9 +63,10 @@ def _unfinished(syncs: dict[K, PendingSync]) -> dict[K, PendingSync]:
 
 @final
 class FileDisk:
-    """``refjs.storage.disk.Disk`` on the directory ``root``, which is created and locked; ``close`` lets it go.
+    """A ``refjs.storage.disk.Disk`` backed by the directory ``root``.
 
-    With ``sync_always``, what is appended is durable when ``append`` returns (CFG-JS-002).
+    The constructor creates and locks the directory, and ``close`` releases the lock. With ``sync_always``, appended
+    data is durable when ``append`` returns (CFG-JS-002).
     """
 
     def __init__(self, root: Path, *, sync_always: bool = False) -> None:
@@ -75,10 +76,10 @@ class FileDisk:
         self._appending: dict[str, int] = {}
         self._reading: dict[str, int] = {}
         self._closer = ThreadPoolExecutor(1, "closer")
-        """Closes removed files: only then the system gives back what they took, which takes a while."""
+        """A thread that closes deleted files. Closing a deleted file frees its disk space, which can be slow."""
         self._unsynced: set[str] = set()
         self._syncing: dict[str, PendingSync] = {}
-        """What is being synced by others than us."""
+        """The files that another thread is currently fsyncing."""
         self._unsynced_directories: set[Path] = set()
         self._syncing_directories: dict[Path, PendingSync] = {}
         try:
@@ -89,7 +90,7 @@ class FileDisk:
         if not os.access(root, os.W_OK | os.X_OK):
             raise DiskError("storage directory is not writable")
         self.is_locked = True
-        """Whether the directory is ours alone; there are file systems without locks."""
+        """Whether the store directory is locked. Some file systems do not support locks."""
         self._lock = self._take_lock()
         try:
             self._syncs = StoreSyncs(root)
@@ -99,23 +100,23 @@ class FileDisk:
         _remove_empty_directories(root / "streams")
 
     def append(self, name: str, data: bytes) -> None:
-        """Append ``data`` to ``name``; a write that fails half-way is taken back."""
+        """Append ``data`` to the file ``name``. A partial write is rolled back."""
         descriptor = self._appending.get(name)
-        if descriptor is not None and not self._sync_always:  # as for most messages
+        if descriptor is not None and not self._sync_always:  # This is the fast path for most messages.
             if name not in self._unsynced:
-                self._appending[name] = self._appending.pop(name)  # the one that was used last
+                self._appending[name] = self._appending.pop(name)  # Mark the file as most recently used.
                 self._unsynced.add(name)
             try:
                 written = os.write(descriptor, data)
             except OSError:
-                written = 0  # what is wrong is found out below
+                written = 0  # The slow path below retries the write and reports the error.
             if written == len(data):
                 return
             if written:
                 os.ftruncate(descriptor, os.fstat(descriptor).st_size - written)
-        self._append_with_care(name, data)
+        self._append_slow_path(name, data)
 
-    def _append_with_care(self, name: str, data: bytes) -> None:
+    def _append_slow_path(self, name: str, data: bytes) -> None:
         path = self._path(name)
         with reported("write", path):
             descriptor = self._appender(name, path)
@@ -131,7 +132,7 @@ class FileDisk:
             self.sync_now()
 
     def read(self, name: str) -> bytes:
-        """Return the whole content of ``name``; empty where it does not exist."""
+        """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
         path = self._path(name)
         with reported("read", path):
             try:
@@ -140,7 +141,7 @@ class FileDisk:
                 return b""
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
-        """Return ``size`` bytes of ``name`` from byte ``at`` on; fewer where it ends before."""
+        """Read up to ``size`` bytes from the file ``name``, starting at offset ``at``."""
         path = self._path(name)
         with reported("read", path):
             try:
@@ -153,7 +154,7 @@ class FileDisk:
             return os.read(descriptor, size)
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
-        """Put ``data`` in the place of the bytes that stand at ``at`` in ``name``."""
+        """Overwrite the bytes at offset ``at`` of the file ``name`` with ``data``."""
         path = self._path(name)
         with reported("write", path):
             descriptor = self._open(path, os.O_WRONLY)
@@ -165,16 +166,17 @@ class FileDisk:
                 os.close(descriptor)
 
     def truncate(self, name: str, size: int) -> None:
-        """Cut ``name`` to ``size`` bytes."""
+        """Truncate the file ``name`` to ``size`` bytes."""
         path = self._path(name)
         with reported("truncate", path):
             os.ftruncate(self._appender(name, path), size)
             self._unsynced.add(name)
 
     def replace(self, name: str, data: bytes) -> None:
-        """Put ``data`` in the place of ``name``'s content, whole or not at all.
+        """Atomically replace the contents of the file ``name`` with ``data``.
 
-        It is durable on return, or in a directory that is new with the next sync.
+        The new contents are durable on return. If the file's directory had to be created, the contents are durable
+        after the next fsync.
         """
         path = self._path(name)
         self._forget(name)
@@ -193,9 +195,9 @@ class FileDisk:
             self._syncs.check()
 
     def link(self, name: str, other: str) -> None:
-        """Let ``other`` be what ``name`` is now, and stay so once ``replace`` puts something else into its place.
+        """Create ``other`` as a hard link to ``name``, so that the current contents survive a later ``replace``.
 
-        If the file system has no hard links, ``other`` is a copy.
+        If the file system does not support hard links, the file is copied.
         """
         path, target = self._path(name), self._path(other)
         self._forget(other)
@@ -206,22 +208,25 @@ class FileDisk:
                 copy_file(path, target)
             self._unsynced_directories.add(target.parent)
         if name in self._unsynced or name in self._syncing:
-            self._unsynced.add(other)  # for it has the old content alone once there is another one under ``name``
+            self._unsynced.add(other)  # After ``name`` is replaced, only ``other`` refers to the unsynced data.
 
     def remove(self, name: str) -> None:
-        """Remove ``name``; nothing happens where it does not exist."""
+        """Delete the file ``name`` if it exists."""
         path = self._path(name)
         self._forget(name)
         with reported("remove", path):
             with ExitStack() as after:
                 if POSIX:
-                    with suppress(OSError):  # ``unlink`` reports the error if it matters
+                    with suppress(OSError):  # ``unlink`` reports any error that matters.
                         after.callback(self._closer.submit, os.close, open_file(path, os.O_RDONLY))
                 path.unlink(missing_ok=True)
             self._unsynced_directories.add(path.parent)
 
     def list(self, prefix: str) -> list[str]:
-        """Return the names that start with ``prefix``, sorted; one that cannot be seen is no name that is missing."""
+        """Return the sorted file names that start with ``prefix``.
+
+        An unreadable directory raises an error instead of being treated as empty.
+        """
         start = self.root / prefix.rpartition("/")[0]
 
         def unseen(error: OSError) -> None:
@@ -240,14 +245,17 @@ class FileDisk:
         return sorted(name for name in names if name.startswith(prefix) and not name.endswith(TEMPORARY))
 
     def begin_sync(self) -> PendingSync:
-        """Return what makes all appended so far durable once it, and every sync that began before, is finished."""
+        """Start an fsync of all data written so far.
+
+        The data is durable once the returned ``PendingSync`` and all earlier ones have finished.
+        """
         descriptors: list[tuple[int, Path]] = []
         later: list[Path] = []
         for name in sorted(self._unsynced):
             path = self._path(name)
             with reported("sync", path):
                 opened = self._reopened(name, path) if len(descriptors) < _OPEN_SYNCS_MAX else None
-            if opened is None:  # there may be more streams than files that a process may open
+            if opened is None:  # Open the file later, because a store can have more files than the descriptor limit.
                 later.append(path)
             else:
                 descriptors.append((opened, path))
@@ -259,20 +267,20 @@ class FileDisk:
         )
         self._unsynced.clear()
         self._unsynced_directories.clear()
-        if not POSIX:  # a file that another thread holds open could not be removed or replaced
+        if not POSIX:  # Windows cannot delete or replace a file that another thread has open.
             pending.finish()
             return PendingSync([], [], self._syncs)
         return pending
 
     def _reopened(self, name: str, path: Path) -> int | None:
-        """Return another open file of ``name``; None where the process may open no more.
+        """Open the file ``name`` again for an fsync. Return None if the process is out of file descriptors.
 
-        The system tells each open file once of a write that failed; a duplicate of a descriptor is the same open file,
-        and would hear nothing where another thread has heard it.
+        The kernel reports a writeback error only once per open file. A duplicated descriptor shares the open file, so
+        it would miss an error that another thread has already received.
         """
         try:
             return self._open(path, os.O_WRONLY)
-        except FileNotFoundError:  # removed behind our back, and still open
+        except FileNotFoundError:  # The file was deleted externally but is still open.
             return os.dup(self._appender(name, path))
         except OSError as error:
             if error.errno in _TOO_MANY_OPEN:
@@ -280,15 +288,15 @@ class FileDisk:
             raise
 
     def sync_now(self) -> None:
-        """Make everything written so far durable before returning, also what another thread is about to sync."""
+        """Make all written data durable before returning, including data that another thread is about to fsync."""
         for pending in {*self._syncing.values(), *self._syncing_directories.values()}:
-            pending.wait()  # it may be the one that hears of a failure
+            pending.wait()  # The other thread's fsync may be the only one that receives a write error.
         self._unsynced.update(_unfinished(self._syncing))
         self._unsynced_directories.update(_unfinished(self._syncing_directories))
         self.begin_sync().finish()
 
     def close(self) -> None:
-        """Sync, close every file and let the directory go; raise ``DiskError`` where something was not synced."""
+        """Fsync and close all files, and release the directory lock. Raise ``DiskError`` if an fsync fails."""
         try:
             self.sync_now()
         finally:
@@ -304,14 +312,14 @@ class FileDisk:
         if path is None:
             parts = name.split("/")
             ours = any(part in ("", ".", "..", *_OURS) for part in parts)
-            assert not ours, f"{name!r} does not name a file of the store"
+            assert not ours, f"{name!r} is not a valid store file name"
             if len(self._paths) >= _PATHS_MAX:
                 self._paths.clear()
             path = self._paths[name] = self.root.joinpath(*parts)
         return path
 
     def _appender(self, name: str, path: Path) -> int:
-        """Return the open descriptor of ``name``; few stay open, the one used longest ago goes first."""
+        """Return a descriptor for appending to ``name``. Descriptors are kept in a bounded LRU cache."""
         descriptor = self._appending.pop(name, None)
         if descriptor is None:
             if len(self._appending) >= _OPEN_FILES_MAX:
@@ -324,9 +332,10 @@ class FileDisk:
         return descriptor
 
     def _reader(self, name: str, path: Path) -> int:
-        """Return the descriptor by which parts of ``name`` are read.
+        """Return a descriptor for reading from ``name``.
 
-        What may not be written either is better known at the start than when a client's message has to be.
+        The file is also opened for writing, so that a permission problem is found at startup instead of during a
+        publish.
         """
         descriptor = self._reading.pop(name, None)
         if descriptor is None:
@@ -340,7 +349,7 @@ class FileDisk:
         return descriptor
 
     def _open(self, path: Path, flags: int) -> int:
-        """Open a file; where the process has too many open, those that are kept open for later make room."""
+        """Open a file. If the process is out of descriptors, close the cached descriptors and retry."""
         try:
             return open_file(path, flags)
         except OSError as error:
@@ -352,7 +361,7 @@ class FileDisk:
         return open_file(path, flags)
 
     def _make_directory(self, directory: Path) -> None:
-        """Make a directory where there is none; from the next sync on those above it know of it for good."""
+        """Create a directory if it does not exist. The next fsync makes the new directory entries durable."""
         if not directory.is_dir():
             _make_directories(directory)
             self._unsynced_directories.update(each for each in directory.parents if each.is_relative_to(self.root))
@@ -372,7 +381,7 @@ class FileDisk:
             if not POSIX:
                 self.is_locked = False
                 return descriptor
-            import fcntl  # noqa: PLC0415 - Windows has none
+            import fcntl  # noqa: PLC0415 - not available on Windows
 
             try:
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -388,8 +397,8 @@ class FileDisk:
 
 
 def _hard_link(path: Path, target: Path) -> bool:
-    """Make ``target`` a hard link to ``path``; return False if the file system does not support that."""
-    if not POSIX:  # an open link would keep the other name from being replaced
+    """Create ``target`` as a hard link to ``path``. Return False if the file system has no hard links."""
+    if not POSIX:  # On Windows, an open hard link would prevent replacing the original file.
         return False
     try:
         os.link(path, target)
@@ -401,15 +410,18 @@ def _hard_link(path: Path, target: Path) -> bool:
 
 
 def _remove_empty_directories(root: Path) -> None:
-    """Remove the directories that streams which were deleted have left below ``root``."""
+    """Remove the empty directories that deleted streams left under ``root``."""
     for directory, _, files in os.walk(root, topdown=False):
         if not files:
-            with suppress(OSError):  # it has others in it
+            with suppress(OSError):  # The directory may contain subdirectories.
                 Path(directory).rmdir()
 
 
 def _make_directories(directory: Path) -> None:
-    """Make a directory, and those above it, for this user alone; ``Path.mkdir`` gives its mode to the last one only."""
+    """Create a directory and its parents, all accessible only to the current user.
+
+    ``Path.mkdir`` would apply the mode only to the last directory in the path.
+    """
     try:
         directory.mkdir(mode=DIRECTORY_MODE)
     except FileExistsError:

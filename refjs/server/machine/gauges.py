@@ -1,4 +1,4 @@
-"""What only the process knows of itself, for monitoring: its configuration, its memory, its share of the processor."""
+"""Process information for the monitoring endpoints: the configuration, memory usage and CPU usage."""
 
 from __future__ import annotations
 
@@ -19,20 +19,21 @@ _KILOBYTE: Final = 1024
 
 
 def runtime() -> str:
-    """Return what runs us, in the place of Go's version."""
+    """Return the Python implementation and version, which monitoring reports instead of the Go version."""
     return f"{sys.implementation.name}{sys.version.split()[0]}"
 
 
 def build() -> str:
-    """Return what we are, in the place of nats-server's commit."""
+    """Return the refjs version, which monitoring reports instead of nats-server's Git commit."""
     return f"refjs-{refjs.__version__}"
 
 
 @final
 class Gauges:
-    """The core's ``Process``: the one we are.
+    """The implementation of the core's ``Process`` interface for the current process.
 
-    ``pending`` tells how many bytes wait for a connection, ``stalled`` how often its writers had to wait.
+    ``pending`` returns the size of a connection's write buffer. ``stalled`` returns how often publishers were
+    throttled.
     """
 
     def __init__(self, facts: ServerFacts, pending: Callable[[ConnId], int], stalled: Callable[[], int]) -> None:
@@ -40,35 +41,35 @@ class Gauges:
         self._pending = pending
         self._stalled = stalled
         self.routes: Callable[[], list[RouteView]] = list
-        """Returns the connections to the other servers of the cluster."""
+        """A callback that returns the monitoring data for the cluster routes."""
         self.remotes: Callable[[], list[RemoteView]] = list
-        """Returns the hubs that are configured."""
+        """A callback that returns the monitoring data for the leaf node remotes."""
         self._requests: dict[str, int] = {}
         self._sampled = (time.monotonic(), time.process_time())
         self._cpu = 0
 
     def configure(self, facts: ServerFacts) -> None:
-        """Tell other facts from now on: the configuration was read again."""
+        """Replace the reported configuration, for example after a reload."""
         self._facts = facts
 
     def count(self, path: str) -> None:
-        """Note a request for a monitoring page."""
+        """Count a request for a monitoring page."""
         self._requests[path] = self._requests.get(path, 0) + 1
 
     def facts(self) -> ServerFacts:
-        """Return what is configured."""
+        """Return the configuration details for monitoring."""
         return self._facts
 
     def figures(self) -> ProcessFigures:
-        """Return what is used now."""
+        """Return the current memory usage, CPU usage, request counts and stall count."""
         return ProcessFigures(resident(), self._share(), dict(self._requests), self._stalled())
 
     def pending(self, conn: ConnId) -> int:
-        """Return how many bytes wait for a connection to take them."""
+        """Return the number of bytes in a connection's write buffer."""
         return self._pending(conn)
 
     def _share(self) -> int:
-        """Return our share of the processor since it was last looked at, in tenths of a percent."""
+        """Return the CPU usage of this process since the previous sample, in tenths of a percent."""
         now = (time.monotonic(), time.process_time())
         elapsed = now[0] - self._sampled[0]
         if elapsed >= _SAMPLE_SECONDS:
@@ -80,7 +81,7 @@ class Gauges:
 def resident() -> int:
     """Return the resident memory in bytes: the current size on Linux, the peak on other Unix systems, 0 on Windows."""
     try:
-        import resource  # noqa: PLC0415 - Windows has none
+        import resource  # noqa: PLC0415 - not available on Windows
     except ImportError:
         return 0
     try:

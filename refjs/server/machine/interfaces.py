@@ -1,7 +1,7 @@
-"""The addresses of this machine, as the C library tells them.
+"""Lists the IP addresses of this machine by calling ``getifaddrs`` in the C library.
 
-The standard library only looks names up, and the machine's own mostly stands for 127.0.0.1: clients that come from
-another machine were sent to themselves.
+Python's standard library can only resolve the host name, which often maps to 127.0.0.1. Advertising that address would
+send remote clients to their own machine.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ import sys
 from typing import Final, final
 
 _FAMILY: Final = slice(0, 2) if sys.platform == "linux" else slice(1, 2)
-"""Where a socket address has its family; but on Linux its length stands before that."""
+"""The position of the address family in a ``sockaddr``. Except on Linux, a length byte comes first."""
 _ADDRESS_OFFSETS: Final = {int(socket.AF_INET): slice(4, 8), int(socket.AF_INET6): slice(8, 24)}
 
 
 @final
 class _Entry(ctypes.Structure):
-    """The beginning of ``struct ifaddrs``: one address of one interface."""
+    """The leading fields of ``struct ifaddrs``, which describes one address of a network interface."""
 
 
 _Entry._fields_ = [
@@ -30,7 +30,7 @@ _Entry._fields_ = [
 
 
 def own_addresses() -> list[str]:
-    """Return the IPv4 and IPv6 addresses of each interface in turn; none where they cannot be had."""
+    """Return the IPv4 and IPv6 addresses of all interfaces, or an empty list if they are unavailable."""
     try:
         library = ctypes.CDLL(None)
     except (OSError, TypeError):  # Windows
@@ -49,7 +49,7 @@ def own_addresses() -> list[str]:
 
 
 def _read(pointer: int) -> list[str]:
-    """Return the address at ``pointer`` in memory, if it is one of the Internet's."""
+    """Return a list with the IP address at ``pointer``, or an empty list for other address families."""
     family = int.from_bytes(ctypes.string_at(pointer, 2)[_FAMILY], sys.byteorder)
     bits = _ADDRESS_OFFSETS.get(family)
     return [] if bits is None else [socket.inet_ntop(family, ctypes.string_at(pointer, bits.stop)[bits])]

@@ -1,8 +1,9 @@
-"""Modules that few servers need, loaded when they are first used: most servers start without TLS and WebSocket.
+"""Lazy loading for modules that most servers do not need, such as TLS and WebSocket support.
 
-What is deferred looks like any other import.  An import of such a module must ask for the module itself (``from
-refjs.server import certificates``), since asking for a name in it loads it at once.  They are modules of ours, and
-bring the libraries with them: some libraries do not bear to be deferred themselves.
+A deferred module is imported with a normal import statement. The statement must import the module itself (``from
+refjs.server.layers import certificates``), because importing a name from the module loads it immediately. Only refjs
+modules are deferred, because some third-party libraries break when they are loaded lazily. Those libraries are loaded
+together with the refjs module that uses them.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ SELDOM: Final = (
 
 
 def defer(names: tuple[str, ...] = SELDOM) -> None:
-    """Let the modules be loaded at their first use; one that is loaded, or not installed, stays as it is."""
+    """Defer loading the named modules until their first use. Skip modules that are already loaded or missing."""
     for name in names:
         spec = None if name in sys.modules else _find(name)
         if spec is not None and spec.loader is not None:
@@ -51,7 +52,7 @@ def _find(name: str) -> ModuleSpec | None:
 
 
 def _put(name: str, spec: ModuleSpec) -> None:
-    assert spec.loader is not None, "the caller has seen it"
+    assert spec.loader is not None, "the caller must check that the module has a loader"
     loader = LazyLoader(spec.loader)
     spec.loader = loader
     module = module_from_spec(spec)
@@ -63,9 +64,9 @@ def _put(name: str, spec: ModuleSpec) -> None:
 
 @contextmanager
 def without_openssl() -> Iterator[None]:
-    """Let an event loop be loaded without OpenSSL, which takes 4 MiB and 10 ms.
+    """Import an event loop without loading OpenSSL, which saves 4 MiB of memory and 10 ms.
 
-    An event loop asks for ``ssl`` as soon as it is loaded, and needs it only where it speaks TLS itself.
+    Event loops import ``ssl`` eagerly, but use it only for their own TLS support.
     """
     if "ssl" in sys.modules:
         yield
@@ -77,7 +78,7 @@ def without_openssl() -> Iterator[None]:
 
 @final
 class _Stub(ModuleType):
-    """Has whatever is asked for: numbers, and exceptions that nothing raises."""
+    """A stand-in for the ``ssl`` module, which provides dummy constants and exception classes on demand."""
 
     def __getattr__(self, name: str) -> object:
         return 0 if name.isupper() else type(name, (Exception,), {})

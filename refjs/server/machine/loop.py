@@ -1,4 +1,4 @@
-"""The event loop that a server runs on: uvloop, or that of the standard library where it is not installed."""
+"""Selects the server's event loop: uvloop if it is installed, and asyncio's default loop otherwise."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ try:
     from uvloop import run as run_loop
 except ImportError:
 
-    def run_loop(main: Coroutine[None, None, int]) -> int:  # type: ignore[misc] # the simpler signature is all we use
-        """Run on the standard library's loop."""
+    def run_loop(main: Coroutine[None, None, int]) -> int:  # type: ignore[misc] # refjs needs only this signature
+        """Run ``main`` on asyncio's default event loop."""
         return asyncio.run(main)
 
 

@@ -1,9 +1,9 @@
-"""Memory that a crowd leaves behind, given back to the system.
+"""Returns memory to the operating system after many clients have disconnected.
 
-Python gives back memory a megabyte at a time, once nothing at all is left in it; and it keeps some of the small things
-that were freed, to use them again.  After a thousand clients those lie scattered over all the memory that the thousand
-had, and hold it back.  The C library, too, keeps what is free below the last piece in use.  Both let go when they are
-asked, which takes some ten milliseconds after a crowd.
+Python releases memory in arenas of 1 MiB, and only when an arena is completely empty. Python also keeps some freed
+objects on free lists for reuse. After a thousand clients disconnect, the free lists are scattered across the arenas and
+keep them allocated. The C allocator likewise retains free memory below the highest block in use. Both allocators
+release memory on request, which takes about 10 ms after a mass disconnect.
 """
 
 from __future__ import annotations
@@ -18,37 +18,43 @@ from typing import Final, final
 from refjs.server.machine.gauges import resident
 
 _TRIM: Final = getattr(ctypes.CDLL(None), "malloc_trim", None)
-"""Of the GNU C library; others give memory back by themselves, or never."""
+"""glibc's ``malloc_trim``. Other C libraries release memory either automatically or never."""
 
 _OPTION: Final = getattr(ctypes.CDLL(None), "mallopt", None) if _TRIM is not None else None
 _KEPT: Final = {-1: 32 << 20, -2: 1 << 20, -3: 4 << 20}
-"""What the GNU C library's malloc is told, by the number of its option, in bytes.
+"""The ``mallopt`` settings for glibc, in bytes, keyed by option number.
 
-How much may lie free at the end before it is given back, how much to ask the system for beyond what is needed, and from
-which size on a piece is mapped on its own.
+The options are M_TRIM_THRESHOLD (free memory kept at the top of the heap), M_TOP_PAD (extra memory requested when the
+heap grows) and M_MMAP_THRESHOLD (the smallest block that gets its own mapping).
 """
 
 _QUIET_SECONDS: Final = 0.2
-"""No client must have left for so long, unless the first one left ``_TIMEOUT_SECONDS`` ago."""
+"""Memory is trimmed after this long without a disconnect, or ``_TIMEOUT_SECONDS`` after the first disconnect."""
 
 _TIMEOUT_SECONDS: Final = 10.0
 _SHARE: Final = 100
-"""One part of the time in so many is spent on this at most; while it is in vain ever less, to one in ``_SHARE_MAX``."""
+"""Trimming uses at most 1/``_SHARE`` of the running time.
+
+While trimming frees little memory, the fraction shrinks towards 1/``_SHARE_MAX``.
+"""
 
 _SHARE_MAX: Final = 10_000
 
 
 def keep_between_turns() -> None:
-    """Let the C library keep what a turn has freed: the next turn needs as much, and fresh pages cost a tenth of it."""
+    """Configure glibc to keep freed memory for the next event.
+
+    The next event usually needs as much memory again, and faulting in new pages costs about 10% of its run time.
+    """
     if _OPTION is not None:
         for option, size in _KEPT.items():
             _OPTION(option, size)
 
 
 def give_back() -> None:
-    """Give back to the system what is free in this process."""
-    gc.collect(0)  # for what is young now counts as old afterwards
-    # A full collection lets go of what is kept for use again.  With everything frozen it need not walk through it.
+    """Return this process's free memory to the operating system."""
+    gc.collect(0)  # Collect young objects first, because unfreezing moves them to the oldest generation.
+    # A full collection clears Python's free lists. Freezing first saves the collector from scanning every object.
     gc.freeze()
     gc.collect()
     gc.unfreeze()
@@ -58,7 +64,7 @@ def give_back() -> None:
 
 @final
 class MemoryTrimmer:
-    """Gives memory back when a crowd of clients has left."""
+    """Returns free memory to the operating system after clients disconnect."""
 
     def __init__(
         self,
@@ -74,10 +80,10 @@ class MemoryTrimmer:
         self._share = _SHARE
         self._waiting = False
         self._first = self._last = self._next = 0.0
-        """When the first and the last one left, and when it may be tidied again, on the clock of the loop."""
+        """The event loop times of the first disconnect, the last disconnect and the earliest next trim."""
 
     def left(self) -> None:
-        """Note that a client has left."""
+        """Record a client disconnect and schedule a trim."""
         self._last = self._loop.time()
         if not self._waiting:
             self._first = self._last
@@ -93,7 +99,7 @@ class MemoryTrimmer:
             self._wait(_QUIET_SECONDS)
             return
         self._waiting = False
-        began, before = self._clock(), self._measure()  # the loop's own clock stands still meanwhile
+        began, before = self._clock(), self._measure()  # The event loop's clock does not advance during a callback.
         self._trim()
         in_vain = self._measure() > before - before // 20
         self._share = min(2 * self._share, _SHARE_MAX) if in_vain else _SHARE

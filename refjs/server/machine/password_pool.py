@@ -1,4 +1,4 @@
-"""Passwords are checked in threads of their own (docs/decisions/0014): syncs of the disk must not wait for them."""
+"""A dedicated thread pool for password checks, so that they never delay fsyncs (docs/decisions/0014)."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from typing import Final, final
 from refjs.server.machine.crypto import LibraryCrypto
 
 _NICENESS: Final = 10
-"""By how much the threads yield to the one that serves all clients."""
+"""The nice value of the password threads, which gives the event loop thread priority over them."""
 
 
 @final
 class PasswordPool:
-    """As many threads as there are cores; each begins when it is needed first."""
+    """A pool with up to one thread per CPU core. Threads are started on demand."""
 
     def __init__(self) -> None:
         self._pool = ThreadPoolExecutor(os.cpu_count(), "passwords", initializer=_yield_to_others)
 
     def matches(self, digest: bytes, password: bytes) -> asyncio.Future[bool]:
-        """Tell, some time later, whether ``digest`` is one of ``password``; cancelled where the server ends before."""
+        """Return a future for whether ``password`` matches ``digest``. Shutdown cancels pending checks."""
         loop = asyncio.get_running_loop()
         return loop.run_in_executor(self._pool, LibraryCrypto().password_matches, digest, password)
 
     def close(self) -> None:
-        """Check no more."""
+        """Shut down the pool and cancel pending password checks."""
         self._pool.shutdown(wait=False, cancel_futures=True)
 
 
 def _yield_to_others() -> None:
-    """Let this thread come behind the others of the process, where the system knows threads by themselves."""
+    """Lower the priority of the current thread on Linux, which supports per-thread priorities."""
     if sys.platform == "linux":
         os.setpriority(os.PRIO_PROCESS, threading.get_native_id(), _NICENESS)

@@ -1,7 +1,8 @@
-"""The thread that waits for the disk, so that the event loop need not.
+"""The thread that runs fsyncs, so that the event loop never blocks on the disk.
 
-It does nothing else: asyncio looks up names in its own threads, and an unknown one takes seconds.  No future stands
-between the two, for each publish to a replicated stream waits until two servers have gone this way.
+The thread is dedicated to fsyncs, because DNS lookups can occupy asyncio's thread pool for seconds. Results are
+delivered by callback instead of by future to minimize latency, because every publish to a replicated stream waits for
+fsyncs on two servers.
 """
 
 from __future__ import annotations
@@ -17,12 +18,12 @@ if TYPE_CHECKING:
     from refjs.server.machine.syncs import PendingSync
 
 OnSynced: TypeAlias = Callable[[Exception | None], None]
-"""Is called in the event loop when a sync is over, with what went wrong."""
+"""A callback that runs on the event loop after an fsync, and receives the error or None."""
 
 
 @final
 class SyncThread:
-    """Finishes one sync after the other; it begins with the first one."""
+    """Runs fsyncs one at a time. The thread is started by the first fsync."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -30,14 +31,14 @@ class SyncThread:
         self._thread: Thread | None = None
 
     def finish(self, pending: PendingSync, on_synced: OnSynced) -> None:
-        """Finish ``pending`` in the thread, and then call ``on_synced`` here."""
+        """Run ``pending`` in the fsync thread, then call ``on_synced`` on the event loop."""
         if self._thread is None:
             self._thread = Thread(target=self._work, name="syncs", daemon=True)
             self._thread.start()
         self._waiting.put((pending, on_synced))
 
     def close(self) -> None:
-        """Let the thread end when it has finished what it was given."""
+        """Stop the thread after it has finished the queued fsyncs."""
         self._waiting.put(None)
 
     def _work(self) -> None:
@@ -46,7 +47,7 @@ class SyncThread:
             failure: Exception | None = None
             try:
                 pending.finish()
-            except Exception as error:  # noqa: BLE001 - the event loop decides what it means
+            except Exception as error:  # noqa: BLE001 - the event loop handles the error
                 failure = error
-            with suppress(RuntimeError):  # the loop is closed: nothing waits for it any more
+            with suppress(RuntimeError):  # The event loop has already been closed.
                 self._loop.call_soon_threadsafe(on_synced, failure)

@@ -1,8 +1,9 @@
-"""Syncs of files and directories, and what becomes of a store whose sync has failed.
+"""Fsyncs files and directories, and recovers a store after a failed fsync.
 
-The system tells of a write that failed once, and calls what it could not write clean from then on: a later sync of the
-same file succeeds, and what is read back may be in memory alone.  So the first failure counts for good, and the files
-concerned are noted beside the others; the next process that opens the store writes them anew before it relies on them.
+The kernel reports a writeback error only once and then marks the affected pages as clean. A later fsync of the same
+file succeeds, even though the data may exist only in the page cache. The first fsync failure is therefore permanent for
+the process, and the affected files are recorded in the store directory. The next process that opens the store rewrites
+those files before using them.
 """
 
 from __future__ import annotations
@@ -20,26 +21,26 @@ from typing import BinaryIO, Final, final
 from refjs.storage.disk import DiskError, NotAllowed, Unreadable
 
 UNSYNCED: Final = ".unsynced"
-"""The note of files that a sync has failed for: their paths below the store, each ended by a NUL."""
+"""The file that lists the files whose fsync failed, as NUL-terminated paths relative to the store directory."""
 TEMPORARY: Final = ".tmp"
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
 POSIX: Final = find_spec("fcntl") is not None
-"""False on Windows, which cannot open a directory, sync a read-only descriptor, or remove or replace an open file."""
+"""False on Windows, which cannot open directories, fsync read-only descriptors, or delete or replace open files."""
 _BINARY: Final[int] = getattr(os, "O_BINARY", 0)
 _NO_FULL_SYNC: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
-"""How a file system on macOS reports that it does not support ``F_FULLFSYNC``."""
+"""The errors from a macOS file system that does not support ``F_FULLFSYNC``."""
 _CHUNK: Final = 1 << 20
 _LOOKING: Final = ("read", "list")
 _ABOUT_ONE_FILE: Final = (errno.EIO, errno.EISDIR, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE, errno.EBADMSG)
-"""What is wrong with a file, and not with the number of those that are open, or with memory."""
+"""The errors that concern a single file, as opposed to running out of file descriptors or memory."""
 _NO_SYNC_OF_DIRECTORIES: Final = (errno.EINVAL, errno.EBADF, errno.ENOTSUP)
-"""How some file systems (of networks, and of virtual machines) refuse to sync a directory; there is nothing to do."""
+"""The errors from network and virtual machine file systems that cannot fsync a directory. refjs ignores them."""
 
 
 @contextmanager
 def reported(verb: str, path: Path) -> Iterator[None]:
-    """Turn the system's refusal into the one sentence an operator reads."""
+    """Convert an ``OSError`` into a ``DiskError`` with a one-line message for the log."""
     try:
         yield
     except OSError as error:
@@ -49,20 +50,21 @@ def reported(verb: str, path: Path) -> Iterator[None]:
 
 
 def _kind_of(verb: str, error: OSError) -> type[DiskError]:
-    """Tell a refusal that is about this file alone from one that is about the disk or the process."""
+    """Return the exception class for an error, separating single-file problems from disk or process failures."""
     if isinstance(error, PermissionError):
         return NotAllowed
     return Unreadable if verb in _LOOKING and error.errno in _ABOUT_ONE_FILE else DiskError
 
 
 def sync_descriptor(descriptor: int) -> None:
-    """Make an open file or directory durable.
+    """Fsync an open file or directory.
 
-    On macOS, ``fsync`` leaves the data in the drive's cache and ``F_FULLFSYNC`` does not.  ``fsync`` is the fallback
-    only if the file system lacks ``F_FULLFSYNC``: after an I/O error it would report success for lost data.
+    On macOS, ``F_FULLFSYNC`` is used because ``fsync`` leaves the data in the drive's cache. ``fsync`` is a fallback
+    only if the file system lacks ``F_FULLFSYNC``, because after an I/O error ``fsync`` would report success for lost
+    data.
     """
     if sys.platform == "darwin":
-        import fcntl  # noqa: PLC0415 - Windows has none
+        import fcntl  # noqa: PLC0415 - not available on Windows
 
         try:
             fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
@@ -75,7 +77,7 @@ def sync_descriptor(descriptor: int) -> None:
 
 
 def open_file(path: Path, flags: int) -> int:
-    """Return a descriptor of ``path`` in binary mode; a new file is private to this user."""
+    """Open ``path`` in binary mode and return the descriptor. A new file is accessible only to the current user."""
     return os.open(path, flags | _BINARY, FILE_MODE)
 
 
@@ -84,9 +86,9 @@ def _open_for_sync(path: Path) -> int:
 
 
 def copy_file(path: Path, target: Path) -> None:
-    """Replace ``target`` atomically with a synced copy of ``path``; raise ``Unreadable`` if ``path`` cannot be read.
+    """Atomically replace ``target`` with an fsynced copy of ``path``.
 
-    The caller syncs the directory.
+    Raise ``Unreadable`` if ``path`` cannot be read. The caller must fsync the directory.
     """
     temporary = target.with_name(target.name + TEMPORARY)
     try:
@@ -104,7 +106,7 @@ def copy_file(path: Path, target: Path) -> None:
 
 
 def write_all(descriptor: int, data: bytes) -> None:
-    """Write all of ``data``: a single write may take only a part, as when the disk is nearly full."""
+    """Write all of ``data``, retrying after short writes, which can happen when the disk is nearly full."""
     view = memoryview(data)
     while view:
         view = view[os.write(descriptor, view) :]
@@ -112,10 +114,10 @@ def write_all(descriptor: int, data: bytes) -> None:
 
 @final
 class StoreSyncs:
-    """The syncs of the store in the directory ``root``, of all threads; ``failure`` is the first that failed."""
+    """Performs the fsyncs of one store directory for all threads. ``failure`` holds the first fsync error."""
 
     def __init__(self, root: Path) -> None:
-        """Write anew what the process before could not sync; raise ``DiskError`` where that cannot be either."""
+        """Rewrite the files that the previous process failed to fsync. Raise ``DiskError`` if rewriting fails."""
         self.root = root
         self.failure = ""
         self._lock = Lock()
@@ -123,12 +125,12 @@ class StoreSyncs:
         _renew(root)
 
     def check(self) -> None:
-        """Raise ``DiskError`` where a sync has failed, be it another one."""
+        """Raise ``DiskError`` if any fsync of this store has ever failed."""
         if self.failure:
             raise DiskError(self.failure)
 
     def sync(self, descriptor: int, path: Path) -> None:
-        """Make what is open as ``descriptor`` durable; where that fails ``path`` is noted, and ``check`` raises."""
+        """Fsync ``descriptor``. On failure, record ``path`` for recovery and make ``check`` raise from then on."""
         try:
             sync_descriptor(descriptor)
         except OSError as error:
@@ -138,10 +140,10 @@ class StoreSyncs:
             self._note(path)
 
     def sync_remains(self) -> None:
-        """Make durable, once, what was in the directory before: a process that was killed may not have synced it.
+        """Fsync all existing files of the store once, because a killed process may have left unsynced data.
 
-        Other syncs wait for that.  What cannot be read is left to its readers.  Raise ``DiskError`` where files cannot
-        be opened at all.
+        Other fsyncs wait until this method has finished. An unreadable file is skipped, and the error surfaces when the
+        file is read. Raise ``DiskError`` if the process cannot open files at all.
         """
         with self._lock:
             if self._are_remains_durable:
@@ -153,7 +155,7 @@ class StoreSyncs:
             self._are_remains_durable = True
 
     def sync_written(self, path: Path) -> None:
-        """Make durable what this process has written; raise ``DiskError`` where it cannot open it any more."""
+        """Fsync a file that this process has written. Raise ``DiskError`` if the file can no longer be opened."""
         if not POSIX and path.is_dir():
             return
         with reported("sync", path):
@@ -167,11 +169,11 @@ class StoreSyncs:
             os.close(descriptor)
 
     def sync_path(self, path: Path) -> None:
-        """Make a file or a directory durable as it is, if it is there and can be opened."""
+        """Fsync a file or directory if it exists and can be opened."""
         try:
             descriptor = _open_for_sync(path)
         except FileNotFoundError:
-            return  # removed meanwhile
+            return  # The file was deleted in the meantime.
         except OSError as error:
             if isinstance(error, PermissionError) or error.errno in _ABOUT_ONE_FILE:
                 return
@@ -182,9 +184,9 @@ class StoreSyncs:
             os.close(descriptor)
 
     def _note(self, path: Path) -> None:
-        """Note a file for the next process.
+        """Record a file whose fsync failed, so that the next process rewrites the file.
 
-        The note need not be durable: after a power failure memory holds nothing that the disk does not.
+        The record need not be durable, because a power failure also clears the unwritten data from the page cache.
         """
         with suppress(OSError):
             descriptor = open_file(self.root / UNSYNCED, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
@@ -196,9 +198,10 @@ class StoreSyncs:
 
 @final
 class PendingSync:
-    """What has to reach the platter: open files of its own, so that another thread may wait for it.
+    """A batch of files to fsync. The batch has its own file descriptors, so it can run in another thread.
 
-    Those of ``later`` are opened by that thread, one after the other; what is gone by then needs no sync.
+    The paths in ``later`` are opened one at a time by the fsync thread. Files that have been deleted by then are
+    skipped.
     """
 
     def __init__(self, descriptors: list[tuple[int, Path]], later: list[Path], syncs: StoreSyncs) -> None:
@@ -209,9 +212,10 @@ class PendingSync:
         self.is_finished = False
 
     def finish(self) -> None:
-        """Sync all and let go; raise ``DiskError``, after which nothing may be acknowledged any more.
+        """Fsync and close all files in the batch.
 
-        After a failure the others are synced as well, since each of them may be well, or has to be noted.
+        Raise ``DiskError`` on failure, after which the server must not acknowledge any more writes. The remaining files
+        are still fsynced after a failure, so that each file is either durable or recorded for recovery.
         """
         with self._running:
             try:
@@ -227,16 +231,16 @@ class PendingSync:
             self.is_finished = True
 
     def wait(self) -> None:
-        """Return once the thread that syncs has come to an end; at once where none has begun."""
+        """Wait for a running ``finish`` call to return. Return immediately if ``finish`` is not running."""
         with self._running:
             pass
 
 
-# -- after a failure -------------------------------------------------------------------------------------------------
+# -- recovery after a failed fsync ---------------------------------------------------------------------------------
 
 
 def _renew(root: Path) -> None:
-    """Write the files anew that are noted, as memory has them or, if it has let go of them, the disk."""
+    """Rewrite the files whose fsync failed, using the data in the page cache or, if it was evicted, on disk."""
     note = root / UNSYNCED
     try:
         names = note.read_bytes().split(b"\0")
@@ -246,14 +250,17 @@ def _renew(root: Path) -> None:
         for name in sorted(set(names[:-1])):
             path = root / os.fsdecode(name)
             paths = [path] if path.is_file() else sorted(path.iterdir()) if path.is_dir() else []
-            for each in paths:  # for a directory its files, so that it gets new entries
+            for each in paths:  # For a directory, rewrite its files so that the directory entries are recreated.
                 if each.is_file() and each != note:
                     _rewrite(each)
         note.unlink()
 
 
 def _rewrite(path: Path) -> None:
-    """Put a copy into the place of ``path``; one that cannot be read stays, and its readers are told."""
+    """Replace ``path`` with an fsynced copy of itself.
+
+    An unreadable file is left unchanged, and the error surfaces when the file is read.
+    """
     try:
         copy_file(path, path)
     except Unreadable:

@@ -1,4 +1,4 @@
-"""The time zones of the IANA, as this machine or Python knows them (PRO-AUT-004)."""
+"""Looks up IANA time zones in the system's or Python's time zone database (PRO-AUT-004)."""
 
 from __future__ import annotations
 
@@ -8,23 +8,23 @@ from typing import Final, final
 from refjs.types.units import SECOND, Nanos
 
 _UTC: Final = ("", "UTC")
-"""What needs no file: images without any, as slim ones are, know no zone, and ``ZoneInfo("UTC")`` is missing there."""
+"""The zone names that need no database. Slim container images have no database, so ``ZoneInfo("UTC")`` fails."""
 _LOCAL: Final = "Local"
-"""The machine's own zone, as Go calls it."""
+"""Go's name for the machine's local time zone."""
 
 
 @final
 class KnownZones:
-    """The ``TimeZones`` of the zone database."""
+    """The implementation of ``TimeZones`` that uses the time zone database."""
 
     def offset(self, zone: str, now: Nanos) -> int | None:
-        """Return by how many seconds the clocks of ``zone`` are ahead of UTC at ``now``; None for an unknown zone."""
+        """Return the UTC offset of ``zone`` in seconds at the time ``now``, or None if the zone is unknown."""
         if zone in _UTC:
             return 0
         if zone == _LOCAL:
             return time.localtime(now // SECOND).tm_gmtoff
-        from datetime import UTC, datetime, timedelta  # noqa: PLC0415 - few users and schedules name a zone
-        from zoneinfo import ZoneInfo, ZoneInfoNotFoundError  # noqa: PLC0415 - as above
+        from datetime import UTC, datetime, timedelta  # noqa: PLC0415 - time zones are rarely used
+        from zoneinfo import ZoneInfo, ZoneInfoNotFoundError  # noqa: PLC0415
 
         try:
             info = ZoneInfo(zone)

@@ -1,1 +1,1 @@
-"""What the values of a configuration file mean: every block as its record, every mistake with its place (CFG-TOP)."""
+"""Converts parsed configuration blocks into typed options, and reports each error with its location (CFG-TOP)."""

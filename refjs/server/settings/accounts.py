@@ -1,4 +1,4 @@
-"""The accounts block (CFG-TOP-005)."""
+"""Parses the ``accounts`` block (CFG-TOP-005)."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from refjs.types.quoting import go_quote
 
 _GLOBAL: Final = "$G"
 
-_ALWAYS: Final = 100  # of a hundred messages
+_ALWAYS: Final = 100  # percent
 
 
 def accounts(value: Value | None, notes: Notes) -> tuple[AccountConfig, ...]:
-    """Read the block: a map of accounts, or an array of names."""
+    """Parse the ``accounts`` block, which is a map of accounts or an array of account names."""
     if value is None:
         return ()
     if isinstance(value.content, list):
@@ -99,7 +99,7 @@ def _limits(value: Value | None, notes: Notes) -> AccountLimits:
 
 
 def jetstream_limits(value: Value | None, notes: Notes) -> JetStreamLimits | None:
-    """Read whether an account has JetStream, and with which limits (CFG-JS-003)."""
+    """Parse an account's JetStream limits, or return None if the account has no JetStream (CFG-JS-003)."""
     if value is None:
         return None
     match value.content:
@@ -147,7 +147,7 @@ def _cluster_traffic(block: Block) -> None:
 
 
 def size(block: Block, *names: str, default: int = NO_LIMIT) -> int:
-    """Read a size, or a count."""
+    """Parse an integer field that holds a size or a count."""
     found = block.taken(*names)
     if found is None:
         return default
@@ -170,7 +170,7 @@ def _bool(block: Block, *names: str) -> bool:
 
 
 def _trace(block: Block) -> tuple[str, int]:
-    """Return where traces go, and of how many of a hundred messages (PRO-TRC-001)."""
+    """Return the destination subject and the sampling percentage for message tracing (PRO-TRC-001)."""
     found = block.taken("msg_trace", "trace_dest")
     if found is None:
         return "", _ALWAYS
@@ -201,7 +201,7 @@ def _trace(block: Block) -> tuple[str, int]:
 
 
 def _sampling(block: Block, value: Value) -> int:
-    """Return a share of a hundred, written as a number or a percentage."""
+    """Parse a sampling percentage, which is an integer or a string such as ``"50%"``."""
     match value.content:
         case bool() | float():
             wanted = 'Trace destination sampling field "sampling" should be an integer or a percentage'

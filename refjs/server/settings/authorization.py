@@ -1,4 +1,4 @@
-"""The authorization block: a token, one user or many, and the callout (CFG-TOP-003)."""
+"""Parses the ``authorization`` block, which defines a token, users or an auth callout (CFG-TOP-003)."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ _TIMEOUT_HIGH: Final = 60 * SECOND
 @final
 @dataclass(frozen=True, slots=True)
 class Authorization:
-    """What a block ``authorization`` says."""
+    """The settings of an ``authorization`` block."""
 
     user: str = ""
     password: str = ""
     token: str = ""
     timeout: Nanos = DEFAULT_TIMEOUT
     timeout_said: bool = False
-    """Whether the timeout was configured; by default, it follows that of TLS."""
+    """Whether the authentication timeout was set explicitly. The default is derived from the TLS timeout."""
     users: tuple[UserConfig, ...] = ()
     default_permissions: Permissions | None = None
     callout: CalloutConfig | None = None
 
 
 def authorization(value: Value | None, notes: Notes) -> Authorization:
-    """Read the block."""
+    """Parse the ``authorization`` block."""
     if value is None:
         return Authorization()
     if not isinstance(value.content, dict):
@@ -62,7 +62,7 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
 
 
 def timeout(block: Block, where: str) -> Nanos:
-    """Read within which time a client must authenticate; more than a minute is taken for a mistake."""
+    """Parse the authentication timeout. A value above one minute is reported as an error."""
     limit, value = block.timeout("timeout", DEFAULT_TIMEOUT, where=where)
     if value is not None and limit > _TIMEOUT_HIGH:
         shown = go_value(value.content)
@@ -76,7 +76,7 @@ def timeout(block: Block, where: str) -> Nanos:
 
 
 def check_choice(auth: Authorization, value: Value, notes: Notes, *, accounts: bool) -> None:
-    """Note what excludes one another; ``accounts``: whether users are configured in accounts as well."""
+    """Report conflicting authentication methods. ``accounts`` is true if any account also defines users."""
     if auth.user and auth.token:
         notes.add(value.location, "Cannot have a user/pass and token")
     if auth.user and (auth.users or accounts):

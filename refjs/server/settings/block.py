@@ -1,7 +1,8 @@
-"""A map of a configuration as typed fields: each is asked for by its names, a field that is not asked for is unknown.
+"""Typed access to the fields of a configuration map.
 
-Mistakes do not stop the reading: they are noted, with their places and in nats-server's words, and told all together
-(CFG-GRM-006, CFG-GRM-008).
+Each field is looked up by its name and aliases, and any field that is never looked up is reported as unknown. Parsing
+continues after an error. All errors are reported together, with their locations and nats-server's wording (CFG-GRM-006,
+CFG-GRM-008).
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _DURATION: Final = re.compile("[-+]?(?:[0-9]+(?:[.][0-9]*)?|[.][0-9]+)([^0-9.]*)
 
 @final
 class Notes:
-    """The mistakes found so far, and what only deserves a warning: that is told with them, or alone."""
+    """Collects the errors, warnings and unsupported settings found in a configuration."""
 
     def __init__(self) -> None:
         self._found: list[tuple[Location, str]] = []
@@ -35,103 +36,103 @@ class Notes:
         return len(self._found)
 
     def add(self, location: Location, text: str) -> None:
-        """Note a mistake at ``location``."""
+        """Record an error at ``location``."""
         self._found.append((location, f"{location}: {text}"))
 
     def add_bare(self, location: Location, text: str) -> None:
-        """Note a mistake that nats-server tells without its place."""
+        """Record an error that nats-server reports without a location."""
         self._found.append((location, text))
 
     def warn(self, location: Location, text: str) -> None:
-        """Note what does not stop a server from starting."""
+        """Record a warning, which does not prevent the server from starting."""
         self._warnings.append((location, f"{location}: {text}"))
 
     def lack(self, location: Location, name: str) -> None:
-        """Note a setting that refjs does without, which is no mistake."""
+        """Record a setting that refjs does not support. An unsupported setting is not an error."""
         self._not_served.append((location, name))
 
     def not_served(self) -> tuple[NotServed, ...]:
-        """Return what refjs does without, in the order of the places."""
+        """Return the unsupported settings, sorted by location."""
         return tuple(dict.fromkeys(NotServed(name, str(location)) for location, name in sorted(self._not_served)))
 
     def extend(self, other: Notes) -> None:
-        """Take over what ``other`` found."""
+        """Add the errors, warnings and unsupported settings from ``other``."""
         self._found += other._found
         self._warnings += other._warnings
         self._not_served += other._not_served
 
     def lines(self) -> str:
-        """Return all mistakes and warnings, a line each, in the order of their places."""
+        """Return all errors and warnings, one per line, sorted by location."""
         found = sorted(self._warnings + self._found, key=lambda found: found[0])
         return "\n".join(dict.fromkeys(text for _, text in found))
 
 
 @final
 class Block:
-    """The fields of one map; keys are the same in capitals and in small letters."""
+    """The fields of one configuration map. Keys are case-insensitive."""
 
     def __init__(
         self, value: Value, notes: Notes, unknown: str = "unknown field {}", *, types_at: Location | None = None
     ) -> None:
-        """Begin to read; ``types_at``: with which place a value of the wrong type is told, if not its own."""
-        assert isinstance(value.content, dict), "a block is a map"
+        """Wrap a map. If ``types_at`` is given, type errors are reported at that location instead of the value's."""
+        assert isinstance(value.content, dict), "a block must be a map"
         self.location: Final = value.location
         self.notes: Final = notes
         self.before: Final = len(notes)
-        """How many mistakes were found before this block."""
+        """The number of errors that were recorded before this block."""
         self._unknown = unknown
         self.types_at: Final = types_at
         self._fields = {key.lower(): (key, field) for key, field in value.content.items()}
 
     @property
     def is_valid(self) -> bool:
-        """Whether no mistake was found in this block so far."""
+        """Whether no error has been found in this block so far."""
         return len(self.notes) == self.before
 
     def first_location(self) -> Location:
-        """Return where the first field stands that was not asked for; the block's place where there is none."""
+        """Return the location of the first unread field, or the block's location if all fields have been read."""
         return min((field.location for _, field in self._fields.values()), default=self.location)
 
     def has(self, *names: str) -> bool:
-        """Tell whether one of ``names`` is there."""
+        """Return whether the block has an unread field with one of the given names."""
         return any(name in self._fields for name in names)
 
     def location_of(self, *names: str) -> Location:
-        """Return where the first of ``names`` that is there stands; the block's place where none is."""
+        """Return the location of the first of ``names`` that is present, or the block's location by default."""
         return next((self._fields[name][1].location for name in names if name in self._fields), self.location)
 
     def last_location_of(self, name: str) -> Location:
-        """Return where the last item of the array ``name`` stands; the place of anything else."""
+        """Return the location of the last element of the array ``name``, or the field's location for other types."""
         field = self._fields.get(name)
         if field is not None and isinstance(field[1].content, list) and field[1].content:
             return field[1].content[-1].location
         return self.location_of(name)
 
     def take(self, *names: str) -> Value | None:
-        """Return the field that has one of ``names``: the last of them, where there are several."""
+        """Remove and return the field with one of the given names. If several are present, the last one wins."""
         found = self.taken(*names)
         return found[1] if found else None
 
     def taken(self, *names: str) -> tuple[str, Value] | None:
-        """Return the field that has one of ``names``, and its name in small letters."""
+        """Remove the field with one of the given names, and return its lower-case name and its value."""
         fields = [(name, self._fields.pop(name)[1]) for name in names if name in self._fields]
         return max(fields, key=lambda field: field[1].location, default=None)
 
     def peek(self, *names: str) -> Value | None:
-        """Return the field that ``take`` would return, and leave it there."""
+        """Return the field that ``take`` would return, without removing the field."""
         fields = [self._fields[name][1] for name in names if name in self._fields]
         return max(fields, key=lambda field: field.location, default=None)
 
     def note(self, value: Value, text: str) -> None:
-        """Note a mistake in a field."""
+        """Record an error at the location of ``value``."""
         self.notes.add(value.location, text)
 
     def note_type(self, value: Value, wanted: str) -> None:
-        """Note that a value is of the wrong type."""
+        """Record an error for a value of the wrong type."""
         self.notes.add(self.types_at or value.location, conversion(value, wanted))
 
     def finish(self) -> None:
-        """Note every field that was not asked for, unless a variable refers to it."""
+        """Report every unread field as unknown, unless the field is used as a variable."""
         for key, value in self._fields.values():
             if not value.used:
                 self.note(value, self._unknown.format(go_quote(key)))
@@ -139,7 +140,7 @@ class Block:
     # -- typed fields ---------------------------------------------------------------------------------------------
 
     def text(self, *names: str, default: str = "") -> str:
-        """Return a text."""
+        """Return the value of a string field."""
         value = self.take(*names)
         if value is None or isinstance(value.content, str):
             return default if value is None else str(value.content)
@@ -147,7 +148,7 @@ class Block:
         return default
 
     def path(self, *names: str) -> str:
-        """Return a text that may name a file."""
+        """Return the value of a string field that holds a file path."""
         location = self.location_of(*names)
         path = self.text(*names)
         if "\0" in path:
@@ -155,7 +156,7 @@ class Block:
         return path
 
     def integer(self, *names: str, default: int = 0) -> int:
-        """Return an integer."""
+        """Return the value of an integer field."""
         value = self.take(*names)
         if value is None:
             return default
@@ -165,7 +166,7 @@ class Block:
         return default
 
     def flag(self, *names: str, default: bool = False) -> bool:
-        """Return a boolean."""
+        """Return the value of a boolean field."""
         value = self.take(*names)
         if value is None:
             return default
@@ -175,9 +176,9 @@ class Block:
         return default
 
     def duration(self, *names: str, default: Nanos = 0, called: str = "") -> Nanos:
-        """Return a duration, which must have units; ``called`` stands for the name in complaints.
+        """Return the value of a duration field, such as ``"5s"``. ``called`` overrides the field name in errors.
 
-        A whole number is taken for seconds, with a warning (CFG-GRM-007).
+        An integer without a unit is interpreted as seconds and produces a warning (CFG-GRM-007).
         """
         found = self.taken(*names)
         if found is None:
@@ -196,7 +197,7 @@ class Block:
         return default
 
     def timeout(self, name: str, default: Nanos, *, where: str) -> tuple[Nanos, Value | None]:
-        """Return a time limit, seconds as a number or a duration with units, and the field where there is one."""
+        """Parse a timeout given in seconds or as a duration string. Return the timeout and the field, if present."""
         value = self.take(name)
         if value is None:
             return default, None
@@ -218,7 +219,10 @@ class Block:
                 assert_never(value.content)
 
     def texts(self, *names: str, of: str) -> tuple[str, ...] | None:
-        """Return a list of texts, or the one text; ``of`` says what they are.  ``None`` where there is nothing."""
+        """Return a field that holds a string or a list of strings, or ``None`` if the field is missing.
+
+        ``of`` describes the field in error messages.
+        """
         value = self.take(*names)
         if value is None:
             return None
@@ -236,7 +240,10 @@ class Block:
         return tuple(found)
 
     def texts_in(self, value: Value, *, of: str) -> list[str]:
-        """Return the text or the texts of ``value``, and note where some of it is none; ``of`` says what they are."""
+        """Return the string or strings in ``value``, and record an error for any other type.
+
+        ``of`` describes the field in error messages.
+        """
         if isinstance(value.content, str):
             return [value.content]
         if not isinstance(value.content, list):
@@ -248,7 +255,7 @@ class Block:
         return found
 
     def plain_texts(self, *names: str) -> tuple[tuple[str, Location], ...] | None:
-        """Return a list of texts, each with its place; ``None`` where there is none."""
+        """Return the strings of an array field with their locations, or ``None`` if the field is missing."""
         value = self.take(*names)
         if value is None:
             return None
@@ -271,12 +278,12 @@ def entries(value: Value) -> Iterator[tuple[str, Value]]:
 
 
 def conversion(value: Value, wanted: str) -> str:
-    """Return the complaint about a value of the wrong type, ``wanted`` being the right one in Go's words."""
+    """Return the error message for a value of the wrong type. ``wanted`` is the Go name of the expected type."""
     return f"interface conversion: interface {{}} is {go_type(value.content)}, not {wanted}"
 
 
 def go_type(content: Content) -> str:
-    """Return the type of a value in Go's words."""
+    """Return the Go name of a value's type."""
     match content:
         case bool():
             return "bool"
@@ -297,7 +304,7 @@ def go_type(content: Content) -> str:
 
 
 def go_value(content: Content) -> str:
-    """Return a value as nats-server's complaints show it; what is in maps and arrays is left out."""
+    """Format a value for an error message as nats-server does, but omit the contents of maps and arrays."""
     match content:
         case bool():
             return "true" if content else "false"
@@ -312,7 +319,7 @@ def go_value(content: Content) -> str:
 
 
 def bad_duration(text: str) -> str:
-    """Return what is wrong with a text that should be a duration."""
+    """Return Go's error message for an invalid duration string."""
     position = 0
     while position < len(text):
         part = _DURATION.match(text, position)

@@ -1,4 +1,4 @@
-"""What must fit together when a server starts, whatever each setting says alone (CFG-CLI-003)."""
+"""Startup checks for settings that are valid individually but conflict with each other (CFG-CLI-003)."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ _COMPRESSIONS: Final = frozenset(
 _WEBSOCKET: Final = ("ws", "wss")
 _EXTENDS: Final = "will_extend"
 _RESERVED: Final = ("ACK", "FC", "SNAPSHOT", "EVENT")
-"""What has a meaning behind ``$JS.`` already, and can be no domain."""
+"""The tokens that already have a meaning after ``$JS.`` and therefore cannot be domain names."""
 
 
 def check(options: ServerOptions) -> None:
-    """Raise ``ConfigError`` with the first thing that does not fit."""
+    """Raise ``ConfigError`` for the first invalid or conflicting setting."""
     for wrong in _wrong(options):
         raise ConfigError(wrong)
 
@@ -79,7 +79,10 @@ def _wrong_domain(domain: str) -> Iterator[str]:
 
 
 def wants_extension(options: ServerOptions) -> bool:
-    """Tell whether a leaf's JetStream and its hub's shall be one, which refjs does not do (CLU-DOM-003)."""
+    """Return whether a leaf node is configured to extend its hub's JetStream (CLU-DOM-003).
+
+    refjs does not support extending a hub's JetStream.
+    """
     remotes = options.leafnodes.remotes if options.leafnodes is not None else ()
     joins_system = any(remote.account == options.security.system_account for remote in remotes)
     return options.js.extension_hint.lower() == _EXTENDS and joins_system
@@ -152,7 +155,7 @@ def _wrong_leafnodes(config: LeafConfig, security: SecurityConfig, *, operated: 
 
 
 def _wrong_denials(remote: LeafRemote) -> Iterator[str]:
-    """Yield what is wrong with the functions in the lists of subjects that are not to pass (PRO-ACC-017)."""
+    """Yield an error for each invalid template function in a remote's deny lists (PRO-ACC-017)."""
     listed = " ".join(go_quote(redacted(url)) for url in remote.urls)
     about = f'for remote urls=[{listed}], account="{remote.account or GLOBAL}"'
     for key, subjects in (("deny_imports", remote.deny_imports), ("deny_exports", remote.deny_exports)):
@@ -164,6 +167,6 @@ def _wrong_denials(remote: LeafRemote) -> Iterator[str]:
 
 
 def _scheme(text: str) -> str:
-    """Return the scheme of a URL, nothing for what is no URL."""
+    """Return the scheme of a URL, or an empty string if the URL is invalid."""
     url = read_url(text)
     return url.scheme if url is not None else ""

@@ -1,4 +1,4 @@
-"""The cluster block (CFG-CLS-001), and what it has in common with that of leaf nodes."""
+"""Parses the ``cluster`` block (CFG-CLS-001), including the settings that it shares with the leaf node block."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _WRITE_TIMEOUTS: Final = ("default", "close", "retry")
 
 
 def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
-    """Read the block."""
+    """Parse the ``cluster`` block."""
     if value is None:
         return None
     if not isinstance(value.content, dict):
@@ -89,7 +89,7 @@ def _authorization(block: Block) -> Authorization:
 
 
 def compression(block: Block) -> str:
-    """Read the mode of compression; empty where nothing is said."""
+    """Parse the compression mode, or return an empty string if no mode is configured."""
     value = block.take("compression")
     if value is None:
         return ""
@@ -110,7 +110,7 @@ def compression(block: Block) -> str:
 
 
 def write_timeout(block: Block) -> None:
-    """Read what a missed write deadline leads to; it always leads to the end of the connection here."""
+    """Validate the ``write_timeout`` policy. refjs always closes a connection that misses its write deadline."""
     location = block.location_of("write_timeout")
     if block.text("write_timeout", default="default") not in _WRITE_TIMEOUTS:
         block.notes.add(location, "write_timeout must be 'default', 'close' or 'retry'")

@@ -1,6 +1,6 @@
-"""Whether what accounts import is exported to them (CFG-TOP-006, PRO-ACC-013).
+"""Checks that every account import has a matching export (CFG-TOP-006, PRO-ACC-013).
 
-Complaints about several accounts have no line of their own: they stand where the accounts block does.
+An error that involves several accounts is reported at the location of the ``accounts`` block.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from refjs.types.quoting import go_quote
 
 
 def with_account_hashes(account: AccountConfig, location: Location, notes: Notes) -> AccountConfig:
-    """Return ``account`` with hashes in the subjects of its exports and imports that ask for them (PRO-ACC-017)."""
+    """Return ``account`` with the account hash functions in its import and export subjects expanded (PRO-ACC-017)."""
 
     def fill(subject: str, about: str, exporter: str = "") -> str:
         try:
@@ -54,6 +54,6 @@ def with_account_hashes(account: AccountConfig, location: Location, notes: Notes
 
 
 def check_sharing(accounts: tuple[AccountConfig, ...], location: Location, notes: Notes) -> None:
-    """Note every export to, and import from, an account that is not there, and every import that cannot be."""
+    """Report each import or export that names an unknown account, and each invalid import."""
     for fault in find_sharing_faults(accounts):
         notes.add(location, fault)

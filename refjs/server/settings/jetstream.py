@@ -1,4 +1,4 @@
-"""The jetstream block (CFG-JS-001, CFG-JS-002)."""
+"""Parses the ``jetstream`` block (CFG-JS-001, CFG-JS-002)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _SYNC_INTERVAL: Final = 2 * MINUTE
 @final
 @dataclass(frozen=True, slots=True)
 class JetStreamBlock:
-    """What the block says; ``store_at`` is where the directory is named."""
+    """The parsed ``jetstream`` block. ``store_at`` is the location of the store directory setting in the file."""
 
     enabled: bool = False
     store_dir: str = ""
@@ -34,7 +34,7 @@ class JetStreamBlock:
 
 
 def jetstream(value: Value | None, notes: Notes) -> JetStreamBlock:
-    """Read the block, or the word that stands for it."""
+    """Parse the ``jetstream`` setting, which is a block, a boolean or a word such as ``enabled``."""
     if value is None:
         return JetStreamBlock()
     match value.content:
@@ -80,7 +80,7 @@ def _block(block: Block) -> JetStreamBlock:
 
 
 def _encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
-    """Read how what is stored is encrypted (CFG-JS-005)."""
+    """Parse the settings for encryption at rest (CFG-JS-005)."""
     key, prev_key = block.text("encryption_key", "key", "ek"), block.text("prev_key")
     at = block.location_of("cipher")
     cipher = block.text("cipher", default="chacha")
@@ -95,7 +95,7 @@ def _encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
 
 
 def _take_what_has_no_effect(block: Block) -> None:
-    """Check keys that tune the inside of nats-server and have no effect that can be seen."""
+    """Validate and ignore the settings that only tune nats-server's internals."""
     for name in ("max_outstanding_catchup", "max_buffered_size", "meta_compact_size"):
         location = block.location_of(name)
         if _size(block, name, (name,), 0) < 0 and name == "meta_compact_size":
@@ -117,7 +117,7 @@ def _absolute(block: Block, name: str, range_text: str, within: tuple[int, int])
 
 
 def _size(block: Block, called: str, names: tuple[str, ...], default: int) -> int:
-    """Read a size: a number, or digits with one of the units K, M, G and T, which are powers of 1024."""
+    """Parse a size, which is an integer or a string with the suffix K, M, G or T (powers of 1024)."""
     value = block.take(*names)
     if value is None:
         return default

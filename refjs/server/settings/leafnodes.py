@@ -1,4 +1,4 @@
-"""The leaf node block (CFG-LEAF-001)."""
+"""Parses the ``leafnodes`` block (CFG-LEAF-001)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _OLDEST: Final = (2, 8)
 
 
 def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
-    """Read the block."""
+    """Parse the ``leafnodes`` block."""
     if value is None:
         return None
     if not isinstance(value.content, dict):
@@ -62,7 +62,7 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
 
 
 def _where(block: Block) -> Address:
-    """Read where to listen; a host alone means the usual port."""
+    """Parse the listen address. A host without a port uses the default leaf node port."""
     named = block.has("host", "net", "listen", "port", "authorization", "tls")
     where = host_and_port(block)
     return where._replace(port=DEFAULT_LEAF_PORT) if named and not where.port and where.host else where
@@ -215,7 +215,7 @@ def _seed(block: Block) -> str:
 
 
 def _migrate(block: Block) -> None:
-    """Check what to do when the leader of a clustered stream is cut off, which a single server never has to."""
+    """Validate and ignore ``jetstream_cluster_migrate``, which moves stream leaders off a disconnected leaf node."""
     value = block.take("jetstream_cluster_migrate", "js_cluster_migrate")
     if value is not None and not isinstance(value.content, bool | dict):
         kind = go_type(value.content)
@@ -223,7 +223,10 @@ def _migrate(block: Block) -> None:
 
 
 def _needs_proxy(block: Block) -> bool:
-    """Read by which proxy a hub is reached: refjs knows no proxies, and does not go there by another way."""
+    """Return whether a remote is configured to use a proxy.
+
+    refjs does not support proxies, so it disables such a remote instead of connecting directly.
+    """
     value = block.take("proxy")
     if value is not None and not isinstance(value.content, dict):
         block.note(value, f"Expected proxy to be a map, got {go_type(value.content)}")

@@ -1,4 +1,4 @@
-"""Listeners: addresses, monitoring, WebSocket (CFG-TOP-001, CFG-TOP-009, CFG-WS-001)."""
+"""Parses listen addresses and the monitoring and WebSocket settings (CFG-TOP-001, CFG-TOP-009, CFG-WS-001)."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ _ORIGINS: Final = ("allowed_origins", "allowed_origin", "allow_origins", "allow_
 
 
 class Address(NamedTuple):
-    """Where to listen; a host that is not said is ``None``."""
+    """A listen address. ``host`` is ``None`` if no host is configured."""
 
     host: str | None
     port: int
 
 
 def address(block: Block, name: str) -> Address | None:
-    """Read a port, or a host and a port; ``None`` where there is nothing."""
+    """Parse a field that holds a port or ``host:port``. Return ``None`` if the field is missing or invalid."""
     value = block.take(name)
     if value is None:
         return None
@@ -54,7 +54,7 @@ def address(block: Block, name: str) -> Address | None:
 
 
 def host_and_port(block: Block) -> Address:
-    """Read ``host`` and ``port``, or ``listen``; the latter counts, where both are there."""
+    """Parse the ``host``, ``port`` and ``listen`` fields. ``listen`` takes precedence over the other two."""
     host, port = block.text("host", "net"), block.integer("port")
     listen = address(block, "listen")
     if listen is None:
@@ -63,7 +63,7 @@ def host_and_port(block: Block) -> Address:
 
 
 def monitor(block: Block) -> MonitorConfig:
-    """Read the monitoring listeners."""
+    """Parse the settings of the monitoring listeners."""
     port, tls_port = block.integer("http_port", "monitor_port"), block.integer("https_port")
     plain, secured = address(block, "http"), address(block, "https")
     return MonitorConfig(
@@ -80,7 +80,7 @@ def _base_path(path: str) -> str:
 
 
 def websocket(value: Value | None, notes: Notes) -> tuple[WebSocketConfig | None, bool]:
-    """Read the block; return it and whether it renounces TLS."""
+    """Parse the ``websocket`` block. Return the settings and whether ``no_tls`` is set."""
     if value is None:
         return None, False
     if not isinstance(value.content, dict):

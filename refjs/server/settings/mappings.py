@@ -1,4 +1,4 @@
-"""Subject mappings, of the server or of an account (CFG-TOP-007)."""
+"""Parses the subject mappings of the server or of an account (CFG-TOP-007)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _NO_ENTRY: Final = "Expected an entry for the mapping destination"
 
 
 def mappings(value: Value | None, notes: Notes, account: str = GLOBAL) -> tuple[MappingConfig, ...]:
-    """Read the mappings of ``account``."""
+    """Parse the subject mappings of ``account``."""
     if value is None:
         return ()
     if not isinstance(value.content, dict):
@@ -40,7 +40,7 @@ def mappings(value: Value | None, notes: Notes, account: str = GLOBAL) -> tuple[
 
 
 def _hashed(value: Value, account: str) -> Value:
-    """Return a destination, or a list of them, with hashes for the functions that stand for one."""
+    """Expand the account hash functions in a mapping destination or a list of destinations."""
     match value.content:
         case str():
             return Value(with_hashes(value.content, {OWN: account}), value.location)

@@ -1,4 +1,4 @@
-"""Operator mode: the trusted operators, and where the claims of accounts come from (CFG-TOP-008)."""
+"""Parses the operator mode settings: the trusted operators and the account resolver (CFG-TOP-008)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _NO_RESOLVER: Final = (
 
 
 def operator_mode(block: Block) -> ResolverConfig:
-    """Read the keys of operator mode, of which a resolver takes several values itself."""
+    """Parse the top-level operator mode settings, including the ``resolver`` block."""
     config = _resolver(block)
     pinned = block.texts("resolver_pinned_accounts", of="resolver_pinned_accounts")
     return replace(
@@ -119,7 +119,7 @@ def _resolver(block: Block) -> ResolverConfig:
 
 
 def _stored(block: Block) -> ResolverConfig:
-    """Read a resolver that keeps JWTs in a directory; keys that it does not know are of no consequence."""
+    """Parse a resolver that stores JWTs in a directory. Unknown keys are ignored."""
     said = {name for name in ("interval", "ttl", "allow_delete", "hard_delete") if block.has(name)}
     kind = block.text("type").upper()
     config = ResolverConfig(
@@ -171,7 +171,7 @@ def _duration(block: Block, name: str) -> Nanos:
 
 
 def _verify() -> Verify:
-    """Return what verifies signatures, which only operators' tokens need here."""
-    from refjs.server.machine.crypto import LibraryCrypto  # noqa: PLC0415 - see above
+    """Return the signature verification function, which is imported only if the configuration contains JWTs."""
+    from refjs.server.machine.crypto import LibraryCrypto  # noqa: PLC0415 - only operator mode needs it
 
     return LibraryCrypto().signature_matches

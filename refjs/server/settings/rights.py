@@ -1,4 +1,4 @@
-"""Permissions: what a user may publish and subscribe to (CFG-TOP-004, PRO-PRM-001)."""
+"""Parses a user's publish and subscribe permissions (CFG-TOP-004, PRO-PRM-001)."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _SUBJECT_AND_QUEUE: Final = 2
 
 
 def permissions(value: Value, notes: Notes, *, bare: bool = False) -> Permissions:
-    """Read a block of permissions; ``bare``: that it is no block is told without its place."""
+    """Parse a ``permissions`` block. With ``bare``, the error for a non-map value has no location."""
     if not isinstance(value.content, dict):
         note = notes.add_bare if bare else notes.add
         note(value.location, f"Expected permissions to be a map/struct, got {go_value(value.content)}")
@@ -27,7 +27,8 @@ def permissions(value: Value, notes: Notes, *, bare: bool = False) -> Permission
     responses = _responses(block.take("allow_responses", "publish_allow_responses"), notes)
     block.finish()
     if responses is not None and publish.allow is None:
-        publish = SubjectRule((), publish.deny)  # a user that may only answer may publish nothing else (PRO-PRM-006)
+        # With ``allow_responses`` and no allow list, the user may only publish replies (PRO-PRM-006).
+        publish = SubjectRule((), publish.deny)
     return Permissions(publish, subscribe, responses)
 
 
@@ -47,7 +48,7 @@ def _rule(value: Value | None, notes: Notes, *, queues: bool) -> SubjectRule:
 
 
 def subjects(value: Value, notes: Notes, *, queues: bool = False, bare: bool = False) -> tuple[str, ...]:
-    """Read a subject or a list of them; ``queues``: each may be followed by the name of a queue group."""
+    """Parse a subject or a list of subjects. With ``queues``, each subject may be followed by a queue group name."""
     note = notes.add_bare if bare else notes.add
     found: list[str] = []
     match value.content:
@@ -69,7 +70,7 @@ def subjects(value: Value, notes: Notes, *, queues: bool = False, bare: bool = F
 
 
 def _wrong(entry: str, *, queues: bool) -> str:
-    """Return what is wrong with an entry of a list of subjects."""
+    """Return an error message for an invalid permission entry, or an empty string if the entry is valid."""
     words = entry.split()
     if queues and len(words) == _SUBJECT_AND_QUEUE:
         subject, queue = words

@@ -1,4 +1,4 @@
-"""Exports and imports: what accounts share (CFG-TOP-006)."""
+"""Parses the exports and imports of accounts (CFG-TOP-006)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _ALL: Final = 100
 @final
 @dataclass(slots=True)
 class Exports:
-    """What an account lets others have."""
+    """The streams and services that an account exports."""
 
     streams: list[StreamExport] = field(default_factory=list)
     services: list[ServiceExport] = field(default_factory=list)
@@ -43,14 +43,14 @@ class Exports:
 @final
 @dataclass(slots=True)
 class Imports:
-    """What an account has of others."""
+    """The streams and services that an account imports."""
 
     streams: list[StreamImport] = field(default_factory=list)
     services: list[ServiceImport] = field(default_factory=list)
 
 
 class _Service(NamedTuple):
-    """What only the export of a service says, and where."""
+    """The export settings that apply only to services."""
 
     response: ResponseType | None
     threshold: Nanos | None
@@ -59,7 +59,7 @@ class _Service(NamedTuple):
 
 
 def exports(value: Value | None, notes: Notes) -> Exports:
-    """Read an array of exports."""
+    """Parse an array of exports."""
     found = Exports()
     for item in _items(value, notes, "Export"):
         _export(item, notes, found)
@@ -67,7 +67,7 @@ def exports(value: Value | None, notes: Notes) -> Exports:
 
 
 def imports(value: Value | None, notes: Notes) -> Imports:
-    """Read an array of imports."""
+    """Parse an array of imports."""
     found = Imports()
     services: dict[str, ServiceImport] = {}
     for item in _items(value, notes, "Import"):

@@ -1,4 +1,4 @@
-"""The tls blocks (CFG-TOP-010): of listeners, and of connections that we make."""
+"""Parses the ``tls`` blocks of listeners and outbound connections (CFG-TOP-010)."""
 
 from __future__ import annotations
 
@@ -70,7 +70,11 @@ _UNSUPPORTED: Final = ("ocsp_peer", "cert_store", "cert_match", "cert_match_by",
 
 
 def tls(value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes: bool = False) -> TlsConfig | None:
-    """Read a block, and the files that it names; ``outgoing``: of connections that we make, ``of_routes``: of both."""
+    """Parse a ``tls`` block and validate the files that it names.
+
+    ``outgoing`` marks a block for outbound connections. ``of_routes`` marks the cluster's block, which applies to both
+    inbound and outbound routes.
+    """
     if value is None:
         return None
     if not isinstance(value.content, dict):
@@ -83,8 +87,8 @@ def tls(value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes:
     if not inner:
         try:
             (contexts.client_context if outgoing else contexts.server_context)(config)
-            if config.ca_file:  # which must be in order also where no certificate is asked for
-                import ssl  # noqa: PLC0415 - most listeners do without
+            if config.ca_file:  # The CA file must be valid even if client certificates are not required.
+                import ssl  # noqa: PLC0415 - most listeners do not use TLS
 
                 tls_files.load_authorities(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), config, ssl.Purpose.CLIENT_AUTH)
         except contexts.TlsConfigError as error:
@@ -162,7 +166,7 @@ def _flag(
 
 
 def _verify(block: Block) -> bool | None:
-    """Read whether peers must show a certificate; ``None`` where they may."""
+    """Parse whether peers must present a certificate. Return ``None`` if a certificate is optional."""
     value = block.take("verify")
     if value is None or isinstance(value.content, bool):
         return value is not None and value.content is True
@@ -235,7 +239,7 @@ def _ciphers(block: Block, *, allow_insecure: bool) -> tuple[str, ...]:
         block.notes.add(block.location, f"insecure cipher suites configured without {option}: {', '.join(insecure)}")
     spoken = tuple(suite for suite in suites if contexts.knows_cipher(suite))
     if not spoken:
-        return suites  # nothing is left to serve with
+        return suites  # refjs supports none of the configured cipher suites.
     for suite in suites:
         if suite not in spoken:
             block.notes.lack(location, suite)
@@ -243,7 +247,7 @@ def _ciphers(block: Block, *, allow_insecure: bool) -> tuple[str, ...]:
 
 
 def _curves(block: Block) -> tuple[str, ...]:
-    """Read the curves; a choice that OpenSSL cannot be given is left to it."""
+    """Parse the curve preferences. If OpenSSL cannot apply the list, report it and use OpenSSL's defaults."""
     location = block.location_of("curve_preferences")
     curves = _known(block, "curve_preferences", CURVES, "curve preference")
     if contexts.knows_curves(curves):

@@ -1,4 +1,4 @@
-"""A whole configuration file: its values as ``ServerOptions``, or all its mistakes at once (CFG-GRM-008)."""
+"""Converts a whole configuration file into ``ServerOptions``, reporting all errors at once (CFG-GRM-008)."""
 
 from __future__ import annotations
 
@@ -49,14 +49,14 @@ _LAME_DUCK_MIN: Final = 30 * SECOND
 _DEFAULTS: Final = Limits()
 _FLAGS_NOT_DONE: Final = ("js_api_reply_v2",)
 EMPTY: Final = "config has no values or is empty"
-"""What nats-server warns of where a file says nothing."""
+"""nats-server's warning for an empty configuration file."""
 _JETSTREAM_TWICE: Final = "Duplicate 'store_dir' configuration"
 
 
 def read_config(path: str, store_dir: str = "") -> ServerOptions:
-    """Return what the file ``path`` asks for; raise ``ConfigError`` with all of its mistakes.
+    """Return the options from the file ``path``. Raise ``ConfigError`` with every error in the file.
 
-    Where a ``store_dir`` was given already, the file may give none.
+    If ``store_dir`` was given on the command line, the file must not set a store directory too.
     """
     values = parse_file(path, os.environ)
     notes = Notes()
@@ -169,7 +169,7 @@ def _security(block: Block, auth_at: Value | None, auth: Authorization) -> Secur
 
 
 def _global(found: tuple[MappingConfig, ...], accounts: tuple[AccountConfig, ...]) -> tuple[AccountConfig, ...]:
-    """Return the account ``$G`` where something is configured for it: the mappings of the server."""
+    """Return the global account ``$G`` if the configuration has top-level subject mappings."""
     if not found:
         return ()
     explicit = any(account.jetstream is not None for account in accounts)
@@ -179,7 +179,7 @@ def _global(found: tuple[MappingConfig, ...], accounts: tuple[AccountConfig, ...
 def _check_once(
     users: tuple[UserConfig, ...], found: tuple[AccountConfig, ...], location: Location, notes: Notes
 ) -> None:
-    """Note users that are there twice, wherever they belong."""
+    """Report duplicate users across all accounts and the ``authorization`` block."""
     seen: set[str] = set()
     for user in [*users, *(user for account in found for user in account.users)]:
         name, kind = (user.nkey, "nkey") if user.nkey else (user.name, "user")
@@ -198,7 +198,7 @@ def _system_account(block: Block) -> str:
     return SYSTEM
 
 
-# -- the rest ----------------------------------------------------------------------------------------------------------
+# -- other settings ------------------------------------------------------------------------------------------------
 
 
 def _server_name(block: Block) -> str:
@@ -214,7 +214,7 @@ def _location_of(values: dict[str, Value], name: str) -> Location:
 
 
 def _location_of_store(values: dict[str, Value]) -> Location:
-    """Return where a file names the directory of JetStream."""
+    """Return the location of the JetStream store directory setting in the file."""
     top = Block(Value(values), Notes())
     js = top.take("jetstream")
     names = ("store_dir", "storedir", "store")

@@ -1,4 +1,4 @@
-"""Keys that nats-server has and refjs does without, and those without an effect that can be seen, which it checks."""
+"""Validates the nats-server settings that refjs does not support or that have no observable effect."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ _WITHOUT_EFFECT: Final = ("prof_block_rate", "connect_error_reports", "reconnect
 
 
 def warning(not_served: Iterable[NotServed]) -> str:
-    """Return the one line that says what refjs does without."""
+    """Return the one-line warning that lists the unsupported settings."""
     names = ", ".join(map(str, not_served))
     return f"Not supported by refjs and ignored: {names} (use --strict to make this an error)"
 
 
 def refusal(not_served: Iterable[NotServed]) -> str:
-    """Return why a strict server does not start, a line for each setting."""
+    """Return the startup error for ``--strict``, with one line per unsupported setting."""
     return "\n".join(
         f"{each.location}: {each.name} is not supported by refjs"
         if each.location
@@ -34,7 +34,7 @@ def refusal(not_served: Iterable[NotServed]) -> str:
 
 
 def note_unsupported(block: Block) -> None:
-    """Note what refjs does without: the server starts, and says so."""
+    """Record the unsupported top-level settings. By default, the server starts and logs a warning about them."""
     for name, error_text in _BLOCKS.items():
         value = block.take(name)
         if value is not None and not isinstance(value.content, dict):

@@ -1,4 +1,4 @@
-"""URLs of other servers, read as Go reads them: addresses with credentials (CFG-LEAF-001, CFG-CLS-001)."""
+"""Parses server URLs, including their credentials, with the same rules as Go (CFG-LEAF-001, CFG-CLS-001)."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ _ZONE: Final = "%25"
 @final
 @dataclass(frozen=True, slots=True)
 class Url:
-    """Where a server is, and how to log in there; ``port`` is 0 where none is said, and may be too large for one."""
+    """A server's address and credentials. ``port`` is 0 if the URL has no port, and is not range-checked."""
 
     scheme: str
     host: str = ""
     port: int = 0
     user: str = ""
     password: str | None = None
-    """``None`` where the user stands alone: it is a token then."""
+    """The password, or ``None`` if the URL has only a user name. A user name alone is treated as a token."""
 
 
 def read_url(text: str) -> Url | None:
-    """Return what ``text`` says; ``None`` where it is no URL.  A path is one, which leads nowhere."""
+    """Parse a URL, or return ``None`` if the URL is invalid. A bare path is a valid URL without a host."""
     text = text.strip()
     if _BAD_ESCAPE.search(_QUERY.sub("", text, count=1)) or _CONTROL.search(text) or text.startswith(":"):
         return None
@@ -51,7 +51,7 @@ def read_url(text: str) -> Url | None:
 
 
 def server_url(text: str) -> Url | None:
-    """Return what the URL of a server says, or its address alone."""
+    """Parse a server URL. An address without a scheme defaults to ``nats://``."""
     return read_url(text if "://" in text else f"nats://{text}")
 
 
@@ -67,7 +67,7 @@ def redacted(text: str) -> str:
 
 
 def _address(text: str) -> tuple[str, int] | None:
-    """Return the host and the port of ``host:port``; ``None`` where it is none."""
+    """Split ``host:port`` into host and port, or return ``None`` if the address is invalid."""
     if text.startswith("["):
         inside, _, after = text[1:].rpartition("]")
         host, _, zone = inside.partition(_ZONE)

@@ -1,4 +1,4 @@
-"""Users: those of ``authorization``, and those of an account (CFG-TOP-004)."""
+"""Parses the users of the ``authorization`` block and of accounts (CFG-TOP-004)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _TYPES: Final = {kind.value: kind for kind in ConnectionType}
 
 
 def users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig, ...]:
-    """Read an array of users; ``bare``: that it is none is told without its place."""
+    """Parse an array of users. With ``bare``, the error for a non-array value has no location."""
     if not isinstance(value.content, list):
         note = notes.add_bare if bare else notes.add
         note(value.location, f"Expected users field to be an array, got {go_value(value.content)}")
@@ -62,7 +62,7 @@ def _user(value: Value, notes: Notes) -> UserConfig:
 
 
 def connection_types(block: Block) -> frozenset[ConnectionType]:
-    """Read the ways to connect that a user is restricted to (PRO-AUT-009)."""
+    """Parse the connection types that a user is allowed to use (PRO-AUT-009)."""
     aliases = ("allowed_connection_types", "connection_types", "clients")
     location = block.location_of(*aliases)
     names = [name.upper() for name in block.texts(*aliases, of="allowed connection types") or ()]
@@ -74,7 +74,7 @@ def connection_types(block: Block) -> frozenset[ConnectionType]:
 
 
 def with_defaults(found: tuple[UserConfig, ...], default: Permissions | None) -> tuple[UserConfig, ...]:
-    """Give ``default`` to the users that have no permissions of their own (PRO-PRM-008)."""
+    """Apply the default permissions to each user that has no permissions configured (PRO-PRM-008)."""
     if default is None:
         return found
     return tuple(user if user.permissions is not None else replace(user, permissions=default) for user in found)

@@ -1,5 +1,5 @@
-"""``refjs oracle``: programs in any language ask what a correct server would do next (docs/oracle.md).
+"""``refjs oracle`` lets a program in any language find out how a correct server would respond (docs/oracle.md).
 
-A ``question`` is a line of JSON, an answer too.  ``asked_server`` is a server in virtual time that answers, and
-``command`` reads questions for any number of them.
+Each question and each answer is one line of JSON. ``question`` parses the questions, ``asked_server`` runs them on a
+server in virtual time, and ``command`` dispatches them to any number of servers.
 """

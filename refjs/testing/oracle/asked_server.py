@@ -1,4 +1,4 @@
-"""A server in virtual time that answers questions: what it sends to whom, and when it next does something by itself."""
+"""A virtual-time server for the oracle, which reports the data sent to each client and the next timer deadline."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from refjs.wire import headers
 from refjs.wire.client import ClientParser, ErrReceived, MsgReceived, PingReceived
 
 EPOCH: Final[Nanos] = 1_704_067_200 * SECOND
-"""When the clock shows 0: 2024-01-01T00:00:00Z."""
+"""The wall-clock time that corresponds to time 0 in the oracle: 2024-01-01T00:00:00Z."""
 
 DEADLINES_MAX: Final = 10_000
-"""How much may happen by itself within one answer: a heartbeat a second for a hundred years would never end."""
+"""The maximum number of timer deadlines per answer. Without a limit, a long wait with heartbeats might never end."""
 
 _SERVER_ID: Final = f"N{'REFJS' * 11}"
 _OPTIONS: Final = b'{"verbose":false,"pedantic":false,"echo":true,"headers":true,"no_responders":true,"protocol":0}'
@@ -28,22 +28,22 @@ _OPTIONS: Final = b'{"verbose":false,"pedantic":false,"echo":true,"headers":true
 
 @final
 class _Connection:
-    """A named connection; one without a parser is raw, and all that it gets is shown as it came."""
+    """A named connection. A connection without a parser is raw, and its received bytes are reported unparsed."""
 
     def __init__(self, name: str, client: VirtualClient, parser: ClientParser | None) -> None:
         self.name = name
         self.client = client
         self.parser = parser
         self.subscriptions: dict[bytes, str] = {}
-        """The names of subscriptions by their sid."""
+        """The subscription names, keyed by subscription ID."""
 
 
 @final
 class AskedServer:
-    """One server with its named connections, which behaves as ``profile``; no ``ping_interval`` (0) means no PING."""
+    """A server that behaves like ``profile``, with its named connections. A ``ping_interval`` of 0 disables pings."""
 
     def __init__(self, profile: Profile, ping_interval: Nanos = 0) -> None:
-        # Syncs of a disk that is memory would only show as deadlines at which nothing happens.
+        # Disable periodic fsyncs, which on an in-memory disk would only add deadlines that have no visible effect.
         options = BrokerOptions(
             server_id=_SERVER_ID, profile=profile, ping_interval=ping_interval or FAR, sync_interval=0
         )
@@ -53,7 +53,7 @@ class AskedServer:
         self._sids = 0
 
     def answer(self, question: Question) -> dict[str, Json]:
-        """Do what is asked and return the answer; raise ``QuestionError`` where it cannot be done."""
+        """Execute a question and return the answer. Raise ``QuestionError`` if the question cannot be executed."""
         self._sent = []
         self._do(question)
         self._collect()
@@ -85,7 +85,7 @@ class AskedServer:
             case "restart":
                 self._restart(question.duration("time"))
             case _:
-                assert question.op == "new"  # this server is it
+                assert question.op == "new"  # The caller has already created this server.
 
     # -- connections --------------------------------------------------------------------------------------------
 
@@ -110,7 +110,7 @@ class AskedServer:
         connection = self._connection(question)
         if connection.parser is None:
             raise QuestionError(
-                f'The connection "{connection.name}" is raw: "{question.op}" needs one that "connect" opened.'
+                f'The connection "{connection.name}" is raw: to use "{question.op}", open it with "connect".'
             )
         return connection
 
@@ -150,7 +150,7 @@ class AskedServer:
     # -- time ---------------------------------------------------------------------------------------------------
 
     def _wait(self, time: Nanos | None) -> None:
-        """Let ``time`` pass, or all until the next deadline."""
+        """Advance the clock by ``time``, or to the next deadline if ``time`` is None."""
         server = self._server
         due = server.broker.next_deadline()
         until = server.now + time if time is not None else due or server.now
@@ -169,10 +169,10 @@ class AskedServer:
         self._server.now += time
         self._server.restart()
 
-    # -- what came ----------------------------------------------------------------------------------------------
+    # -- received data ---------------------------------------------------------------------------------------------
 
     def _collect(self) -> None:
-        """Note what every connection got since the last time."""
+        """Record the data that each connection has received since the previous call."""
         for connection in list(self._connections.values()):
             while data := connection.client.receive():
                 if connection.parser is None:
@@ -193,7 +193,7 @@ class AskedServer:
                 case PingReceived():
                     connection.client.send(wire.PONG)
                 case _:
-                    pass  # a client keeps INFO, PONG and +OK to itself, too
+                    pass  # Like a client library, do not report INFO, PONG or +OK.
 
     def _note(self, connection: _Connection, what: dict[str, Json]) -> None:
         self._sent.append({"at": self._server.now - EPOCH, "on": connection.name, **what})

@@ -1,4 +1,4 @@
-"""``refjs oracle``: questions come in by standard input, answers go out by standard output, a line of JSON each."""
+"""``refjs oracle``, which reads questions from stdin and writes answers to stdout, one JSON object per line."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from refjs.types.profile import DEFAULT, Profile, profile
 if TYPE_CHECKING:
     from typing import TypeAlias
 
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (it has no other name)
+    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 - argparse has no public name for this type
 
 _OK: Final = 0
 _WRONG_USAGE: Final = 2
@@ -39,14 +39,14 @@ examples:
 
 @final
 class Oracle:
-    """Answers lines about servers that have names; one that is new behaves as ``release``."""
+    """Dispatches questions to named servers. By default, a new server behaves like the release ``release``."""
 
     def __init__(self, release: Profile = DEFAULT) -> None:
         self._release = release
         self._servers: dict[str, AskedServer] = {}
 
     def answer(self, line: bytes) -> dict[str, Json]:
-        """Return the answer to a line; to one that makes no sense it has ``error``, one sentence, and nothing else."""
+        """Return the answer to one input line. The answer to an invalid line contains only an ``error`` message."""
         try:
             return self._answer(read(line))
         except QuestionError as error:
@@ -61,7 +61,7 @@ class Oracle:
         except QuestionError:
             raise
         except Exception as error:
-            del self._servers[name]  # what it holds is not to be trusted
+            del self._servers[name]  # The server's state may be corrupt.
             reason = f"{type(error).__name__}: {error}"
             raise QuestionError(f"This is a bug in refjs, and the server was discarded: {reason}.") from error
 
@@ -91,7 +91,7 @@ def add_parser(subparsers: SubParsers) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Answer until the input ends."""
+    """Answer questions until the end of the input."""
     try:
         oracle = Oracle(profile(args.release))
     except ValueError as error:
@@ -110,7 +110,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _too_long(line: bytes, questions: IO[bytes]) -> dict[str, Json] | None:
-    """Return the answer to a line that is longer than any may be, and read it to its end."""
+    """If an input line is too long, discard the rest of the line and return an error. Otherwise return None."""
     if len(line) < SIZE_MAX or line.endswith(b"\n"):
         return None
     while line and not line.endswith(b"\n"):

@@ -1,6 +1,7 @@
-"""A question to the oracle: a line of JSON that says what a client or time does, in the words of vectors.
+"""Parses oracle questions. A question is a line of JSON that describes a client action or the passage of time.
 
-All of it is checked before anything happens, so that a refused question has changed nothing.
+Questions use the same field names as test vectors. Each question is fully validated before it runs, so a rejected
+question has no effect.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from refjs.types.units import Nanos
 Json: TypeAlias = object
 
 SIZE_MAX: Final = 64 << 20
-"""The longest line, and the most bytes that one question may send: nats-server takes no larger message either."""
+"""The size limit for an input line and for the data of one question. The limit equals nats-server's largest payload."""
 
 _SHOWN: Final = 40
 _BYTES: Final = ("text", "base64", "json")
@@ -36,13 +37,13 @@ OPS: Final[Mapping[str, tuple[str, ...]]] = {
     "wait": ("time",),
     "restart": ("kill", "time"),
 }
-"""What may be asked, and with which members."""
+"""The supported operations and the fields that each operation accepts."""
 
 _NEEDED: Final[Mapping[str, str]] = {"sub": "subject", "unsub": "sub", "pub": "subject", "request": "subject"}
 
 
 class QuestionError(Exception):
-    """What was asked makes no sense; the text is one sentence."""
+    """The question is invalid. The error message is a single sentence."""
 
 
 def _is_text(value: Json) -> bool:
@@ -77,15 +78,15 @@ _TYPES: Final[Mapping[str, tuple[Callable[[Json], bool], str]]] = {
     "headers": (_are_headers, "an object whose values are strings or lists of strings"),
     "json": (lambda _: True, "anything"),
 }
-"""What each member is, and how that is said; all others are texts."""
+"""The validator and the type description for each field. Fields that are not listed must be strings."""
 
 
 @final
 class Question:
-    """What is asked of which server; the members have the types that belong to their names."""
+    """A validated question, in which each field has the correct type."""
 
     def __init__(self, members: Mapping[str, Json]) -> None:
-        """Raise ``QuestionError`` where the members do not fit the op."""
+        """Validate the fields. Raise ``QuestionError`` if a field is invalid for the operation."""
         self._members = members
         self.op: Final = str(members.get("op", ""))
         if self.op not in OPS:
@@ -104,32 +105,32 @@ class Question:
         """The bytes to send."""
 
     def has(self, name: str) -> bool:
-        """Tell whether a member is there."""
+        """Return whether the question has the field ``name``."""
         return name in self._members
 
     def text(self, name: str, default: str = "") -> str:
-        """Return a member that is text."""
+        """Return the value of a string field."""
         return str(self._members.get(name, default))
 
     def count(self, name: str, default: int = 0) -> int:
-        """Return a member that is a number."""
+        """Return the value of an integer field."""
         value = self._members.get(name, default)
         assert isinstance(value, int)
         return value
 
     def duration(self, name: str) -> Nanos:
-        """Return a member that is a duration; 0 where it is not there."""
+        """Return the value of a duration field in nanoseconds, or 0 if the field is missing."""
         value = self._members.get(name, 0)
         return value if isinstance(value, int) else parse_duration(str(value)) or 0
 
     def headers(self) -> dict[str, list[str]]:
-        """Return the values of each header to publish."""
+        """Return the headers to publish, as a mapping from each header name to its values."""
         given = self._members.get("headers", {})
         assert isinstance(given, dict)
         return {name: values if isinstance(values, list) else [values] for name, values in given.items()}
 
     def options(self) -> bytes | None:
-        """Return the JSON object for CONNECT, None where none is given."""
+        """Return the CONNECT options as JSON, or None if the question has no options."""
         return _written(self._members["options"]) if "options" in self._members else None
 
     def _data(self) -> bytes:
@@ -155,7 +156,7 @@ class Question:
 
 
 def read(line: bytes) -> Question:
-    """Return the question that a line asks; raise ``QuestionError`` where it asks none."""
+    """Parse one input line. Raise ``QuestionError`` if the line is not a valid question."""
     if not line.strip():
         raise QuestionError("The line is empty.")
     try:
@@ -176,7 +177,7 @@ def _why(error: Exception) -> str:
 
 
 def _written(value: Json) -> bytes:
-    """Return JSON as clients send it, without blanks."""
+    """Encode a value as compact JSON, as clients do."""
     try:
         data = _encoded(json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")))
     except (ValueError, RecursionError) as error:
@@ -189,7 +190,7 @@ def _written(value: Json) -> bytes:
 
 
 def _encoded(text: str) -> bytes | None:
-    """Return the bytes of a text, None where it has half of a surrogate pair that stands for no byte."""
+    """Encode text as UTF-8 with ``surrogateescape``. Return None if a lone surrogate cannot be encoded."""
     try:
         return text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError:

@@ -101,7 +101,7 @@ def test_the_page_has_every_question() -> None:
         ),
         (
             b'{"op":"sub","subject":"a","on":"raw"}',
-            'The connection "raw" is raw: "sub" needs one that "connect" opened.',
+            'The connection "raw" is raw: to use "sub", open it with "connect".',
         ),
         (b'{"op":"connect"}', 'The connection "c" is already open.'),
         (b'{"op":"unsub","sub":"a"}', 'There is no subscription "a".'),
