@@ -1,5 +1,7 @@
-"""Simulated clients: ``session`` speaks the protocol, ``applications`` publish and acknowledge, ``writers`` contend.
+"""The simulated NATS clients that generate a run's workload.
 
-``workload`` gives each action of a plan to a client.  ``real_time`` lets the same clients talk to real servers, whose
-history ``recorder`` writes.
+- ``session`` implements the client protocol.
+- ``applications`` contains publishers and pull workers, and ``writers`` contains concurrent writers.
+- ``workload`` assigns each action of a plan to a client.
+- ``real_time`` lets the same clients connect to real servers, and ``recorder`` records the resulting history.
 """

@@ -1,4 +1,4 @@
-"""The simulated administrator: adds and changes streams and consumers, and looks at the consumers now and then."""
+"""The simulated administrator, which creates and updates streams and consumers, and polls consumer info."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from sim.histories.response import read_response
 
 FLOOR_EVERY_NS: Final[Nanos] = 2 * SECOND
 _TIMEOUT_NS: Final[Nanos] = 30 * SECOND
-"""How long an administrator tries what is to be done once."""
+"""How long the administrator keeps retrying a one-off request, such as a purge."""
 _UNAVAILABLE: Final = 503
 _TAKEN: Final = "stream name already in use"
 
@@ -38,7 +38,7 @@ class _Leader(msgspec.Struct, frozen=True):
 
 @final
 class _ConsumerInfo(msgspec.Struct, frozen=True):
-    """What is read of a consumer's info."""
+    """The fields of a consumer info response that the administrator reads."""
 
     ack_floor: _Floor
     num_ack_pending: int = 0
@@ -59,33 +59,33 @@ class _Request:
 
 @final
 class Administrator:
-    """Sends one API request after the other, each again until it has succeeded."""
+    """A client that sends JetStream API requests one at a time and retries each request until it succeeds."""
 
     def __init__(self, app: Application, name: str) -> None:
         self._app = app
         self._session = app.session(name, self._next)
         self._requests: deque[_Request] = deque()
         self._asking = False
-        self._operation = 0  # the request under way, as histories number it
-        self._in_doubt = False  # whether an attempt at it was never answered
+        self._operation = 0  # the operation number of the current request in the history
+        self._in_doubt = False  # whether any attempt at the current request got no response
         self._last_error = "no answer"
         self._desired = 0
 
     def start(self) -> None:
-        """Connect and begin."""
+        """Connect to a server and start sending requests."""
         self._session.open()
 
     def ask(self, subject: str, body: bytes, done: Callable[[], None]) -> None:
-        """Request something of the JetStream API after all that was asked for before; call ``done`` on success."""
+        """Queue a JetStream API request after all earlier requests, and call ``done`` when it succeeds."""
         self._requests.append(_Request(subject, body, done))
         self._next()
 
     def mention(self, subject: str) -> None:
-        """Request something once, whatever the answer."""
+        """Send a request once and ignore the response."""
         self._session.request(subject.encode(), b"", _ignore, timeout_ns=API_TIMEOUT_NS)
 
     def retry_until_done(self, subject: str, body: bytes) -> None:
-        """Request something again and again until the servers agree, or until something else is insisted on."""
+        """Retry a request until it succeeds or until a later call to this method supersedes it."""
         self._desired += 1
         self._request_desired(self._desired, self._begin(subject, body), subject, body, 1)
 
@@ -101,26 +101,26 @@ class Administrator:
         self._session.request(subject.encode(), body, heard, timeout_ns=API_TIMEOUT_NS)
 
     def order(self, subject: str, body: bytes, done: Callable[[], None]) -> None:
-        """Request something at once, until there is an answer; call ``done`` where it is granted."""
+        """Send a request immediately, retry it on timeouts and transient errors, and call ``done`` on success."""
         _Order(self._app, self._session, self._begin(subject, body), _Request(subject, body, done)).send()
 
     def watch(self, consumer: str) -> None:
-        """Record the ack floor of ``stream/consumer`` from now on, every ``FLOOR_EVERY_NS``."""
+        """Start recording the ack floor of ``stream/consumer`` every ``FLOOR_EVERY_NS`` nanoseconds."""
         subject = f"$JS.API.CONSUMER.INFO.{consumer.replace('/', '.')}".encode()
         self._session.request(subject, b"", partial(self._seen, consumer), timeout_ns=API_TIMEOUT_NS)
 
     def undone(self) -> list[str]:
-        """Return the requests that have not succeeded, the first with the answer to it."""
+        """Describe each queued request that has not succeeded. The first description includes the last error."""
         return [
-            f"{request.subject} was never granted" + (f": {self._last_error}" if number == 0 else "")
+            f"{request.subject} never succeeded" + (f": {self._last_error}" if number == 0 else "")
             for number, request in enumerate(self._requests)
         ]
 
     def _begin(self, subject: str, body: bytes) -> int:
-        """Record a request, and return the number of the operation."""
+        """Record a request in the history, and return its operation number."""
         operation = self._app.history.number()
         record = record_of(self._app.world.now, self._session.name, operation, subject, body)
-        assert record is not None, "an administrator asks for changes"
+        assert record is not None, "the administrator must send only requests that the history can record"
         self._app.history.add(record)
         return operation
 
@@ -137,7 +137,8 @@ class Administrator:
         if isinstance(answer, MsgReceived) and not no_responders(answer):
             response = read_response(answer.payload)
             if response.error is None or (self._in_doubt and response.error.description.startswith(_TAKEN)):
-                # the second: an earlier attempt has created the stream, and it was changed since
+                # A name conflict counts as success if an unanswered attempt created the stream, which was later
+                # updated.
                 self._app.history.complete(self._session.name, self._operation, Outcome.OK)
                 self._operation = 0
                 self._in_doubt = False
@@ -161,7 +162,7 @@ class Administrator:
 
 @final
 class _Order:
-    """A request that is made again while no answer settles it, as an administrator types a command again."""
+    """A one-off request that is retried until it gets a definite response or times out."""
 
     def __init__(self, app: Application, session: Session, operation: int, request: _Request) -> None:
         self._app = app
@@ -173,7 +174,7 @@ class _Order:
         self._in_doubt = False
 
     def send(self) -> None:
-        """Make the request, for the first time or again."""
+        """Send or resend the request."""
         self._attempts += 1
         subject = self._request.subject.encode()
         self._session.request(subject, self._request.body, self._answered, timeout_ns=API_TIMEOUT_NS)
@@ -190,7 +191,7 @@ class _Order:
                 self._request.done()
                 return
             error = response.error.description
-            self._in_doubt |= error == table.NOT_ENABLED_FOR_ACCOUNT.text  # on that server; the leader may have it
+            self._in_doubt |= error == table.NOT_ENABLED_FOR_ACCOUNT.text  # the leader may have JetStream enabled
             if response.error.code != _UNAVAILABLE:
                 self._end(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)
                 return
@@ -205,4 +206,4 @@ class _Order:
 
 
 def _ignore(answer: Answer) -> None:
-    """Take an answer that changes nothing."""
+    """Discard a response."""

@@ -1,4 +1,4 @@
-"""What all simulated clients have in common: the world they live in and the servers they know."""
+"""The context shared by all simulated clients: the scheduler, the history and the list of servers."""
 
 from __future__ import annotations
 
@@ -20,43 +20,46 @@ _TEXT_MAX: Final = 100
 
 
 class Operator(Protocol):
-    """Ends and starts servers where a client asks for it, as one does that looks into what a restart changes."""
+    """Lets a client stop and start servers, for example to test the effect of a restart."""
 
     @property
     def is_standalone(self) -> bool:
-        """Whether there is one server, which belongs to no cluster."""
+        """Whether the deployment is a single standalone server."""
 
     @property
     def has_initial_members(self) -> bool:
-        """Whether the servers are those of the beginning."""
+        """Whether the cluster still consists of its original servers."""
 
     def operate(self, server: str, *, up: bool) -> None:
-        """End a server's process, or start it."""
+        """Kill a server's process, or start the process if ``up`` is true."""
 
     def unplug(self, server: str, *, wipe: bool) -> None:
-        """Take a server's power away, and with ``wipe`` its disk."""
+        """Cut a server's power, and also erase its disk if ``wipe`` is true."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Application:
-    """What all clients of a run share."""
+    """The context that all clients of a run share."""
 
     world: Scheduler
     dialer: Dialer
     history: History
     servers: tuple[str, ...]
     operator: Operator | None = None
-    """None where servers are real ones."""
+    """Controls the simulated servers. The value is ``None`` if the clients connect to real servers."""
 
     def session(self, name: str, ready: Callable[[], None], first: int = 0) -> Session:
-        """Return a session that begins with the server number ``first``."""
+        """Return a new session that first connects to the server at index ``first``."""
         first %= len(self.servers)
         servers, repeated = self.servers[first:] + self.servers[:first], partial(self._note_repeated, name)
         return Session(self.world, self.dialer, name, servers, ready, repeated)
 
     def _note_repeated(self, client: str, answer: MsgReceived) -> None:
-        """Record that a request was answered again; a leader need not know what the one before it has answered."""
+        """Record a duplicate response to a request, unless a fault or a leader change has occurred.
+
+        A new leader may legitimately repeat a response that the previous leader already sent.
+        """
         if all(mark.mark is Mark.LED and mark.term <= 1 for mark in self.history.of(Marked)):
             text = (answer.headers + answer.payload).decode(errors="replace")
             self.history.add(Reanswered(self.history.now, client, text[:_TEXT_MAX]))

@@ -1,7 +1,8 @@
-"""The simulated applications: publishers, and workers that pull and acknowledge.
+"""Simulated applications: publishers, and workers that pull and acknowledge messages.
 
-Each keeps to the official clients' ways: message IDs and retries for publishes, pulls with an expiry, double acks.
-What a client does not know it records as unknown.
+These clients behave like the official NATS clients. Publishers use message IDs and retries, and workers use expiring
+pull requests and double acks. If a client cannot determine whether an operation succeeded, it records the outcome as
+unknown.
 """
 
 from __future__ import annotations
@@ -22,24 +23,24 @@ from sim.world.world import EPOCH_NS
 
 PUBLISH_TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 GIVE_UP_NS: Final[Nanos] = 30 * SECOND
-"""How long a publisher tries one message before it calls the outcome unknown."""
+"""How long a publisher retries one message before giving up."""
 
 ACK_PREFIX: Final = b"$JS.ACK."
 _ACK_TOKENS_OLD: Final = 9
 _TRANSIENT: Final = frozenset({409, 503})
-"""Codes of errors that pass: no leader, no quorum, the same message still on its way."""
+"""The status codes of transient errors, such as no leader, no quorum, or a duplicate that is still in flight."""
 
 
 @final
 class Publisher:
-    """Publishes one message after the other, and tries each again until it is answered, where an ID makes that safe."""
+    """A client that publishes messages one at a time, and retries if a message ID makes retrying safe."""
 
     def __init__(self, app: Application, action: Publish, number: int) -> None:
         self.up = False
         self._app = app
         self._action = action
         self._subject = (action.subject or f"{action.stream.lower()}.new").encode()
-        self._client = action.client  # asked for again and again, as what follows
+        self._client = action.client  # this and the following fields are cached because they are read often
         self._stream = action.stream
         self._last = action.count
         self._padding = action.padding
@@ -56,17 +57,17 @@ class Publisher:
         self._stopped = False
 
     def start(self) -> None:
-        """Connect, and publish at once what comes next."""
+        """Connect to a server and immediately publish the next message."""
         self.up = True
         self._session.open()
         self._publish_next()
 
     def stop(self) -> None:
-        """Begin nothing new."""
+        """Stop publishing new messages."""
         self._stopped = True
 
     def crash(self) -> None:
-        """End without a word; what is under way is of unknown outcome."""
+        """Crash the client, and record the outcome of any in-flight publish as unknown."""
         self.up = False
         self._session.crash()
         if self._operation:
@@ -118,7 +119,7 @@ class Publisher:
             self._complete(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error=error.description)
 
     def _try_again(self, reason: str) -> None:
-        """Try the same message again in a moment, or give it up."""
+        """Retry the current message after a short delay, or give up if retrying is unsafe or has taken too long."""
         unsafe = self._in_doubt and not self._has_ids
         if not unsafe and self._app.world.now - self._invoked < GIVE_UP_NS:
             self._session.later(RETRY_NS, self._try)
@@ -141,7 +142,7 @@ class Publisher:
 
 @final
 class Worker:
-    """Pulls batches through the consumer, records every delivery, and acknowledges each message with a double ack."""
+    """A client that pulls batches from a consumer, records each delivery, and double-acks each message."""
 
     def __init__(self, app: Application, action: Pull, number: int, turn: Turn = ALONE) -> None:
         self.up = False
@@ -150,15 +151,15 @@ class Worker:
         self._consumer = f"{action.stream}/{action.consumer}"
         self._session = app.session(action.client, self._begin, number)
         self._puller = Puller(app, action, self._session, self._take, turn)
-        self._free_at: Nanos = 0  # when the work on all messages that have come is done
+        self._free_at: Nanos = 0  # when the worker will have processed all received messages
 
     def start(self) -> None:
-        """Connect and pull."""
+        """Connect to a server and start pulling messages."""
         self.up = True
         self._session.open()
 
     def crash(self) -> None:
-        """End without a word; what was not acknowledged never will be by this client."""
+        """Crash the client, leaving its in-progress messages unacknowledged."""
         self.up = False
         self._session.crash()
         self._free_at = 0
@@ -185,7 +186,7 @@ class Worker:
             self._puller.pull()
 
     def _work(self, reply: Subject, seq: Seq, *, full: bool) -> None:
-        """Acknowledge a message when the work on it and on those before is done, and pull when all are."""
+        """Acknowledge a message after its simulated processing time, and pull again once the batch is processed."""
         now = self._app.world.now
         self._free_at = max(now, self._free_at) + self._action.work_ms * MILLISECOND
         self._session.later(self._free_at - now, partial(self._acknowledge, reply, seq))
@@ -204,18 +205,18 @@ class Worker:
 
 @final
 class AckMetadata(NamedTuple):
-    """What an ack subject says of its message: which delivery it is, and how many more messages wait behind it."""
+    """The metadata in a message's ack subject, such as the delivery count and the number of pending messages."""
 
     delivery: int
     seq: Seq
     consumer_seq: Seq
     pending: int
     stored: Nanos
-    """When the message was stored, in ns since the run began."""
+    """The time at which the message was stored, in nanoseconds since the start of the run."""
 
 
 def read_ack_metadata(subject: Subject) -> AckMetadata:
-    """Return what an ack subject carries (CON-ACK-001)."""
+    """Parse the message metadata from an ack subject (CON-ACK-001)."""
     tokens = subject.split(b".")
     first = 4 if len(tokens) == _ACK_TOKENS_OLD else 6
     delivery, seq, consumer_seq, stored, pending = map(int, tokens[first : first + 5])
@@ -223,11 +224,11 @@ def read_ack_metadata(subject: Subject) -> AckMetadata:
 
 
 def read_ack_subject(subject: Subject) -> tuple[int, Seq, Seq]:
-    """Return the delivery count, the stream and the consumer sequence that an ack subject carries (CON-ACK-001)."""
+    """Parse the delivery count, stream sequence and consumer sequence from an ack subject (CON-ACK-001)."""
     tokens = subject.split(b".")
     first = 4 if len(tokens) == _ACK_TOKENS_OLD else 6
     return int(tokens[first]), int(tokens[first + 1]), int(tokens[first + 2])
 
 
 def _nothing() -> None:
-    """Take notice of a connection that became usable: a publisher asks when it has something to say."""
+    """Do nothing when a connection becomes ready, because a publisher sends on its own schedule."""

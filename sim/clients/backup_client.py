@@ -1,4 +1,4 @@
-"""A client that takes a backup of a stream, restores it as another one, and compares what the servers say of both."""
+"""A client that backs up a stream, restores the backup under a new name, and compares the two streams' states."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ from sim.world.s2_blocks import compressed
 
 _TIMEOUT_NS: Final[Nanos] = 10 * SECOND
 _CHUNK: Final = 1_024
-"""The smallest that servers send, so that there are several."""
+"""The smallest chunk size that servers support, chosen so that a backup consists of several chunks."""
 _FIRST_BLOCK: Final = 10
-"""Where it begins, behind the mark of the format."""
+"""The offset of the first block in a backup, just after the format identifier."""
 _CLEARED_NS: Final[Nanos] = 100 * MILLISECOND
 
 
 @final
 class _State(msgspec.Struct, frozen=True):
-    """What a stream holds, as far as a backup keeps it."""
+    """The fields of a stream's state that a backup must preserve."""
 
     messages: int = 0
     bytes: int = 0
@@ -40,7 +40,7 @@ class _State(msgspec.Struct, frozen=True):
 
 @final
 class _Response(msgspec.Struct, frozen=True):
-    """What is read of answers."""
+    """The fields of snapshot and restore responses that this client reads."""
 
     config: dict[str, object] = {}
     state: _State = _State()
@@ -49,7 +49,7 @@ class _Response(msgspec.Struct, frozen=True):
 
 @final
 class BackupClient:
-    """Takes and restores one backup; time passes within ``start``."""
+    """A client that takes and restores one backup. ``start`` blocks while simulated time advances."""
 
     def __init__(self, app: Application, action: Backup, number: int) -> None:
         self._app = app
@@ -61,7 +61,7 @@ class BackupClient:
         self._ended = False
 
     def start(self) -> None:
-        """Take a backup, restore it, and note whether the second stream is what the first was."""
+        """Take a backup, restore it, and record whether the restored stream matches the original."""
         since, expected, actual = self._app.world.now, "", ""
         self._session.open()
         self._app.world.wait(since + _TIMEOUT_NS, lambda: self._session.usable)
@@ -70,7 +70,7 @@ class BackupClient:
         except UnexpectedResponseError as error:
             expected, actual = error.args
         except RunOverError:
-            expected, actual = "a backup and its restore", "the end of the run"
+            expected, actual = "a completed backup and restore", "the run ended first"
         self._session.crash()
         name, position = f"backup of {self._action.stream}", "restore" if expected else ""
         said = sha256(b"".join(self._chunks)).hexdigest()[:16]
@@ -80,16 +80,16 @@ class BackupClient:
 
     def _take(self) -> _Response:
         inbox = self._session.listen(self._keep).decode()
-        size = {"chunk_size": _CHUNK, "window_size": 2 * _CHUNK}  # so that nothing comes without acknowledgements
+        size = {"chunk_size": _CHUNK, "window_size": 2 * _CHUNK}  # forces the server to wait for acks
         asked: Object = {"deliver_subject": inbox, "no_consumers": not self._action.consumers, **size}
         reported = self._requester.granted(f"STREAM.SNAPSHOT.{self._action.stream}", _Response, asked)
         self._app.world.wait(self._app.world.now + _TIMEOUT_NS, lambda: self._ended)
         if not self._ended:
-            raise UnexpectedResponseError("the end of a backup", f"{len(self._chunks)} parts of it")
+            raise UnexpectedResponseError("a complete backup", f"only {len(self._chunks)} chunks")
         return reported
 
     def _keep(self, message: MsgReceived) -> None:
-        """Keep a part, and ask for the next by acknowledging it."""
+        """Store a backup chunk, and acknowledge it so that the server sends the next chunk."""
         if message.payload:
             self._chunks.append(message.payload)
         else:
@@ -103,8 +103,8 @@ class BackupClient:
             backup = self._compressed(backup)
         for _ in range(self._action.damaged):
             self._restore_damaged(taken, backup)
-        restored = read(self._upload(taken, backup), _Response, "the end of a restore")
-        lasts = not taken.config.get("max_age") and taken.config.get("retention") == "limits"  # else some may be gone
+        restored = read(self._upload(taken, backup), _Response, "the final restore request")
+        lasts = not taken.config.get("max_age") and taken.config.get("retention") == "limits"  # else messages expire
         wanted = taken.state if self._action.consumers else replace(taken.state, consumer_count=0)
         try:
             if lasts and restored.state != wanted:
@@ -116,21 +116,21 @@ class BackupClient:
         try:
             return compressed(backup, self._rng)
         except ValueError as error:
-            raise UnexpectedResponseError("a backup that others can read", str(error)) from error
+            raise UnexpectedResponseError("a backup in valid S2 format", str(error)) from error
 
     def _restore_damaged(self, taken: _Response, backup: bytes) -> None:
-        """Demand that nothing comes of a backup whose end is missing, or in which a bit of a block has flipped."""
+        """Check that restoring a truncated backup, or a backup with a flipped bit, fails and creates no stream."""
         at = self._rng.between(_FIRST_BLOCK, len(backup) - 1)
         flipped = bytes([backup[at] ^ 1 << self._rng.below(8)]) + backup[at + 1 :]
-        is_cut = self._action.compressed or self._rng.below(2) == 0  # compressed, other bits may say the same
+        is_cut = self._action.compressed or self._rng.below(2) == 0  # a flip may leave compressed data valid
         answer = self._upload(taken, backup[:at] + (b"" if is_cut else flipped))
         if error_code(answer) != table.STREAM_RESTORE.code:
-            raise UnexpectedResponseError(f"no stream of a backup that is damaged at byte {at}", answer.decode())
+            raise UnexpectedResponseError(f"an error for a backup that is corrupt at byte {at}", answer.decode())
         self._requester.pause(_CLEARED_NS)
         self._requester.refused(f"STREAM.INFO.{self._action.copy}", table.STREAM_NOT_FOUND.code)
 
     def _upload(self, taken: _Response, backup: bytes) -> bytes:
-        """Send a backup, and return the answer that ends the restore."""
+        """Upload a backup, and return the server's final response to the restore."""
         name = self._action.copy
         config = taken.config | {"name": name, "subjects": [f"{name.lower()}.>"]}
         asked: Object = {"config": config, "state": msgspec.to_builtins(taken.state)}

@@ -1,6 +1,7 @@
-"""Administrators who get in each other's way: several connections change the same streams, and wait for no answer.
+"""A client that sends conflicting API requests for the same streams over several connections at once.
 
-Whatever is granted or refused of that, no server may fail, and the streams that are left must work.
+The client does not wait for responses. Regardless of which requests succeed, no server may crash, and the remaining
+streams must still work.
 """
 
 from __future__ import annotations
@@ -27,12 +28,12 @@ from sim.world.world import EPOCH_NS
 
 T = TypeVar("T")
 Request: TypeAlias = tuple[str, Object]
-"""The subject behind ``$JS.API.``, or one to publish to, and the body."""
+"""A request's subject and JSON body."""
 
 TAGS: Final = ("east", "west")
-"""What streams ask for in their placement now and then."""
+"""The placement tags that generated stream configurations sometimes require."""
 TIMEOUT_NS: Final[Nanos] = 10 * SECOND
-"""How long all streams together may take to work, when they should."""
+"""The time allowed for all streams to become usable once the final check starts."""
 _CONNECTIONS: Final = 3
 _STREAMS: Final = ("M1", "M2")
 _CONSUMERS: Final = ("a", "b")
@@ -41,7 +42,7 @@ _API: Final = "$JS.API."
 
 @final
 class _RequestGenerator:
-    """Draws requests."""
+    """Generates random API requests and publishes."""
 
     def __init__(self, rng: Rng, servers: Sequence[str], now: Callable[[], Nanos]) -> None:
         self._rng = rng
@@ -63,7 +64,7 @@ class _RequestGenerator:
         return f"{stream.lower()}.{self.one(_CONSUMERS)}", {"at": self._now()}
 
     def _config(self, stream: str) -> Object:
-        """Draw a configuration; now and then the subjects are those of the other stream, too."""
+        """Generate a random stream configuration, whose subjects sometimes overlap with those of the other stream."""
         subjects = [f"{stream.lower()}.*", *self.one(([], [], ["both.*"]))]
         replicas = self.one([number for number in (1, 2, 3, 3) if number <= len(self._servers)])
         more: Sequence[Object] = (
@@ -126,7 +127,10 @@ class _RequestGenerator:
 
 @final
 class ConcurrentAdmin:
-    """Asks round after round, and then tries what is left; time passes within ``start``."""
+    """A client that sends rounds of conflicting requests, then checks that the remaining streams work.
+
+    ``start`` blocks while simulated time advances.
+    """
 
     def __init__(self, app: Application, action: Meddle, number: int) -> None:
         self._app = app
@@ -139,7 +143,7 @@ class ConcurrentAdmin:
         self._said = sha256()
 
     def start(self) -> None:
-        """Meddle, and note what was answered; then note whether all works."""
+        """Send the conflicting requests and record a digest of the responses, then record whether the streams work."""
         world, action = self._app.world, self._action
         since = world.now
         for number, session in enumerate(self._sessions):
@@ -166,7 +170,7 @@ class ConcurrentAdmin:
         self._app.history.add(VectorPlayed(self._app.world.now, self._action.client, what, since, said, *wrong))
 
     def _round(self) -> None:
-        """Ask for a few things about one stream at once, on one connection or on several."""
+        """Send several requests for one stream at the same time, over one or more connections."""
         requests = self._requests
         stream, session = requests.one(_STREAMS), requests.one(self._sessions)
         creating = requests.one(([], [], [requests.create(stream)]))
@@ -184,15 +188,18 @@ class ConcurrentAdmin:
         self._said.update(answer.headers + answer.payload if isinstance(answer, MsgReceived) else answer.value.encode())
 
     def _find_failure(self) -> tuple[str, ...]:
-        """Return what does not work, however long one waits: where, what was expected, and what came."""
+        """Probe the streams until they work or the timeout expires.
+
+        Return the failing step with its expected and actual results, or an empty tuple on success.
+        """
         world, session = self._app.world, self._sessions[0]
-        until, wrong = world.now + TIMEOUT_NS, ("the end", "an answer", "none")
+        until, wrong = world.now + TIMEOUT_NS, ("the final check", "a response", "none")
         with suppress(RunOverError):
             while world.now <= until:
                 try:
                     self._probe.use()
                 except UnexpectedResponseError as error:
-                    wrong = ("the end", *error.args)
+                    wrong = ("the final check", *error.args)
                 else:
                     return self._last_change()
                 self._requester.pause(RETRY_NS)
@@ -201,10 +208,13 @@ class ConcurrentAdmin:
         return wrong
 
     def _last_change(self) -> tuple[str, ...]:
-        """Return what goes wrong with changes that nothing gets in the way of, as far as there is time for them."""
+        """Make final changes to a stream without concurrent requests, and return any failure.
+
+        If the run ends before the changes are complete, no failure is reported.
+        """
         try:
             with suppress(RunOverError):
                 self._probe.change()
         except UnexpectedResponseError as error:
-            return ("a last change", *error.args)
+            return ("the final stream change", *error.args)
         return ()

@@ -1,7 +1,7 @@
-"""A client that answers messages in every way there is: done, wanted again, never wanted again, still at work.
+"""A consumer client that uses every kind of acknowledgement: ack, nak, term and in-progress.
 
-It pulls, or listens to what a push consumer sends.  Each answer is a request, so that the history knows which of them
-the servers have heard.
+The client works with both pull and push consumers. Each acknowledgement is sent as a request, so the history records
+which acknowledgements the server confirmed.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _WORDS: Final[dict[Reply, bytes]] = {"ack": b"+ACK", "nak": b"-NAK", "term": b"+
 
 @final
 class Pushed(NamedTuple):
-    """Where a push consumer sends its messages to, and the queue group that shares them; neither where it is asked."""
+    """A push consumer's deliver subject and queue group. Both are empty for a pull consumer."""
 
     subject: bytes = b""
     queue: bytes = b""
@@ -33,7 +33,7 @@ class Pushed(NamedTuple):
 
 @final
 class Handler:
-    """Receives and answers, until the end."""
+    """A client that receives and acknowledges messages until the run ends."""
 
     def __init__(self, app: Application, action: Work, number: int, pushed: Pushed, turn: Turn = ALONE) -> None:
         self.up = False
@@ -43,19 +43,19 @@ class Handler:
         self._consumer = f"{action.stream}/{action.consumer}"
         self._session = app.session(action.client, self._begin, number)
         self._puller = Puller(app, action, self._session, self._take, turn)
-        self._free_at: Nanos = 0  # when the work on all messages that have come is done
+        self._free_at: Nanos = 0  # when the client will have processed all received messages
         self._in_hand: dict[Subject, Seq] = {}
 
     def start(self) -> None:
-        """Connect, and ask for messages."""
+        """Connect to a server and start receiving messages."""
         self.up = True
         self._session.open()
 
     def stop(self) -> None:
-        """Go on: what is stored is still to be worked on."""
+        """Keep running, because the messages that are already stored still need to be processed."""
 
     def crash(self) -> None:
-        """End without a word; what was not answered never will be by this client."""
+        """Crash the client, leaving its in-progress messages unacknowledged."""
         self.up = False
         self._session.crash()
         self._free_at = 0
@@ -69,7 +69,7 @@ class Handler:
             self._puller.pull()
 
     def _look_for_life(self) -> None:
-        """Ask for anything now and then: a connection that only listens does not notice that its server has gone."""
+        """Send a periodic probe request, because a client that only subscribes cannot detect a dead server."""
         if self._session.usable:
             self._session.request(b"is.there.life", b"", self._lives, timeout_ns=PULL_EXPIRES_NS)
 
@@ -95,7 +95,7 @@ class Handler:
             self._puller.pull_after(self._free_at - now)
 
     def _on_status(self, message: MsgReceived) -> None:
-        """Take what is no message: the end of a pull, or a sign of life, which is answered where it asks for that."""
+        """Handle a status message: the end of a pull request, a heartbeat, or a flow control request."""
         if self._pushed.subject:
             if message.reply:
                 self._session.publish(message.reply, b"")
@@ -105,7 +105,7 @@ class Handler:
             self._puller.pull_after(RETRY_NS)
 
     def _go_on(self, reply: Subject) -> None:
-        """Say now and then that a message is still worked on."""
+        """Schedule the next in-progress acknowledgement for a message that is being processed."""
         if self._action.progress_ms:
             self._session.later(self._action.progress_ms * MILLISECOND, partial(self._report, reply))
 
@@ -115,8 +115,11 @@ class Handler:
             self._go_on(reply)
 
     def _answer(self, reply: Subject, delivery: int) -> None:
-        """Answer a message when the work on it is done; what comes again is soon done, so that there is an end."""
-        if reply not in self._in_hand:  # a server that had lost the delivery has made the same one again
+        """Acknowledge, nak, terminate or ignore a processed message, as the action specifies.
+
+        A client eventually acknowledges a message that it has nak'd or forgotten, so that redelivery ends.
+        """
+        if reply not in self._in_hand:  # a server that lost the delivery record has sent the same delivery twice
             return
         seq, first = self._in_hand.pop(reply), delivery == 1
         kind: Reply = "ack"
@@ -141,7 +144,7 @@ class Handler:
         if not isinstance(answer, MsgReceived) or no_responders(answer):
             return
         now, client = self._app.world.now, self._action.client
-        if kind == "nak" or kind == "progress":  # noqa: PLR1714 - which mypy would not understand
+        if kind == "nak" or kind == "progress":  # noqa: PLR1714 - mypy cannot narrow the type with `in`
             self._app.history.add(Heard(now, client, self._consumer, seq, kind, since, delay))
         else:
             self._app.history.add(AckConfirmed(now, client, self._consumer, seq))

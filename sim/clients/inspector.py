@@ -1,4 +1,4 @@
-"""A client that asks what the servers count and know of a stream and its consumers, and records what it is told."""
+"""A client that polls the info of a stream and its consumers, and records the responses."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class _Group(msgspec.Struct, frozen=True):
 
 @final
 class _State(msgspec.Struct, frozen=True):
-    """The counts in a stream's info."""
+    """The counters in a stream info response."""
 
     messages: int = 0
     bytes: int = 0
@@ -40,7 +40,7 @@ class _State(msgspec.Struct, frozen=True):
 
 @final
 class _Stream(msgspec.Struct, frozen=True):
-    """What is read of a stream's info, or of an error instead."""
+    """The fields read from a stream info response. ``config`` is ``None`` if the response is an error."""
 
     config: StreamTerms | None = None
     state: _State = _State()
@@ -55,7 +55,7 @@ class _Sequences(msgspec.Struct, frozen=True):
 
 @final
 class _Consumer(msgspec.Struct, frozen=True):
-    """What is read of a consumer's info, or of an error instead."""
+    """The fields read from a consumer info response. ``config`` is ``None`` if the response is an error."""
 
     config: ConsumerTerms | None = None
     delivered: _Sequences = _Sequences()
@@ -73,7 +73,7 @@ _CONSUMER: Final = msgspec.json.Decoder(_Consumer)
 
 @final
 class Inspector:
-    """Asks for one info after the other; a server that does not answer is left."""
+    """A client that periodically requests stream and consumer info, and switches servers after a timeout."""
 
     def __init__(self, app: Application, action: Inspect, number: int, consumers: tuple[str, ...]) -> None:
         self.up = False
@@ -83,16 +83,16 @@ class Inspector:
         self._session = app.session(action.client, lambda: None, number)
 
     def start(self) -> None:
-        """Connect, and begin to ask."""
+        """Connect to a server and start polling."""
         self.up = True
         self._session.open()
         self._ask()
 
     def stop(self) -> None:
-        """Go on: a look changes nothing."""
+        """Keep running, because info requests do not modify any state."""
 
     def crash(self) -> None:
-        """End without a word."""
+        """Crash the client."""
         self.up = False
         self._session.crash()
 
@@ -152,12 +152,12 @@ class Inspector:
         self._app.history.add(reported)
 
     def _payload(self, answer: Answer) -> bytes:
-        """Return what was answered, or an empty object; a server that kept silent is left."""
+        """Return the response payload, or an empty JSON object if there is none. Switch servers after a timeout."""
         if answer is NoAnswer.TIMED_OUT:
             self._session.move_on()
         return answer.payload if isinstance(answer, MsgReceived) and not no_responders(answer) else b"{}"
 
 
 def _when(text: str) -> Nanos:
-    """Return when a message was stored, in ns since the run began; 0 where there is none."""
+    """Convert a message timestamp to nanoseconds since the start of the run, or return 0 if it is empty."""
     return max(0, parse_time(text) - EPOCH_NS) if text else 0

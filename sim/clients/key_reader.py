@@ -1,4 +1,4 @@
-"""Reading the last message of a key, as clients do that write the next one on condition that it still is the last."""
+"""Reads the latest message for a key, which a client needs before a compare-and-set write."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _NOT_FOUND: Final = 404
 
 @final
 class Found(msgspec.Struct, frozen=True):
-    """A stored message, as the API shows it."""
+    """A stored message, as returned by the JetStream API."""
 
     seq: Seq = 0
     data: str = ""
@@ -29,7 +29,7 @@ class Found(msgspec.Struct, frozen=True):
 
 @final
 class Got(msgspec.Struct, frozen=True):
-    """The answer to a request for a stored message."""
+    """The response to a STREAM.MSG.GET request."""
 
     message: Found = Found()
     error: ResponseError | None = None
@@ -37,7 +37,7 @@ class Got(msgspec.Struct, frozen=True):
 
 @final
 class KeyReader:
-    """Reads keys of ``stream`` for a client, and records what it finds."""
+    """Reads keys from a stream on behalf of a client, and records each read in the history."""
 
     def __init__(self, app: Application, session: Session, client: str, stream: str) -> None:
         self._app = app
@@ -46,7 +46,10 @@ class KeyReader:
         self._stream = stream
 
     def read(self, key: str, found: Callable[[str, Seq], None], missed: Callable[[], None]) -> None:
-        """Call ``found`` with the key and the sequence of its last message (0: none), ``missed`` without an answer."""
+        """Read a key, and call ``found`` with the key and its latest sequence, or with 0 if the key does not exist.
+
+        If the read fails or gets no response, call ``missed`` instead.
+        """
         operation = self._app.history.number()
         self._app.history.add(Reading(self._app.world.now, self._client, operation, self._stream, key))
         subject, body = f"$JS.API.STREAM.MSG.GET.{self._stream}".encode(), b'{"last_by_subj":"%b"}' % key.encode()

@@ -1,4 +1,4 @@
-"""The oracle's way to simulated servers: what it does to a server behind a socket, it can do in a run."""
+"""Connects the conformance oracle to simulated servers, using the same interface as for real sockets."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from sim.clients.requester import RunOverError
 from sim.world.scheduler import Line
 
 _DOWN_NS: Final[Nanos] = 200 * MILLISECOND
-"""How long no server is there where a conversation restarts it."""
+"""How long a server stays down when a conformance vector restarts it."""
 _RECOVERY_NS: Final[Nanos] = 3 * SECOND
-"""How long servers have to themselves after a conversation that has ended some of them."""
+"""The time that servers get to recover after a conformance vector has stopped any of them."""
 
 
 @final
 class _Call:
-    """One connection of a conversation, as it has named it."""
+    """One named connection of a conformance vector."""
 
     def __init__(self, name: str, conn: str, arrived: list[Arrival]) -> None:
         self.name = name
@@ -28,22 +28,23 @@ class _Call:
         self._arrived = arrived
 
     def connected(self, connection: Line) -> None:
-        """Wait for the server's INFO."""
+        """Do nothing, because the server starts the protocol by sending INFO."""
 
     def received(self, connection: Line, data: bytes) -> None:
-        """Keep what arrived."""
+        """Queue the received data."""
         self._arrived.append(Arrival(self._conn, data))
 
     def disconnected(self, connection: Line) -> None:
-        """Keep that the connection has ended."""
+        """Queue a marker for the end of the connection."""
         self._arrived.append(Arrival(self._conn, None))
 
 
 @final
 class SimulatedLink(Link):
-    """Connections of one client, on which it waits while everything else goes on.
+    """One client's connections to simulated servers. Blocking calls let the rest of the simulation run.
 
-    ``names`` says which servers a vector for a cluster means; any other one is held with the server ``number``.
+    ``names`` maps the server names in a cluster vector to simulated servers. All other vectors use the server at index
+    ``number``.
     """
 
     def __init__(self, app: Application, client: str, names: dict[str, str], number: int) -> None:
@@ -57,7 +58,7 @@ class SimulatedLink(Link):
 
     def operate(self, operation: Operation) -> None:
         operator = self._app.operator
-        assert operator is not None, "simulated servers can be restarted"
+        assert operator is not None, "restarting a server requires an operator"
         server = self._named(operation.server)
         if not isinstance(operation, Start):
             operator.operate(server, up=False)
@@ -67,12 +68,12 @@ class SimulatedLink(Link):
             operator.operate(server, up=True)
 
     def restart_all(self, takes: Nanos, unplugged: Sequence[str] = (), *, wipe: bool = False) -> None:
-        """End every server and start it again at once; go on when so much time has passed.
+        """Kill and immediately restart every server, then wait for ``takes`` nanoseconds.
 
-        Those ``unplugged`` lose their power, and with ``wipe`` their disks.
+        The servers in ``unplugged`` also lose power, and their disks are erased if ``wipe`` is true.
         """
         operator = self._app.operator
-        assert operator is not None, "simulated servers can be restarted"
+        assert operator is not None, "restarting a server requires an operator"
         for server in unplugged:
             operator.unplug(server, wipe=wipe)
         for up in (False, True):
@@ -81,11 +82,11 @@ class SimulatedLink(Link):
         self._pause(takes)
 
     def close_all(self) -> None:
-        """Hang up, and start again what is down."""
+        """Close all connections, and restart any servers that this link stopped."""
         for conn in list(self._lines):
             self.close(conn)
         for server in self._ended:
-            assert self._app.operator is not None, "it was ended by one"
+            assert self._app.operator is not None, "restarting a server requires an operator"
             self._app.operator.operate(server, up=True)
         if self._ended:
             self._app.world.wait(self.now() + _RECOVERY_NS, lambda: False)

@@ -1,7 +1,7 @@
-"""An ordered consumer, as client libraries make it: a view of a stream that mends itself.
+"""An ordered consumer like those in NATS client libraries, which reads a stream in order and recovers from gaps.
 
-It acknowledges nothing.  Where a delivery is missing, or nothing is heard, it asks for a new consumer that begins
-behind the last message that it has seen.
+The client sends no acknowledgements. If it detects a missing delivery or a silent server, the client creates a new
+consumer that starts after the last message received.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _CONFIG: Final = (
 
 @final
 class OrderedConsumer:
-    """Sees a stream from its first message on, in order."""
+    """A client that reads a stream in order, starting from the first message."""
 
     def __init__(self, app: Application, action: Follow, number: int) -> None:
         self.up = False
@@ -36,13 +36,13 @@ class OrderedConsumer:
         self._action = action
         self._session = app.session(action.client, self._begin, number)
         self._view = f"{action.stream}/{action.client}"
-        self._life = 0  # how many consumers it has had
+        self._life = 0  # the number of consumers that this client has created
         self._last: Seq = 0
         self._expected: Seq = 0
         self._heard_at: Nanos = 0
 
     def start(self) -> None:
-        """Connect, and look on."""
+        """Connect to a server and start reading."""
         self.up = True
         if not self._life:
             operation, terms = self._app.history.number(), ConsumerTerms(ack_policy="none", ordered=True)
@@ -52,15 +52,15 @@ class OrderedConsumer:
         self._session.open()
 
     def stop(self) -> None:
-        """Go on: a look changes nothing."""
+        """Keep running, because reading does not modify the stream."""
 
     def crash(self) -> None:
-        """End without a word; the view goes on where it was."""
+        """Crash the client. After a restart, the client resumes from the last message that it received."""
         self.up = False
         self._session.crash()
 
     def _begin(self) -> None:
-        """Ask for a consumer behind the last message."""
+        """Create a consumer that starts after the last message received."""
         self._life += 1
         self._expected = 1
         stream, name = self._action.stream, f"{self._action.client}-{self._life}"
@@ -106,6 +106,6 @@ class OrderedConsumer:
         self._app.history.add(Delivered(self._app.world.now, self._action.client, self._view, seq, 1, value))
 
     def _late(self, life: int, asked_at: Nanos) -> None:
-        """Leave a server that has not even ended a pull."""
+        """Switch to the next server if a pull request has expired without a status message."""
         if life == self._life and self._heard_at == asked_at:
             self._session.move_on()

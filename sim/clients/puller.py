@@ -1,4 +1,4 @@
-"""Pulling from a consumer: one batch after the other, each in the place of whatever was asked before."""
+"""Pulls batches of messages from a consumer. Each new pull request supersedes the previous request."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ from sim.plans.actions import Pull, Work
 
 PULL_EXPIRES_NS: Final[Nanos] = 3 * SECOND
 LATE_NS: Final[Nanos] = PULL_EXPIRES_NS + SECOND
-"""When a client pulls anew that has heard of no end."""
+"""How long a client waits for a pull request to end before it pulls again."""
 _WRONG_PIN: Final = b"NATS/1.0 423"
 _MORE_PENDING: Final = 3
-"""How many more messages must wait for each client that is to help out behind another one."""
+"""The amount by which ``min_pending`` increases for each successive client in an overflow priority group."""
 
 
 @final
 class Turn(NamedTuple):
-    """Where a client stands in the priority group of its consumer: the first of them is always served."""
+    """A client's position in its consumer's priority group. The client at position 0 is always eligible."""
 
     policy: str = ""
     group: str = ""
     position: int = 0
 
     def asked(self, pin: str) -> str:
-        """Return what a pull says of it, in JSON behind other fields."""
+        """Return the priority group fields of a pull request, as a JSON fragment with a leading comma."""
         match self.policy:
             case "overflow" if self.position:
                 more = f',"min_pending":{self.position * _MORE_PENDING}'
@@ -45,12 +45,12 @@ class Turn(NamedTuple):
 
 
 ALONE: Final = Turn()
-"""A client of a consumer without priority groups."""
+"""The position used for a consumer that has no priority groups."""
 
 
 @final
 class Puller:
-    """Pulls for one client; ``take`` is called with all that comes."""
+    """Sends pull requests for one client, and passes every received message or status to ``take``."""
 
     def __init__(
         self,
@@ -69,11 +69,11 @@ class Puller:
         self._pulls = 0
         self._received = 0
         self.asked = 0
-        """The pull that is answered now."""
+        """The number of the pull request to which incoming messages belong."""
         self._heard = True
 
     def pull(self) -> None:
-        """Ask for the next batch."""
+        """Request the next batch."""
         if not self._session.usable:
             return
         self._pulls += 1
@@ -90,17 +90,17 @@ class Puller:
         self._session.later(LATE_NS, partial(self._late, self._pulls))
 
     def pull_after(self, wait: Nanos) -> None:
-        """Ask for the next batch in a while, and take no notice of the last one's end."""
+        """Request the next batch after a delay, and cancel the timeout of the previous pull request."""
         self._pulls += 1
         self._session.later(wait, partial(self._resume, self._pulls))
 
     def fills(self) -> bool:
-        """Count a message, and tell whether the batch is full with it."""
+        """Count a received message, and return whether it completes the batch."""
         self._received += 1
         return self._received == self._action.batch
 
     def note_end(self, message: MsgReceived) -> None:
-        """Record that a server has ended the pull."""
+        """Record that the server ended the pull request."""
         status = message.headers.partition(b"\r\n")[0].removeprefix(b"NATS/1.0 ")
         self._app.history.add(PullEnded(self._app.world.now, self._action.client, self.asked, status.decode()))
 
@@ -116,7 +116,10 @@ class Puller:
             self.pull()
 
     def _late(self, pulls: int) -> None:
-        """Pull again where a pull has neither been filled nor been ended; a silent server is left."""
+        """Handle a pull request that has neither completed nor expired in time.
+
+        If the server has sent anything for the request, pull again. Otherwise, switch to the next server.
+        """
         if pulls != self._pulls:
             return
         if self._heard:

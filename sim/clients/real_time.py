@@ -1,4 +1,4 @@
-"""Real time and real sockets for the simulated clients: one thread, one selector, one agenda."""
+"""A single-threaded event loop that runs the simulator's clients in real time over real sockets."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _SLEEP_SECONDS: Final = 0.05
 
 @final
 class LiveLine:
-    """A TCP connection of a client; a connection that fails is reported as one that broke."""
+    """A client's real TCP connection. A failed connection attempt is reported as a disconnect."""
 
     def __init__(self, live: Live, caller: Caller, server: str, address: Address) -> None:
         self.server = server
@@ -31,25 +31,25 @@ class LiveLine:
         self._open = False
         self._over = False
         self._socket = socket.socket()
-        self._socket.setblocking(False)  # noqa: FBT003 - the name of the standard library
+        self._socket.setblocking(False)  # noqa: FBT003 - the standard library defines this signature
         self._socket.connect_ex(address)
         live.selector.register(self._socket, selectors.EVENT_WRITE, self)
 
     def send(self, data: bytes) -> None:
-        """Send ``data``, now or as soon as the socket takes it."""
+        """Send ``data``, buffering whatever the socket cannot accept yet."""
         if not self._over:
             self._out += data
             self._write()
 
     def hang_up(self) -> None:
-        """Close the connection without a word to the client."""
+        """Close the connection without calling the client's ``disconnected`` callback."""
         if not self._over:
             self._over = True
             self._live.selector.unregister(self._socket)
             self._socket.close()
 
     def ready(self, events: int) -> None:
-        """Take what the selector reports."""
+        """Handle the socket events that the selector reported."""
         if not self._open:
             if self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
                 self._lose()
@@ -95,7 +95,7 @@ class LiveLine:
 
 @final
 class Live:
-    """The agenda of a run in real time, and the way to real servers: ``addresses`` by their names."""
+    """A real-time scheduler that also connects clients to servers. ``addresses`` is keyed by server name."""
 
     def __init__(self, addresses: Mapping[str, Address]) -> None:
         self.selector = selectors.DefaultSelector()
@@ -106,28 +106,28 @@ class Live:
 
     @property
     def now(self) -> Nanos:
-        """The time since the beginning, in ns."""
+        """The time since the start of the run, in nanoseconds."""
         return monotonic_ns() - self._began
 
     def after(self, delay: Nanos, action: Callable[[], None]) -> None:
-        """Run ``action`` in ``delay`` ns."""
+        """Run ``action`` after ``delay`` nanoseconds."""
         self.at(self.now + delay, action)
 
     def at(self, when: Nanos, action: Callable[[], None]) -> None:
-        """Run ``action`` at ``when``, or at once where ``when`` is past."""
+        """Run ``action`` at time ``when``, or immediately if that time has passed."""
         heappush(self._queue, (when, next(self._numbers), action))
 
     def wait(self, until: Nanos, unless: Callable[[], bool]) -> bool:
-        """Let things happen within an action, until then or until ``unless()`` holds."""
+        """Run the event loop from within an action, until time ``until`` or until ``unless()`` is true."""
         self.run_until(until, unless=unless)
         return True
 
     def dial(self, caller: Caller, server: str) -> LiveLine:
-        """Connect a caller to a server."""
+        """Open a connection to ``server`` on behalf of ``caller``."""
         return LiveLine(self, caller, server, self._addresses[server])
 
     def run_until(self, when: Nanos, *, unless: Callable[[], bool] = lambda: False) -> None:
-        """Let things happen until ``when``, or until ``unless`` is true."""
+        """Run the event loop until time ``when`` or until ``unless()`` is true."""
         while self.now < when and not unless():
             while self._queue and self._queue[0][0] <= self.now:
                 heappop(self._queue)[2]()

@@ -1,7 +1,7 @@
-"""Records the history of a real cluster: the simulator's clients, over sockets, while its leader is killed.
+"""Records a history from a real cluster, by running the simulator's clients while killing the stream leader.
 
-The cluster may be any that speaks the JetStream API.  What it holds in the end is read from every server by
-direct gets, which the server answers to which the reader is connected.
+Any cluster that implements the JetStream API can be recorded. At the end, the recorder connects to each server in turn
+and reads that server's copy of the stream with direct gets.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ from sim.plans.actions import STREAM, AddStream, clients_of, usual
 KILL_AT_NS: Final[Nanos] = 5 * SECOND
 DOWN_NS: Final[Nanos] = 4 * SECOND
 QUIET_NS: Final[Nanos] = 22 * SECOND
-"""How long the clients go on after the killed server was started again: past the judges' bound for an election."""
+"""How long clients keep running after the killed server restarts. This exceeds the checkers' election time limit."""
 READ_NS: Final[Nanos] = 60 * SECOND
-"""The most that reading the servers may take."""
+"""The time limit for reading one server's copy of the stream."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """The servers of a cluster by name, and how one is killed and started again."""
+    """A cluster's server addresses by name, with callbacks that kill and restart a server."""
 
     addresses: Mapping[str, Address]
     kill: Callable[[str], object]
@@ -50,13 +50,13 @@ class _Cluster(msgspec.Struct, frozen=True):
 
 @final
 class _Info(msgspec.Struct, frozen=True):
-    """What is read of a stream's info."""
+    """The fields of a stream info response that the recorder reads."""
 
     cluster: _Cluster = _Cluster()
 
 
 def record(servers: Servers, *, kills: int = 1) -> History:
-    """Publish to a stream of three replicas and work on it, kill its leader ``kills`` times, and return the history."""
+    """Run clients against a three-replica stream, kill its leader ``kills`` times, and return the history."""
     live = Live(servers.addresses)
     history = History(live)
     names = tuple(servers.addresses)
@@ -86,7 +86,7 @@ def record(servers: Servers, *, kills: int = 1) -> History:
 
 @final
 class _Nemesis:
-    """Finds out which server leads, and kills it."""
+    """A fault injector that finds the stream leader and kills it."""
 
     def __init__(self, servers: Servers, live: Live, history: History) -> None:
         self._servers = servers
@@ -98,11 +98,11 @@ class _Nemesis:
         self._session.open()
 
     def inject_at(self, when: Nanos) -> None:
-        """Kill the leader of that time, and start it again afterwards."""
+        """Kill whichever server is the stream leader at time ``when``, and restart that server later."""
         self._live.at(when, self._ask)
 
     def heal(self) -> None:
-        """Start the server that is down, where there is one."""
+        """Restart the killed server, if any."""
         if self._down:
             self._history.mark(Mark.STARTED, self._down)
             self._servers.start(self._down)
@@ -125,7 +125,7 @@ class _Nemesis:
 
 @final
 class _Reader:
-    """Reads one server's copy of the stream, message by message."""
+    """Reads one server's copy of the stream, one message at a time."""
 
     def __init__(self, live: Live, history: History, server: str) -> None:
         self._live = live
@@ -137,7 +137,7 @@ class _Reader:
         self._session = app.session(f"reader-{server}", partial(self._next, 1))
 
     def read(self) -> None:
-        """Read everything and record it; a server that does not answer holds nothing."""
+        """Read and record all of the server's messages. If the read times out, nothing is recorded."""
         self._session.open()
         self._live.run_until(self._live.now + READ_NS, unless=lambda: self._done)
         self._session.crash()

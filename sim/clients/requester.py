@@ -1,4 +1,4 @@
-"""Requests that a client waits for, one after the other, while everything else goes on."""
+"""Blocking requests for simulated clients. The rest of the simulation keeps running while a client waits."""
 
 from __future__ import annotations
 
@@ -18,18 +18,19 @@ Object: TypeAlias = dict[str, object]
 
 
 class UnexpectedResponseError(Exception):
-    """Something else was answered than a working server would; the arguments are what was expected, and what came."""
+    """Raised when a response is missing or incorrect. The arguments are the expected and the actual result."""
 
 
 class RunOverError(Exception):
-    """The run ends before the conversation does."""
+    """Raised when the run ends before a client has finished its sequence of requests."""
 
 
 @final
 class Requester:
-    """Asks on one session; each method raises ``UnexpectedResponseError`` where no answer comes, or another one.
+    """Sends blocking requests over one session.
 
-    Where the run ends first it raises ``RunOverError``.
+    The request methods raise ``UnexpectedResponseError`` if a response is missing or incorrect. All methods raise
+    ``RunOverError`` if the run ends while they are waiting.
     """
 
     def __init__(self, world: Scheduler, session: Session) -> None:
@@ -37,7 +38,7 @@ class Requester:
         self._session = session
 
     def request(self, subject: str, body: bytes) -> bytes:
-        """Return the answer."""
+        """Send a request and return the response payload."""
         heard: list[Answer] = []
         self._session.request(subject.encode(), body, heard.append, timeout_ns=API_TIMEOUT_NS)
         if not self._world.wait(self._world.now + API_TIMEOUT_NS, lambda: bool(heard)):
@@ -45,36 +46,36 @@ class Requester:
         answer = heard[0] if heard else NoAnswer.TIMED_OUT
         if not isinstance(answer, MsgReceived) or no_responders(answer):
             what = "no responders" if isinstance(answer, MsgReceived) else answer.value
-            raise UnexpectedResponseError(f"an answer to {subject}", what)
+            raise UnexpectedResponseError(f"a response to {subject}", what)
         return answer.payload
 
     def pause(self, time: Nanos) -> None:
-        """Let time pass."""
+        """Block for ``time`` nanoseconds."""
         if not self._world.wait(self._world.now + time, lambda: False):
             raise RunOverError
 
     def granted(self, endpoint: str, kind: type[T], body: Object | None = None) -> T:
-        """Return what the API answers, which is no error."""
+        """Send an API request that must succeed, and return the decoded response."""
         return read(self._api(endpoint, body), kind, endpoint)
 
     def refused(self, endpoint: str, code: int, body: Object | None = None) -> None:
-        """Demand that the API answers with the error ``code``."""
+        """Send an API request that must fail with the error code ``code``."""
         answer = self._api(endpoint, body)
         if error_code(answer) != code:
-            raise UnexpectedResponseError(f"the error {code} for {endpoint}", answer.decode(errors="replace"))
+            raise UnexpectedResponseError(f"error {code} for {endpoint}", answer.decode(errors="replace"))
 
     def _api(self, endpoint: str, body: Object | None) -> bytes:
         return self.request(f"$JS.API.{endpoint}", msgspec.json.encode(body) if body else b"")
 
 
 def error_code(answer: bytes) -> int:
-    """Return the code of the error that an answer has, 0 for none."""
+    """Return the JetStream error code in a response, or 0 if the response is not an error."""
     error = read_response(answer).error
     return 0 if error is None else error.err_code
 
 
 def read(answer: bytes, kind: type[T], asked: str) -> T:
-    """Return an answer as a ``kind``; raise ``UnexpectedResponseError`` where it is an error."""
+    """Decode a response as type ``kind``. Raise ``UnexpectedResponseError`` if the response is an error."""
     error = read_response(answer).error
     if error is not None:
         raise UnexpectedResponseError(f"no error for {asked}", f"{error.description} ({error.err_code})")

@@ -1,8 +1,8 @@
-"""A client that plays the oracle's scripts, and holds simulated servers to what one server in memory answers.
+"""A client that plays conformance scripts against simulated servers and compares the responses with a reference.
 
-That one is the reference: no replicas, no disk that takes time, no restart.  What it answers to a generated case, or
-to one of the first random traces, is itself held to what nats-server agreed with
-(``refjs.conform.families.recorded``).
+The reference is a single in-memory refjs server, with no replication, disk latency or restarts. For generated cases and
+the first few random traces, the reference is itself checked against recorded responses that nats-server confirmed (see
+``refjs.conform.families.recorded``).
 """
 
 from __future__ import annotations
@@ -45,17 +45,17 @@ from sim.world.world import EPOCH_NS
 
 _TOLERANCE_MS: Final = 30
 _TOLERANCE_OF_CLUSTERS_MS: Final = 250
-"""Their clocks are up to 100 ms wrong."""
+"""The timing tolerance for clusters, whose server clocks can be off by up to 100 ms."""
 _RECOVERY_MS: Final = 3_000
-"""How long a cluster has to find its leaders after a restart, or to copy."""
+"""The time that a cluster gets to elect leaders after a restart, or to copy messages between streams."""
 _SURVIVING: Final = 3
-"""So many replicas outlive the loss of one."""
+"""The minimum number of replicas that a stream needs to survive the loss of one replica."""
 _PREFIXES: Final = 1_000_000
 _REPORTED_MAX: Final = 400
 
 
 class _Pair(NamedTuple):
-    """A script as the reference plays it, and as the simulated servers do."""
+    """Two versions of a script: one for the reference server and one for the simulated servers."""
 
     baseline: Trace
     faulted: Trace
@@ -63,7 +63,7 @@ class _Pair(NamedTuple):
 
 @final
 class ScriptPlayer:
-    """Plays one script after the other."""
+    """A client that plays conformance scripts one at a time."""
 
     def __init__(self, app: Application, action: Play, number: int) -> None:
         self._app = app
@@ -72,7 +72,7 @@ class ScriptPlayer:
         self._is_standalone = app.operator is not None and app.operator.is_standalone
 
     def start(self) -> None:
-        """Play all scripts that suit the servers, and note how each went."""
+        """Play every script that applies to this deployment, and record each result."""
         for pattern in self._action.scripts:
             for script in named(pattern):
                 try:
@@ -89,7 +89,7 @@ class ScriptPlayer:
         actual = anywhere(self._heard(longer), restarts=restarts)
         known = recorded().get(key_of(baseline)) if restarts == has_restarts(baseline) else None
         reported: tuple[str, ...] = ()
-        if not self._is_standalone or known != digest_of(actual):  # else the reference has nothing to add
+        if not self._is_standalone or known != digest_of(actual):  # a matching digest needs no reference run
             expected = anywhere(try_here(baseline), restarts=restarts)
             actual = actual if self._is_standalone else up_to(faulted.end, actual, expected)
             reported = self._difference(baseline, expected, actual, known)
@@ -99,19 +99,25 @@ class ScriptPlayer:
     def _difference(
         self, baseline: Trace, expected: Observations, actual: Observations, known: str | None
     ) -> tuple[str, ...]:
-        """Return where something else came than the reference says, or than is ``known``; nothing where not."""
+        """Describe the first difference from the reference or from the recorded digest ``known``.
+
+        Return an empty tuple if the responses match.
+        """
         mismatch = compare(expected, actual, _TOLERANCE_MS if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS)
         if mismatch is None:
             is_new = known is not None and known != digest_of(actual)
-            return ("some step", "what nats-server answers", "what the reference says now, which has changed") * is_new
+            return ("an unknown step", "the recorded nats-server responses", "different responses from refjs") * is_new
         if has_short_waits(baseline) and not steady(baseline):
-            return ()  # each step waits for the network, a disk or a commit, and some time overtakes it
+            return ()  # the script is too timing-sensitive for simulated network, disk and commit delays
         if known is None and mismatch.lane.startswith("direct") and has_a_mirror(baseline):
             return ()
         return mismatch.lane + mismatch.place, *(json.dumps(each)[:_REPORTED_MAX] for each in mismatch[2:])
 
     def _pair(self, trace: Trace) -> _Pair:
-        """Return what is played of a script; only one that depends on no time can wait for a cluster."""
+        """Return the reference and simulated versions of a script.
+
+        Pauses for cluster recovery are inserted only into scripts that do not depend on timing.
+        """
         action, need = self._action, Need.TIME if has_short_waits(trace) else need_of(trace)
         if not self._is_standalone and need is Need.NOTHING:
             trace = with_pauses(trace, rests(trace), _RECOVERY_MS, restarts=False)
@@ -129,7 +135,11 @@ class ScriptPlayer:
         return _Pair(*(with_pauses(trace, positions, takes, restarts=restarts) for restarts in (False, True)))
 
     def _unplugged(self, trace: Trace) -> Sequence[str]:
-        """Return the servers that lose their power now; a lone one does not promise what it has delivered."""
+        """Return the servers that should lose power at a restart.
+
+        A standalone server keeps its power if the script uses consumers, because delivery state is not guaranteed to
+        survive a power failure.
+        """
         servers = self._app.servers
         if self._action.ending is Ending.POWER:
             return () if self._is_standalone and has_consumers(trace) else servers
@@ -138,9 +148,9 @@ class ScriptPlayer:
         return ()
 
     def _heard(self, trace: Trace) -> Observations:
-        """Return what the simulated servers answer."""
+        """Play a trace against the simulated servers and return their responses."""
         link = SimulatedLink(self._app, self._action.client, {}, self._number)
-        prefix = f"xsmq{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as the reference's: it counts in bytes
+        prefix = f"xsmq{link.now() // MILLISECOND % _PREFIXES:06d}"  # same length as the reference's prefix
         wipe = self._action.ending is Ending.LOST_DISK
 
         def restart(step: Restart) -> None:

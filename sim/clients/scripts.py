@@ -1,4 +1,4 @@
-"""The oracle's scripts as simulated clients play them: with replicas, and restarts that must change nothing."""
+"""Adapts conformance scripts for simulation by adding replicas and restarts, which must not change the results."""
 
 from __future__ import annotations
 
@@ -35,14 +35,17 @@ _IN_BATCHES: Final = re.compile(rb"Nats-Batch-|\$FI")
 _IN_MEMORY: Final = re.compile(
     rb'\+NXT|"mem_storage":true|"persist_mode":"async"|pinned_client|"flow_control"|STREAM\.RESTORE|STREAM\.SNAPSHOT'
 )
-"""What may leave something behind that a server does not keep on disk."""
+"""Matches requests that may create state which a server keeps only in memory."""
 _OF_ONE_SERVER: Final = re.compile(rb'"async"|num_replicas|"placement"|\{@| 0 0 1 JAN|(LEADER|PEER|SERVER|META)\.')
-"""What a cluster answers otherwise: it has replicas and leaders, its clocks are not the client's, and
-its restarts take long enough for a schedule of the year's first minute, in which runs begin."""
+"""Matches requests to which a cluster responds differently from a standalone server.
+
+A cluster has replicas and leaders, and its clocks differ from the client's clock. A cluster restart also takes long
+enough to trigger a message schedule set for the first minute of the year, which is when every run starts.
+"""
 
 
 class Script(NamedTuple):
-    """A generated case, or a random trace."""
+    """A named conformance script, which is either a generated case or a random trace."""
 
     name: str
     trace: Trace
@@ -50,13 +53,13 @@ class Script(NamedTuple):
 
 @cache
 def generated() -> Mapping[str, Case]:
-    """Return all generated cases by their names."""
+    """Return all generated cases, keyed by name."""
     return {case.name: case for case in cases()}
 
 
 @cache
 def kinds() -> Sequence[Sequence[str]]:
-    """Return the names of the generated cases; those with one title stand together."""
+    """Return the names of the generated cases, grouped by title."""
     by_title: dict[str, list[str]] = {}
     for case in generated().values():
         by_title.setdefault(case.title, []).append(case.name)
@@ -64,12 +67,12 @@ def kinds() -> Sequence[Sequence[str]]:
 
 
 def similar_cases(name: str) -> Sequence[str]:
-    """Return the names of the cases that have the title of the named one; of any other script, its own."""
+    """Return the names of all cases that share the named case's title, or just ``name`` for other scripts."""
     return next((names for names in kinds() if name in names), [name])
 
 
 def named(pattern: str) -> list[Script]:
-    """Return the scripts that a pattern names; raise ``BadPlanError`` where it names none."""
+    """Return the scripts whose names match a pattern. Raise ``BadPlanError`` if no script matches."""
     drawn = _RANDOM.fullmatch(pattern)
     if drawn is not None:
         return [Script(pattern, (stream_trace if drawn[1] == "streams" else consumer_trace)(0, int(drawn[2])))]
@@ -78,38 +81,38 @@ def named(pattern: str) -> list[Script]:
     matches = re.compile(translate(pattern)).match
     found = [Script(name, case.trace) for name, case in generated().items() if matches(name)]
     if not found:
-        raise BadPlanError(f"no script is called {pattern!r}: try 'streams/limits/*' or 'random/consumers/1'")
+        raise BadPlanError(f"no script matches {pattern!r}: try 'streams/limits/*' or 'random/consumers/1'")
     return found
 
 
 def all_recorded() -> list[Script]:
-    """Return the scripts whose answers are recorded: the generated cases, and the first random traces of each kind."""
+    """Return the scripts that have recorded responses: all generated cases and the first few random traces."""
     generated = [f"random/{kind}/{number}" for kind in ("streams", "consumers") for number in range(RECORDED_TRACES)]
     return [script for pattern in ("*", *generated) for script in named(pattern)]
 
 
 def suits_a_cluster(trace: Trace) -> bool:
-    """Tell whether a cluster must answer a trace as one server does."""
+    """Return whether a cluster must respond to a trace exactly as a standalone server does."""
     return not has_restarts(trace) and _OF_ONE_SERVER.search(msgspec.json.encode(trace)) is None
 
 
 def has_consumers(trace: Trace) -> bool:
-    """Tell whether something is delivered in a trace, to a client or to a stream that copies."""
+    """Return whether a trace uses consumers, including the internal consumers of mirrors and sources."""
     return _CONSUMING.search(msgspec.json.encode(trace)) is not None
 
 
 def has_a_mirror(trace: Trace) -> bool:
-    """Tell whether a stream mirrors another: chance may decide which of them answers a direct get."""
+    """Return whether a trace creates a mirror, in which case either stream may respond to a direct get."""
     return b'"mirror"' in msgspec.json.encode(trace)
 
 
 def has_short_waits(trace: Trace) -> bool:
-    """Tell whether a consumer waits for less than a second, so that much happens in a pause of a trace."""
+    """Return whether a trace uses sub-second consumer timeouts, which makes the trace sensitive to delays."""
     return not has_restarts(trace) and _SHORT_WAIT.search(msgspec.json.encode(trace)) is not None
 
 
 def configured(trace: Trace, config: Mapping[str, Json]) -> Trace:
-    """Return a trace whose streams are configured so, whatever it says itself."""
+    """Return a copy of the trace in which ``config`` overrides the configuration of every stream."""
     steps = [
         replace(step, json={**step.json, **config})
         if isinstance(step, Request) and step.subject.startswith(CONFIGURING) and isinstance(step.json, dict)
@@ -120,7 +123,7 @@ def configured(trace: Trace, config: Mapping[str, Json]) -> Trace:
 
 
 def rests(trace: Trace) -> list[int]:
-    """Return which steps are to find everything at rest."""
+    """Return the indexes of the steps that expect all background work to have finished."""
     return [
         position
         for position, step in enumerate(trace.steps)
@@ -129,9 +132,9 @@ def rests(trace: Trace) -> list[int]:
 
 
 def safe_restart_points(trace: Trace, heard: Observations) -> list[int]:
-    """Return before which steps a restart must change nothing of what is ``heard``.
+    """Return the indexes of the steps before which a restart must not change the responses in ``heard``.
 
-    There no pull waits, no batch is open, and nothing has been asked for that lives in memory alone.
+    A restart is safe if no pull request is waiting, no batch is open, and no memory-only state has been created.
     """
     written = [msgspec.json.encode(step) for step in trace.steps]
     batches = [position for position, step in enumerate(written) if _IN_BATCHES.search(step)]
@@ -147,7 +150,7 @@ def safe_restart_points(trace: Trace, heard: Observations) -> list[int]:
 
 
 def _waits(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
-    """Yield from when until when each pull waits, in ms."""
+    """Yield the start and end time, in milliseconds, of each pull request's wait."""
     for step in trace.steps:
         if isinstance(step, Request) and step.subject.startswith(_PULL):
             actual = [each for each in heard.get(step.lane, ()) if isinstance(each, dict)]
@@ -158,9 +161,9 @@ def _waits(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
 
 
 def up_to(end: int, heard: Observations, expected: Observations) -> Observations:
-    """Return what was heard until ``end``, and of what came later that which was expected and still missing.
+    """Return the messages received by time ``end``, plus any later messages that were expected but still missing.
 
-    A heartbeat has no time: where nothing follows it, it may have come later.
+    Heartbeats carry no timestamp, so a heartbeat counts as late unless an on-time message follows it.
     """
     kept: dict[str, list[Json]] = {}
     for lane, events in heard.items():
@@ -182,7 +185,10 @@ def _is_after(end: int, event: Json) -> bool:
 
 
 def with_pauses(trace: Trace, positions: Sequence[int], takes: int, *, restarts: bool) -> Trace:
-    """Return a trace with so many ms more before the steps at ``positions``; in them the servers may be restarted."""
+    """Return a copy of the trace with a pause of ``takes`` milliseconds before each step in ``positions``.
+
+    If ``restarts`` is true, the servers are restarted during each pause.
+    """
     steps = list(trace.steps)
     for position in sorted(positions, reverse=True):
         at = steps[position].at

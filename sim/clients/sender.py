@@ -1,7 +1,6 @@
-"""A client with a stream of its own, whose messages ask the servers for more than to be stored.
+"""A client that publishes to its own stream using message TTLs, counters, schedules and fast batches.
 
-Headers say that a message is to go by itself, to be counted, or to come again by a schedule; a fast batch has few
-answers.  No judge knows what such messages become, but all replicas must agree on it.
+No checker models the effects of these features, but all replicas must still agree on the resulting state.
 """
 
 from __future__ import annotations
@@ -23,15 +22,17 @@ from sim.plans.actions import Send
 
 _BATCH: Final = 5
 _FLOW: Final = 2
-"""How many messages of a fast batch one answer is for."""
+"""The number of fast batch messages that each acknowledgement covers."""
 _FIRST, _NEXT, _LAST = 0, 1, 2
 _SECRETS_KEPT: Final = 4
-"""A secret is erased when so many others have come behind it, or nothing more comes: then it is not young any more."""
+"""The number of newer secret messages to publish before erasing a secret message, so that the message has left the
+in-memory cache. The remaining secret messages are erased when publishing ends.
+"""
 
 
 @final
 class _Response(msgspec.Struct, frozen=True):
-    """What is read of answers."""
+    """The fields of publish and delete responses that this client reads."""
 
     seq: Seq = 0
     success: bool = False
@@ -39,7 +40,7 @@ class _Response(msgspec.Struct, frozen=True):
 
 @final
 class Sender:
-    """Creates its stream, sends one message after the other, and notes at the end what it was told."""
+    """A client that creates a stream, publishes messages one at a time, and records a digest of the responses."""
 
     def __init__(self, app: Application, action: Send, number: int) -> None:
         self.up = False
@@ -50,20 +51,20 @@ class Sender:
         self._since = 0
         self._count = 0
         self._batch = 0
-        self._position = 0  # of the last message in its fast batch
+        self._position = 0  # the position of the last message in the current fast batch
         self._secrets: deque[tuple[Seq, str]] = deque()
         self._said = sha256()
         self._stopped = False
 
     def start(self) -> None:
-        """Connect, and create the stream where it is not there yet."""
+        """Connect to a server, and create the stream if it does not exist."""
         self.up = True
         self._since = self._app.world.now
         self._session.open()
         self._create()
 
     def stop(self) -> None:
-        """Send nothing more, let no schedule go on, and note what was answered."""
+        """Stop publishing, purge any message schedules, and record a digest of the responses."""
         self._stopped = True
         if "Nats-Schedule" in self._action.headers:
             stream = self._action.stream
@@ -75,12 +76,12 @@ class Sender:
         self._app.history.add(VectorPlayed(self._app.world.now, self._action.client, about, self._since, said))
 
     def crash(self) -> None:
-        """End without a word."""
+        """Crash the client."""
         self.up = False
         self._session.crash()
 
     def _connected(self) -> None:
-        """Listen to what is told of fast batches, or published once more; a new connection begins a new batch."""
+        """Subscribe to fast batch responses or republished messages. Each new connection starts a new batch."""
         self._position = 0
         heard = (
             f"_INBOX.{self._action.client}.fast.>" if self._action.fast else f"{self._action.stream.lower()}-again.>"
@@ -138,7 +139,7 @@ class Sender:
         self._answered(answer)
 
     def _reply(self) -> bytes:
-        """Return the subject that places a message in a fast batch."""
+        """Return the reply subject that encodes the next message's position in a fast batch."""
         self._batch += self._position == 0
         self._position += 1
         kind = _FIRST if self._position == 1 else _LAST if self._position == _BATCH else _NEXT
@@ -166,4 +167,4 @@ def _read(answer: Answer) -> _Response:
 
 
 def _ignore(answer: Answer) -> None:
-    """Take an answer that changes nothing."""
+    """Discard a response."""

@@ -1,7 +1,7 @@
-"""A simulated NATS client: it speaks the real protocol, keeps one connection, and goes on to the next server.
+"""A simulated NATS client session that uses the real wire protocol and fails over between servers.
 
-A session does not decide what a missing answer means; the application learns that it timed out or that the connection
-broke, and records the operation accordingly.
+A session does not interpret a missing response. It reports a timeout or a broken connection to the application, which
+decides how to record the operation.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _REQUESTS_SID: Final = b"1"
 
 @unique
 class NoAnswer(Enum):
-    """Why a request has no answer; unless it was not sent it may have been carried out, or still be."""
+    """The reason why a request got no response. Unless it was never sent, the request may still take effect."""
 
     UNSENT = "not connected"
     TIMED_OUT = "timed out"
@@ -44,24 +44,24 @@ Answer: TypeAlias = MsgReceived | NoAnswer
 
 
 class Caller(Protocol):
-    """A client's side of its connections."""
+    """The callbacks that a client provides for its connections."""
 
     @property
     def name(self) -> str:
         """The client's name."""
 
     def connected(self, connection: Line, /) -> None:
-        """Take notice that the server accepted."""
+        """Handle the server's acceptance of the connection."""
 
     def received(self, connection: Line, data: bytes, /) -> None:
-        """Take what arrived."""
+        """Handle data received from the server."""
 
     def disconnected(self, connection: Line, /) -> None:
-        """Take notice that the connection was refused, closed or reset."""
+        """Handle a refused, closed or reset connection."""
 
 
 class Dialer(Protocol):
-    """How a client reaches a server."""
+    """Opens connections from clients to servers."""
 
     def dial(self, caller: Caller, server: str, /) -> Line:
         """Open a connection to ``server`` on behalf of ``caller``."""
@@ -69,7 +69,7 @@ class Dialer(Protocol):
 
 @final
 class Session:
-    """One client's connection to the cluster; ``ready`` is called each time it has become usable."""
+    """A client's connection to the cluster. ``ready`` is called after each successful connect or reconnect."""
 
     __slots__ = (
         "_answered",
@@ -101,13 +101,13 @@ class Session:
         ready: Callable[[], None],
         repeated: Callable[[MsgReceived], None] | None = None,
     ) -> None:
-        """Make a session; ``repeated`` is called with what comes to a request that has its answer already."""
+        """Create a session. ``repeated`` is called with any duplicate response to a request."""
         self.name = name
         self._repeated = repeated
         self._answered: set[Subject] = set()
         self.connected_to = ""
         self.login = b""
-        """Further options of CONNECT, as JSON behind a comma."""
+        """Additional CONNECT options, as a JSON fragment with a leading comma."""
         self._world = world
         self._dialer = dialer
         self._servers = list(servers)
@@ -118,16 +118,16 @@ class Session:
         self._requests: dict[Subject, Callable[[Answer], None]] = {}
         self._held: list[bytes] | None = None
         self._last_inbox = 1
-        self._life = 0  # how many crashes it has seen
-        self._listening = 0  # the sid of the subscription in use, 0 for none
+        self._life = 0  # the number of times that the client has crashed
+        self._listening = 0  # the sid of the current subscription, or 0 if there is none
         self._on_message: Callable[[MsgReceived], None] = _ignore
 
     def keep_apart(self, number: int) -> None:
-        """Have other inboxes than the other sessions of the same client; before it is opened."""
+        """Give this session its own inbox prefix among the client's sessions. Call this method before ``open``."""
         self._prefix += b"%d." % number
 
     def open(self) -> None:
-        """Connect to the first server, or on failure to the next, for ever."""
+        """Connect to the next server in the list, and keep trying further servers until a connection succeeds."""
         server = self._servers[0]
         self._servers = [*self._servers[1:], server]
         self._parser = ClientParser()
@@ -135,13 +135,13 @@ class Session:
         self._world.after(CONNECT_TIMEOUT_NS, partial(self._give_up, connection))
 
     def move_on(self) -> None:
-        """Leave this server for the next: what is waited for is answered with DISCONNECTED."""
+        """Switch to the next server. All pending requests fail with ``NoAnswer.DISCONNECTED``."""
         if self._connection is not None:
             self._connection.hang_up()
             self._lose()
 
     def crash(self) -> None:
-        """End without a word to the application: nothing that is under way is answered, and nothing planned happens."""
+        """Simulate a client crash by dropping the connection, all pending requests and all scheduled callbacks."""
         self._life += 1
         if self._connection is not None:
             self._connection.hang_up()
@@ -149,7 +149,7 @@ class Session:
         self._requests.clear()
 
     def later(self, delay: Nanos, action: Callable[[], None]) -> None:
-        """Run ``action`` in ``delay`` ns, unless the client has crashed by then."""
+        """Run ``action`` after ``delay`` nanoseconds, unless the client crashes first."""
         life = self._life
 
         def unless_crashed() -> None:
@@ -164,10 +164,12 @@ class Session:
         return bool(self.connected_to)
 
     def listen(self, on_message: Callable[[MsgReceived], None], subject: Subject = b"", queue: bytes = b"") -> Subject:
-        """Subscribe to a new subject whose messages go to ``on_message``, until the session listens anew or breaks.
+        """Replace the session's current subscription with a new one that calls ``on_message``.
 
-        Messages of a stream arrive with their own subject, so the subscription tells which consumer they belong to.
-        A given ``subject`` may be listened to by others, too, and shared in a ``queue`` group.
+        The subscription lasts until the next call to ``listen`` or until the connection breaks. Stream messages are
+        delivered with their original subject, so only the subscription identifies their consumer. By default, the
+        session subscribes to a new inbox. Pass ``subject``, and optionally ``queue``, to share a subject with other
+        clients.
         """
         if self._listening:
             self._send(wire.unsub(b"%d" % self._listening))
@@ -179,17 +181,17 @@ class Session:
         return inbox
 
     def hold(self) -> None:
-        """Send nothing before ``flush``: the server then reads it all at once."""
+        """Buffer all outgoing data until ``flush`` is called, so that the server receives it in a single read."""
         self._held = self._held or []
 
     def flush(self) -> None:
-        """Send what was held, in one piece."""
+        """Send the buffered data in a single write."""
         held, self._held = self._held, None
         if held:
             self._send(b"".join(held))
 
     def publish(self, subject: Subject, payload: bytes, reply: Subject = b"", headers: bytes = b"") -> None:
-        """Publish, where the session is usable; else nothing is sent."""
+        """Publish a message. The message is dropped if the session is not connected."""
         self._send(wire.hpub(subject, headers, payload, reply) if headers else wire.pub(subject, payload, reply))
 
     def request(
@@ -201,7 +203,7 @@ class Session:
         timeout_ns: Nanos,
         headers: bytes = b"",
     ) -> None:
-        """Publish and give ``done`` the first answer, or the reason why there is none, exactly once."""
+        """Send a request, and call ``done`` exactly once with the first response or the reason for its absence."""
         if not self.usable:
             self.later(RECONNECT_NS, partial(done, NoAnswer.UNSENT))
             return
@@ -211,13 +213,13 @@ class Session:
         self.publish(subject, payload, inbox, headers)
         self._world.after(timeout_ns, partial(self._answer, inbox, NoAnswer.TIMED_OUT))
 
-    # -- what the connection reports
+    # -- connection callbacks
 
     def connected(self, connection: Line) -> None:
-        """Wait for the server's INFO: the server speaks first."""
+        """Do nothing, because the server starts the protocol by sending INFO."""
 
     def received(self, connection: Line, data: bytes) -> None:
-        """Take the server's operations."""
+        """Parse and handle the protocol operations received from the server."""
         if connection is not self._connection:
             return
         for event in self._parser.feed(data):
@@ -240,7 +242,7 @@ class Session:
                     assert_never(event)
 
     def disconnected(self, connection: Line) -> None:
-        """Fail what was waited for and connect to the next server, after a moment."""
+        """Fail all pending requests, and connect to the next server after a short delay."""
         if connection is self._connection:
             self._lose()
 
@@ -255,7 +257,7 @@ class Session:
             self._ready()
 
     def _give_up(self, connection: Line) -> None:
-        """Leave a server that has not answered in time."""
+        """Switch to the next server if the handshake has not completed in time."""
         if connection is self._connection and not self.usable:
             self.move_on()
 
@@ -271,7 +273,7 @@ class Session:
         self._listening = 0
 
     def _take(self, answer: MsgReceived) -> None:
-        """Give the request its answer; one that comes after it was given up is nothing new."""
+        """Pass a response to its pending request, or report a duplicate. Responses after a timeout are ignored."""
         if answer.subject in self._requests:
             self._answered.add(answer.subject)
             self._answer(answer.subject, answer)
@@ -291,9 +293,9 @@ class Session:
 
 
 def no_responders(message: MsgReceived) -> bool:
-    """Tell whether the answer says that the subject has no responders (PRO-DLV-008)."""
+    """Return whether the message is a "no responders" status (PRO-DLV-008)."""
     return message.headers.startswith(NO_RESPONDERS)
 
 
 def _ignore(message: MsgReceived) -> None:
-    """Take a message that is not waited for."""
+    """Discard a message."""

@@ -1,6 +1,6 @@
-"""What an administrator tries of the streams that meddling has left, one request at a time.
+"""Checks that streams still work after a period of conflicting API requests.
 
-Nothing gets in the way any more, so that it is known what each must be answered, and what must come of it.
+The probe sends one request at a time with no competing clients, so each response and its effects are predictable.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from sim.world.scheduler import Scheduler
 ADVISORIES: Final = "$JS.EVENT.ADVISORY."
 _LOOK_NS: Final[Nanos] = 100 * MILLISECOND
 _SOON_NS: Final[Nanos] = 3 * SECOND
-"""By when what was granted has come about."""
+"""The time within which a successful request must take effect."""
 
 
 @final
@@ -97,7 +97,7 @@ class _Account(msgspec.Struct, frozen=True):
 
 @final
 class _Advisory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """All that is said of streams and consumers that only their administrators use (EVT-ADV)."""
+    """All fields that administrative advisories about streams and consumers may contain (EVT-ADV)."""
 
     type: str
     id: str
@@ -122,20 +122,20 @@ class _Advisory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @final
 class StreamProbe:
-    """Tries the streams; each method but ``hear`` raises ``UnexpectedResponseError`` where something does not work."""
+    """Checks that streams work. Every method except ``hear`` raises ``UnexpectedResponseError`` on failure."""
 
     def __init__(self, world: Scheduler, requester: Requester, servers: Sequence[str], own: Sequence[str]) -> None:
-        """Know the ``servers``, and the streams that are our ``own`` to publish to and to change."""
+        """Create a probe. ``own`` lists the streams that the probe may publish to and modify."""
         self._world = world
         self._requester = requester
         self._servers = servers
         self._own = own
         self._advised: dict[str, _Advisory] = {}
-        """The last advisory of each subject."""
+        """The most recent advisory on each subject."""
         self._malformed = ""
 
     def hear(self, message: MsgReceived) -> None:
-        """Take an advisory."""
+        """Store an advisory, and check that its content matches its subject."""
         about = message.subject.decode().removeprefix(ADVISORIES)
         try:
             advisory = self._advised[about] = msgspec.json.decode(message.payload, type=_Advisory)
@@ -146,40 +146,44 @@ class StreamProbe:
             self._malformed = f"{about}: {message.payload.decode()}"
 
     def use(self) -> None:
-        """Ask each stream for its replicas and its consumers, publish to each of its subjects, and add it all up."""
-        _expect("advisories that say what they are about", self._malformed, "")
+        """Check each stream's replicas and consumers, publish to its subjects, and verify the account's totals."""
+        _expect("well-formed advisories that match their subjects", self._malformed, "")
         names = self._requester.granted("STREAM.NAMES", _Names).streams or ()
         for name in names:
             reported = self._info(name)
-            _expect(f"that all replicas of {name} are current", reported.cluster.is_current, wanted=True)
+            _expect(f"all replicas of {name} to be current", reported.cluster.is_current, wanted=True)
             for pattern in reported.config.subjects if name in self._own else ():
                 subject = pattern.replace("*", "last")
                 stored = read(self._requester.request(subject, b'{"last":true}'), _Stored, subject).stream
                 if stored != name:
-                    raise UnexpectedResponseError(f"that {name} has {pattern} alone", f"an acknowledgement of {stored}")
+                    raise UnexpectedResponseError(f"only {name} to store {pattern}", f"an ack from {stored}")
             for consumer in self._requester.granted(f"CONSUMER.NAMES.{name}", _Names).consumers or ():
                 self._requester.granted(f"CONSUMER.INFO.{name}.{consumer}", _Stored)
         self._add_up([self._info(name) for name in names])
 
     def _add_up(self, streams: list[_Stream]) -> None:
-        """Hold what the account is told of itself to what it is told of its streams."""
+        """Check that the account's usage figures equal the totals over its streams."""
         account = self._requester.granted("INFO", _Account)
-        _expect("streams of the account", account.streams, len(streams))
-        _expect("consumers of the account", account.consumers, sum(each.state.consumer_count for each in streams))
+        _expect("the account's stream count", account.streams, len(streams))
+        _expect("the account's consumer count", account.consumers, sum(each.state.consumer_count for each in streams))
         for kind, used, reserved in (
             ("file", account.storage, account.reserved_storage),
             ("memory", account.memory, account.reserved_memory),
         ):
             such = [each for each in streams if each.config.storage == kind]
-            _expect(f"bytes in {kind}", used, sum(each.state.bytes * len(each.cluster.servers) for each in such))
-            _expect(f"bytes reserved in {kind}", reserved, sum(max(each.config.max_bytes, 0) for each in such))
+            _expect(
+                f"bytes used in {kind} storage",
+                used,
+                sum(each.state.bytes * len(each.cluster.servers) for each in such),
+            )
+            _expect(f"bytes reserved in {kind} storage", reserved, sum(max(each.config.max_bytes, 0) for each in such))
         self._requester.refused("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
         later = self._requester.granted("INFO", _Account).api
         counted = later.total - account.api.total, later.errors - account.api.errors
-        _expect("more requests and errors of the account", counted, (2, 1))
+        _expect("the increase in the account's API request and error counts", counted, (2, 1))
 
     def change(self) -> None:
-        """Give our first stream another leader, take it from a server, and delete it."""
+        """Force a leader change on one of the probe's streams, remove one of its peers, and delete the stream."""
         names = [name for name in self._requester.granted("STREAM.NAMES", _Names).streams or () if name in self._own]
         if not names:
             return
@@ -190,16 +194,16 @@ class StreamProbe:
         self._advised.clear()
         self._requester.granted(f"STREAM.DELETE.{name}", _Stored)
         self._requester.refused(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
-        self._await(f"an advisory that {name} is deleted", lambda: self._advisory_of("DELETED", name).action)
+        self._await(f"an advisory for the deletion of {name}", lambda: self._advisory_of("DELETED", name).action)
 
     def _step_down(self, name: str) -> None:
         former = self._info(name).cluster.leader
         self._advised.clear()
         self._requester.granted(f"STREAM.LEADER.STEPDOWN.{name}", _Stored)
-        self._await(f"an advisory of a new leader of {name}", lambda: self._advisory_of("LEADER_ELECTED", name).leader)
+        self._await(f"a leader election advisory for {name}", lambda: self._advisory_of("LEADER_ELECTED", name).leader)
         leader = self._info(name).cluster.leader
-        _expect(f"the leader of {name} that was advised", leader, self._advisory_of("LEADER_ELECTED", name).leader)
-        _expect(f"that {former} leads {name} no more", leader != former, wanted=True)
+        _expect(f"the leader in the advisory for {name}", leader, self._advisory_of("LEADER_ELECTED", name).leader)
+        _expect(f"{former} to stop leading {name}", leader != former, wanted=True)
 
     def _remove_peer(self, name: str) -> None:
         before, endpoint = self._info(name), f"STREAM.PEER.REMOVE.{name}"
@@ -217,8 +221,8 @@ class StreamProbe:
                 leaving not in group.servers and group.is_current and len(group.servers) == before.config.num_replicas
             )
 
-        self._await(f"another server for {name} in the place of {leaving}", is_replaced)
-        _expect(f"what {name} held", self._info(name).state, before.state)
+        self._await(f"another server to replace {leaving} as a replica of {name}", is_replaced)
+        _expect(f"the state of {name} to be unchanged", self._info(name).state, before.state)
 
     def _info(self, name: str) -> _Stream:
         return self._requester.granted(f"STREAM.INFO.{name}", _Stream)

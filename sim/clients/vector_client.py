@@ -1,7 +1,7 @@
-"""A client that holds conversations of the conformance corpus, each of which stands for rules of the catalogue.
+"""A client that runs conformance vectors, each of which tests rules from the rule catalogue.
 
-They are the vectors that ``refjs conform`` judges any server by.  Here the servers are simulated ones, after all that
-has befallen them, and beside whatever other clients do.
+``refjs conform`` runs the same vectors against real servers. This client runs them against simulated servers that have
+been subjected to faults, while other clients are active.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from sim.histories.records import VectorPlayed
 from sim.plans.actions import Converse
 
 _NOT_HERE: Final = frozenset({"PRO-INF-001/1", "CLU-INF-001/1"})
-"""What expects other names and IDs of servers than simulated ones have."""
+"""Vectors that expect server names and IDs which differ from those of simulated servers."""
 _STANDALONE: Final = frozenset({"STR-CRT-007/1", "STR-CFG-016/1", "STR-API-016/1"})
-"""What only a server says that belongs to no cluster: that it cannot replicate, and how much it was asked in all."""
+"""Vectors that apply only to a standalone server, because they expect replication errors or exact API counts."""
 
 
 @cache
 def held_here() -> list[Entry]:
-    """Return the vectors that hold for refjs as simulated servers are configured."""
+    """Return the vectors that refjs must pass with the configuration of a simulated server."""
     return [
         entry
         for entry in read()
@@ -42,7 +42,7 @@ def held_here() -> list[Entry]:
 
 
 def _with(vector: Vector, config: dict[str, object]) -> Vector:
-    """Return a vector whose streams are configured so, beside what it says itself."""
+    """Return a copy of the vector with ``config`` merged into the configuration of every stream."""
     return replace(vector, steps=[_step_with(step, config) for step in vector.steps]) if config else vector
 
 
@@ -58,7 +58,7 @@ def _step_with(step: Step, config: dict[str, object]) -> Step:
 
 @final
 class VectorClient:
-    """Holds one conversation after the other."""
+    """A client that runs conformance vectors one at a time."""
 
     def __init__(self, app: Application, action: Converse, number: int) -> None:
         self._app = app
@@ -66,13 +66,13 @@ class VectorClient:
         self._number = number
 
     def start(self) -> None:
-        """Hold all conversations, and note how each went."""
+        """Run every applicable vector, and record each result."""
         for entry in choose(held_here(), list(self._action.vectors), []):
             if self._suits(entry.vector) and not self._hold(entry):
                 return
 
     def _suits(self, vector: Vector) -> bool:
-        """Tell whether the vector is about as many servers as there are."""
+        """Return whether the vector applies to this deployment's type and number of servers."""
         operator, servers = self._app.operator, self._app.servers
         if vector.need is Need.CLUSTER:
             return operator is not None and operator.has_initial_members and len(vector.servers) == len(servers)
@@ -80,7 +80,7 @@ class VectorClient:
         return is_standalone or (vector.need is None and vector.id not in _STANDALONE)
 
     def _hold(self, entry: Entry) -> bool:
-        """Hold a conversation; return whether there was time for it."""
+        """Run one vector, and return whether it finished before the end of the run."""
         world, client, vector = self._app.world, self._action.client, entry.vector
         since = world.now
         servers = self._app.servers
@@ -92,7 +92,7 @@ class VectorClient:
         except RunOverError:
             return False
         except PatternError as error:
-            position, expected, actual = "steps", "a value with a name", str(error)
+            position, expected, actual = "steps", "a valid vector pattern", str(error)
         else:
             if failure is not None:
                 position, expected, actual = failure.location, failure.expected, failure.actual

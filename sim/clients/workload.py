@@ -1,6 +1,6 @@
-"""The clients that carry out a plan's actions on a cluster: an administrator for streams, and a client for each name.
+"""Executes a plan's client actions, using one administrator and the clients that the plan names.
 
-What uses a stream or a consumer that the plan adds begins when it is there.
+An action that uses a stream or consumer created by the plan waits until that stream or consumer exists.
 """
 
 from __future__ import annotations
@@ -71,19 +71,19 @@ Client: TypeAlias = Publisher | KeyWriter | Burster | Sender | Worker | Handler 
 
 
 def _nothing() -> None:
-    """Take notice that something was granted."""
+    """Do nothing when a request succeeds."""
 
 
 @final
 class Workload:
-    """All clients of a run."""
+    """The set of all clients in a run."""
 
     def __init__(self, app: Application, actions: tuple[Action, ...]) -> None:
-        """Raise ``BadPlanError`` where a client uses a stream that no client creates."""
+        """Create the workload. Raise ``BadPlanError`` if a client uses a stream that no action creates."""
         _check_streams(actions)
         self.streams = tuple(action for action in actions if isinstance(action, AddStream))
         self.stream = self.streams[0].stream if self.streams else STREAM
-        """The stream whose leader is meant where nothing else is said."""
+        """The default stream for faults and actions that refer to "the leader"."""
         worked_on = [action for action in actions if isinstance(action, Pull | Work)]
         self.consumers = tuple(dict.fromkeys(f"{action.stream}/{action.consumer}" for action in worked_on))
         self.endpoints = (ADMINISTRATOR, *clients_of(actions))
@@ -97,28 +97,28 @@ class Workload:
         self._vector_clients: deque[VectorClient | ScriptPlayer | BackupClient | ConcurrentAdmin] = deque()
 
     def start(self) -> None:
-        """Let every action come at its time."""
+        """Schedule every action of the plan."""
         self._administrator.start()
         for action in self._actions:
             self._app.world.at(action.at_ms * MILLISECOND, partial(self._act, action))
 
     def finish(self) -> None:
-        """Let the publishers begin nothing new; the workers go on."""
+        """Stop publishers from sending new messages. Consumer clients keep running."""
         for clients in self._clients.values():
             for client in clients:
-                if not isinstance(client, Worker):  # all others know what to go on with
+                if not isinstance(client, Worker):  # every other client type has a ``stop`` method
                     client.stop()
 
     def undone(self) -> list[str]:
-        """Return what the servers were asked to add or change and did not, with their last answer."""
+        """Describe the create and update requests that never succeeded, including the last error."""
         return self._administrator.undone()
 
     def ask_for_another_leader(self) -> None:
-        """Ask the stream's leader to step down, once, whatever the answer."""
+        """Send one leader step-down request for the stream, and ignore the response."""
         self._administrator.mention(f"$JS.API.STREAM.LEADER.STEPDOWN.{self.stream}")
 
     def scale(self, stream: str, replicas: int) -> None:
-        """Ask for another number of replicas until the servers agree, or until another number is asked for."""
+        """Request a new replica count, and retry until the update succeeds or a newer count supersedes it."""
         config = self._configs.setdefault(stream, _stream_config(AddStream(0, stream)))
         config["num_replicas"] = replicas
         self._administrator.retry_until_done(f"$JS.API.STREAM.UPDATE.{stream}", msgspec.json.encode(config))
@@ -147,12 +147,12 @@ class Workload:
             case Backup():
                 self._when_there(action.stream, partial(self._examine, action))
             case Step():
-                raise BadPlanError(f"the step at {action.at_ms} ms is for the scenario raft_steps")
+                raise BadPlanError(f"the step at {action.at_ms} ms is valid only in the raft_steps scenario")
             case _:
                 self._begin(action)
 
     def _examine(self, action: Examination) -> None:
-        """Let a client ask step by step when those before it are done: time passes within that."""
+        """Queue a blocking client, and run the queued clients one at a time while simulated time advances."""
         number = len(self._clients)
         if isinstance(action, Backup):
             self._vector_clients.append(BackupClient(self._app, action, number))
@@ -172,7 +172,7 @@ class Workload:
                 self._vector_clients.popleft()
 
     def _begin(self, action: Serving) -> None:
-        """Let a client begin when what it uses is there."""
+        """Create a client, and start it once its stream or consumer exists."""
         client = self._client(action, len(self._clients))
         self._clients.setdefault(action.client, []).append(client)
         needed = f"{action.stream}/{action.consumer}" if isinstance(action, Pull | Work) else action.stream
@@ -202,13 +202,13 @@ class Workload:
                 assert_never(action)
 
     def _pushed(self, work: Work) -> Pushed:
-        """Return where a consumer of the plan sends its messages to, if anywhere."""
+        """Return the deliver subject and queue group of the action's consumer. Both are empty for a pull consumer."""
         config = self._config_of(work)
         subject, queue = config.get("deliver_subject", ""), config.get("deliver_group", "")
         return Pushed(str(subject).encode(), str(queue).encode())
 
     def _turn(self, work: Pull | Work) -> Turn:
-        """Return where a client stands in the priority group of its consumer, in the order in which plans name them."""
+        """Return a client's position in its consumer's priority group, based on the order of actions in the plan."""
         config = self._config_of(work)
         groups = config.get("priority_groups")
         if not isinstance(groups, list | tuple):
@@ -220,13 +220,13 @@ class Workload:
         return Turn(str(config.get("priority_policy", "")), str(groups[0]), others.index(work))
 
     def _config_of(self, work: Pull | Work | UpdateConsumer) -> dict[str, object]:
-        """Return how the consumer of an action is configured, as far as the plan says it."""
+        """Return the configuration that the plan specifies for an action's consumer."""
         name = f"{work.stream}/{work.consumer}"
         added = (each for each in self._actions if isinstance(each, AddConsumer) and _added(each) == name)
         return next((each.config for each in added), {})
 
     def _administer(self, action: Administration) -> None:
-        """Ask for what an administrator wants to have done once."""
+        """Send the API requests for a one-off administrative action."""
         match action:
             case Purge():
                 purge = {"filter": action.subject, "keep": action.keep, "seq": action.seq}
@@ -269,7 +269,7 @@ class Workload:
         self._administrator.ask(f"$JS.API.{subject}", body, partial(self._there, added))
 
     def _when_there(self, needed: str, action: Callable[[], None]) -> None:
-        """Do it now, or when what it needs has been added."""
+        """Run ``action`` as soon as the stream or consumer named ``needed`` has been created."""
         if needed in self._awaited:
             self._waiting.setdefault(needed, []).append(action)
         else:
@@ -286,20 +286,20 @@ class Workload:
 
 
 def _check_streams(actions: tuple[Action, ...]) -> None:
-    """Raise ``BadPlanError`` where a client uses a stream that none of the ``actions`` creates."""
+    """Raise ``BadPlanError`` if a client uses a stream that none of the ``actions`` creates."""
     created = {action.stream for action in actions if isinstance(action, AddStream)}
     created |= {action.stream for action in actions if isinstance(action, Send)}
     created |= {action.request.removeprefix("STREAM.CREATE.") for action in actions if isinstance(action, Ask)}
     for action in actions:
         if isinstance(action, Serving) and action.stream not in created:
             raise BadPlanError(
-                f"the client {action.client!r} uses the stream {action.stream!r}, which nobody creates: "
-                "`clients` needs an `add_stream`, too"
+                f"the client {action.client!r} uses the stream {action.stream!r}, which no action creates: "
+                "add an `add_stream` action to `clients`"
             )
 
 
 def _added(action: Action) -> str:
-    """Return the name of the stream, or ``stream/consumer``, that an action adds; empty where it adds none."""
+    """Return the ``stream`` or ``stream/consumer`` name that an action creates, or an empty string."""
     match action:
         case AddStream():
             return action.stream
@@ -310,14 +310,14 @@ def _added(action: Action) -> str:
 
 
 def _consumer_request(action: AddConsumer | UpdateConsumer, config: dict[str, object]) -> tuple[str, dict[str, object]]:
-    """Return where a durable consumer is asked for, and with what."""
+    """Return the API subject and request body for creating or updating a durable consumer."""
     config = {"durable_name": action.consumer, "ack_policy": "explicit", **config}
     request: dict[str, object] = {"stream_name": action.stream, "config": config}
     return f"CONSUMER.DURABLE.CREATE.{action.stream}.{action.consumer}", request
 
 
 def _stream_config(action: AddStream) -> dict[str, object]:
-    """Return the configuration with which a stream is created."""
+    """Return the configuration of the stream that an ``AddStream`` action creates."""
     config: dict[str, object] = {"name": action.stream, "storage": "file", "num_replicas": action.replicas}
     if action.mirror:
         config["mirror"] = {"name": action.mirror}

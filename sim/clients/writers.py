@@ -1,6 +1,6 @@
-"""Clients that write concurrently: conditional writes to shared keys, and bursts of publishes on one connection.
+"""Clients that write concurrently, using conditional writes to shared keys or pipelined bursts of publishes.
 
-None of them retries a write, because it could not know whether the first attempt succeeded.
+These clients never retry a write, because they cannot know whether the first attempt succeeded.
 """
 
 from __future__ import annotations
@@ -20,13 +20,16 @@ from sim.plans.actions import Burst, Contend, KeyValue
 _TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 _IN_DOUBT: Final = frozenset({409, 503})
 _MARKERS: Final = (b"", b"", b"DEL", b"", b"PURGE")
-"""The operations on a bucket's keys, in turn.  Markers delete a key, and a purge also removes its history."""
+"""The cycle of key-value operations.
+
+An empty marker is a put, DEL deletes a key, and PURGE also removes its history.
+"""
 
 A = TypeVar("A", bound=Burst | Contend | KeyValue)
 
 
 class _Writer(Generic[A]):
-    """The life cycle of a client that performs ``action.count`` rounds of writes on one session."""
+    """The base class for clients that perform ``action.count`` rounds of writes over one session."""
 
     def __init__(self, app: Application, action: A, number: int) -> None:
         self.up = False
@@ -38,17 +41,17 @@ class _Writer(Generic[A]):
         self._stopped = False
 
     def start(self) -> None:
-        """Connect, and begin the first round."""
+        """Connect to a server and start the first round of writes."""
         self.up = True
         self._session.open()
         self._begin()
 
     def stop(self) -> None:
-        """Begin no further round."""
+        """Stop starting new rounds of writes."""
         self._stopped = True
 
     def crash(self) -> None:
-        """End without closing the connection.  The outcome of writes in flight is unknown."""
+        """Crash the client. The outcome of any in-flight write is unknown."""
         self.up = False
         self._session.crash()
 
@@ -69,10 +72,10 @@ class _Writer(Generic[A]):
 
 @final
 class KeyWriter(_Writer[Contend | KeyValue]):
-    """Reads a key, then writes its next value on the condition that the revision has not changed.
+    """A client that reads a key, then writes a new value only if the key's revision has not changed.
 
-    For a ``KeyValue`` action it also puts, deletes and purges keys in turn (ADR-8).  Markers also carry a value, so
-    that a reader can identify them.
+    For a ``KeyValue`` action, the client cycles through puts, deletes and purges (ADR-8). Delete and purge markers also
+    carry a unique value, so that a reader can identify each marker.
     """
 
     def __init__(self, app: Application, action: Contend | KeyValue, number: int) -> None:
@@ -83,7 +86,7 @@ class KeyWriter(_Writer[Contend | KeyValue]):
     def _round(self) -> None:
         self._count += 1
         key = f"{self._action.stream.lower()}.k{self._count % self._action.keys}"
-        if self._is_bucket and self._count % len(_MARKERS) == 0:  # a plain put does not read first
+        if self._is_bucket and self._count % len(_MARKERS) == 0:  # an unconditional put needs no read
             self._write(key, None)
         else:
             self._reader.read(key, self._write, self._schedule)
@@ -114,7 +117,7 @@ class KeyWriter(_Writer[Contend | KeyValue]):
 
 @final
 class Burster(_Writer[Burst]):
-    """Sends several publishes in a row without waiting for replies, separately or as an atomic batch."""
+    """A client that pipelines several publishes without waiting for replies, optionally as an atomic batch."""
 
     def __init__(self, app: Application, action: Burst, number: int) -> None:
         super().__init__(app, action, number)
@@ -177,7 +180,7 @@ class Burster(_Writer[Burst]):
         self._complete(operation, answer)
 
     def _committed(self, operations: list[int], answer: Answer) -> None:
-        """Record what became of a batch; its acknowledgement names the sequence of its last message."""
+        """Record the outcome of an atomic batch, whose acknowledgement holds the sequence of its last message."""
         outcome, seq, error = outcome_of(answer)
         self._in_flight.difference_update(operations)
         for after, operation in enumerate(reversed(operations)):
@@ -186,7 +189,7 @@ class Burster(_Writer[Burst]):
 
 
 def outcome_of(answer: Answer) -> tuple[Outcome, Seq, str]:
-    """Return what a client knows of a write that it sent once."""
+    """Return the outcome, stream sequence and error text of a write that was sent exactly once."""
     if isinstance(answer, NoAnswer):
         return (Outcome.FAIL if answer is NoAnswer.UNSENT else Outcome.UNKNOWN), 0, answer.value
     if no_responders(answer):

@@ -1,5 +1,8 @@
-"""What is simulated: ``raft_group`` is Raft alone, ``jetstream_cluster`` whole servers, ``standalone`` one of them.
+"""The deployments that the simulator can run.
 
-``profiles`` gives servers the rules of a release, where ``faulty_replicas`` and ``faulty_logs`` lose data as it did.
-``raft_observer`` looks into the Raft groups after every step.
+- ``raft_group`` simulates only Raft, ``jetstream_cluster`` simulates a cluster of complete servers, and
+  ``standalone_server`` simulates a single server.
+- ``profiles`` makes servers behave like a given nats-server release. ``faulty_replicas`` and ``faulty_logs`` reproduce
+  the data-loss bugs of those releases.
+- ``raft_observer`` inspects the Raft groups after every step.
 """

@@ -1,4 +1,4 @@
-"""The configuration of one simulated server: what its operator has written, as the options that the core takes."""
+"""The configuration of one simulated server, and its translation into broker options."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from sim.cluster.keys import Keys
 from sim.world.settings import AccountSettings, NewKey, ServerSettings, Settings
 
 OPERATOR: Final = UserConfig("operator", "secret")
-"""The user of the system account."""
+"""The operator's user in the system account."""
 _CLIENT: Final = UserConfig("client", "secret")
-"""Who all are that do not say who they are."""
+"""The default user for connections that provide no credentials."""
 
 
 @final
 class Configuration:
-    """What a server reads when it starts."""
+    """The configuration that a server reads at startup."""
 
     def __init__(self) -> None:
         self.server = ServerSettings()
         self.keys = Keys()
         self.account: AccountSettings | None = None
-        """None where there are neither users nor accounts."""
+        """The account settings, or ``None`` if the server has no users or accounts configured."""
 
     def change(self, settings: Settings) -> SecurityChanged | None:
-        """Take other settings; return what a server that runs is told of them, if anything."""
+        """Apply new settings, and return the reload event to deliver to a running server, if any."""
         if isinstance(settings, NewKey):
             self.keys.renew()
             return None
@@ -40,7 +40,7 @@ class Configuration:
         return SecurityChanged(_security(settings))
 
     def options(self, name: str) -> BrokerOptions:
-        """Return the options of the server ``name``."""
+        """Return the broker options for the server ``name``."""
         server = self.server
         bounds = JetStreamBounds(max_memory=server.max_memory or NO_LIMIT, max_storage=server.max_storage or NO_LIMIT)
         options = BrokerOptions(server_name=name, server_id=name, bounds=bounds)

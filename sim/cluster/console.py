@@ -1,4 +1,4 @@
-"""The operator's console: asks the API of a cluster as the ``nats`` command does, as a user of either account."""
+"""The operator's API client, which acts like the ``nats`` CLI logged in to the client or system account."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ from sim.world.scheduler import Line
 _TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 _LOGIN: Final = f',"user":"{OPERATOR.name}","pass":"{OPERATOR.password}"'.encode()
 _OF_THE_SYSTEM: Final = ("SERVER.", "META.", "ACCOUNT.")
-"""How the requests begin that are for the system account."""
+"""The prefixes of API requests that must be sent from the system account."""
 
 
 @final
 class Console:
-    """Connects, from where the administrator is, when there is something to ask."""
+    """An API client that connects on demand from the administrator's network endpoint."""
 
     def __init__(self, app: Application, dial: Callable[[Caller, str, str], Line]) -> None:
-        """Make a console; ``dial`` opens a connection for a caller, from an endpoint, to a server."""
+        """Create a console. ``dial`` takes a caller, a source endpoint and a server, and opens a connection."""
         self._app = app
         self._dial = dial
         self._sessions: dict[bool, Session] = {}
@@ -40,7 +40,7 @@ class Console:
         return self._dial(caller, ADMINISTRATOR, server)
 
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
-        """Ask once for what stands behind ``$JS.API.``, as soon as there is a connection."""
+        """Send one request to ``$JS.API.<request>`` as soon as a connection is available, without retrying."""
         session = self._session(system=request.startswith(_OF_THE_SYSTEM))
         if not session.usable:
             self._waiting.append(partial(self.ask, request, body, heard))

@@ -1,4 +1,4 @@
-"""What all deployments of serving servers have in common: the ports that clients dial, the clients, what is counted."""
+"""Code shared by the standalone and cluster deployments: client ports, the workload, and periodic statistics."""
 
 from __future__ import annotations
 
@@ -26,23 +26,23 @@ from sim.world.tcp import TcpConnection
 from sim.world.world import World
 
 _COUNT_EVERY_NS: Final = 2 * SECOND
-"""How often the servers' counts are recorded."""
+"""The interval at which each server's stream counters are recorded."""
 
 
 class Process(Protocol):
-    """The process behind a port."""
+    """The server process that listens on a port."""
 
     @property
     def life(self) -> ProcessState:
-        """What it is doing."""
+        """Whether the process is running, paused or down."""
 
     def receive(self, event: ConnectionOpened | Received | ConnectionClosed, /) -> None:
-        """Take what a connection brings."""
+        """Deliver a connection event to the process."""
 
 
 @final
 class Port:
-    """A server's client port: connections by their number, each with its parser."""
+    """A server's client port, which tracks the open connections and keeps a protocol parser for each."""
 
     def __init__(self, server: Process) -> None:
         self._server = server
@@ -53,7 +53,7 @@ class Port:
         self.without_power = False
 
     def accept(self, connection: TcpConnection) -> bool:
-        """Take a connection where the process is there to take it; a paused one's system does."""
+        """Accept a connection unless the server is down. The operating system accepts for a paused server."""
         if self._server.life is ProcessState.DOWN:
             return False
         self._last += 1
@@ -65,29 +65,29 @@ class Port:
         return True
 
     def received(self, connection: TcpConnection, data: bytes) -> None:
-        """Parse what arrived and hand the operations over."""
+        """Parse the received data, and deliver the protocol operations to the server."""
         number = self._numbers[connection]
         operations = self._parsers[number].feed(data)
         if operations:
             self._server.receive(Received(number, operations))
 
     def hung_up(self, connection: TcpConnection) -> None:
-        """Report a connection that the client closed."""
+        """Notify the server that the client closed the connection."""
         number = self._forget(connection)
         self._server.receive(ConnectionClosed(number))
 
     def powered(self) -> bool:
-        """Tell whether the machine has power."""
+        """Return whether the server's machine has power."""
         return not self.without_power
 
     def send(self, number: ConnId, data: bytes) -> None:
-        """Write to a connection; what is written to one that is gone is lost."""
+        """Write data to a connection. The data is discarded if the connection is closed."""
         connection = self._connections.get(number)
         if connection is not None:
             connection.answer(data)
 
     def close(self, number: ConnId) -> None:
-        """Close a connection on the server's behalf, and report that it is closed."""
+        """Close a connection at the server's request, and deliver ``ConnectionClosed`` to the server."""
         connection = self._connections.get(number)
         if connection is not None:
             self._forget(connection)
@@ -95,7 +95,7 @@ class Port:
             self._server.receive(ConnectionClosed(number))
 
     def drop_all(self, *, power: bool) -> None:
-        """End every connection: with a goodbye, or, without power, without."""
+        """Drop all connections. Clients are notified unless ``power`` is true, which indicates a power failure."""
         for connection in list(self._numbers):
             self._forget(connection)
             if power:
@@ -112,7 +112,7 @@ class Port:
 
 
 class Served(ABC):
-    """Servers with an administrator, publishers and workers; a subclass says what runs on them."""
+    """The base class for deployments in which NATS clients run a workload against simulated servers."""
 
     def __init__(
         self, world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
@@ -123,44 +123,44 @@ class Served(ABC):
         self._app = Application(world, self, history, setup.server_names, self)
         self._workload = Workload(self._app, actions)
         self._backends = {name: [name] for name in setup.server_names}
-        """The servers behind each address that clients know, which are reached in turn."""
+        """For each address that clients know, the servers that the address resolves to in round-robin order."""
 
     @property
     @abstractmethod
     def hosts(self) -> Sequence[Host]:
-        """The servers."""
+        """The servers of the deployment."""
 
     @property
     def clients(self) -> Sequence[str]:
-        """The endpoints of all clients."""
+        """The network endpoint names of all clients."""
         return self._workload.endpoints
 
     @property
     def consumers(self) -> tuple[str, ...]:
-        """The consumers that have a worker."""
+        """The names of the consumers that have at least one worker."""
         return self._workload.consumers
 
     def start(self) -> None:
-        """Start the servers, and the clients with their plan."""
+        """Start the servers and the client workload."""
         for host in self.hosts:
             host.start()
         self._workload.start()
         self._count()
 
     def finish(self) -> None:
-        """Let the publishers begin nothing new; the workers go on."""
+        """Stop publishers from sending new messages. Workers keep running."""
         self._workload.finish()
 
     def undone(self) -> list[str]:
-        """Return what the servers were asked to add or change and did not."""
+        """Describe the create and update requests that never succeeded."""
         return self._workload.undone()
 
     def dial(self, caller: Caller, server: str) -> TcpConnection:
-        """Open a connection from a client to the port of a server, or of one that has its address."""
+        """Open a connection from a client to one of the servers at the given address."""
         return self.connect(caller, caller.name, server)
 
     def connect(self, caller: Caller, endpoint: str, address: str) -> TcpConnection:
-        """Open a connection for ``caller``, who is at ``endpoint``."""
+        """Open a connection for ``caller`` from the network endpoint ``endpoint``."""
         backends = self._backends[address]
         server = backends[0]
         self._backends[address] = [*backends[1:], server]
@@ -170,16 +170,16 @@ class Served(ABC):
 
     @property
     def is_standalone(self) -> bool:
-        """Whether there is one server, which belongs to no cluster."""
+        """Whether the deployment is a single standalone server."""
         return False
 
     @property
     def has_initial_members(self) -> bool:
-        """Whether the servers are those of the beginning."""
+        """Whether the deployment still consists of its original servers."""
         return tuple([host.name for host in self.hosts]) == self._app.servers
 
     def operate(self, server: str, *, up: bool) -> None:
-        """End a server's process, or start it, for a client that asks for it."""
+        """Kill or start a server's process at a client's request."""
         host = next(host for host in self.hosts if host.name == server)
         if up == (host.life is not ProcessState.DOWN):
             return
@@ -190,7 +190,7 @@ class Served(ABC):
         self.history.mark(Mark.STARTED if up else Mark.KILLED, server)
 
     def unplug(self, server: str, *, wipe: bool) -> None:
-        """Take a server's power away, and with ``wipe`` its disk, for a client that asks for it."""
+        """Cut a server's power at a client's request, and also erase its disk if ``wipe`` is true."""
         host = next(host for host in self.hosts if host.name == server)
         self.history.mark(Mark.POWER_FAILED, server, detail=f"{host.fail_power(Fate.TORN)} writes lost")
         if wipe:
@@ -199,20 +199,20 @@ class Served(ABC):
 
     @abstractmethod
     def _port(self, server: str) -> Port:
-        """Return the port of ``server``."""
+        """Return the client port of ``server``."""
 
     @abstractmethod
     def _living(self) -> Mapping[str, Broker]:
-        """Return the broker of each server that is up."""
+        """Return the broker of each running server, keyed by server name."""
 
     def _note_copies(self) -> None:
-        """Record which streams copy others."""
+        """Record which streams mirror or source other streams."""
         for added in self._workload.streams:
             if added.mirror or added.sources:
                 origin = added.mirror or added.sources[0]
                 self.history.add(Copies(self.history.now, added.stream, origin, bool(added.mirror)))
 
     def _count(self) -> None:
-        """Record what every living server counts, again and again."""
+        """Record the stream counters of every running server, and schedule the next recording."""
         final_state.count(self.history, self._living())
         self._world.after(_COUNT_EVERY_NS, self._count)

@@ -1,6 +1,7 @@
-"""What careless servers made of their logs when they started: holes glossed over, snapshots forgotten or made up.
+"""Reproduces nats-server's log recovery bugs: skipping corrupt entries, and discarding or fabricating snapshots.
 
-These work on a server's disk just before it boots, in the format of refjs: the core itself never does such things.
+These functions modify a simulated server's files, in refjs's storage format, just before the server boots. The core
+itself contains none of these bugs.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from sim.world.disk import SimDisk
 
 
 def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
-    """Do to a group's log what servers of ``profile`` do to it before they take part."""
+    """Apply the profile's startup bugs to a group's log before the server boots."""
     known_bugs = profile.known_bugs
     if not known_bugs:
         return
@@ -27,7 +28,7 @@ def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
     if recovery.repaired or (recovery.damage is not None and recovery.damage.at == 0):
         if (
             KnownBug.FORGET_SNAPSHOTS in known_bugs
-        ):  # refjs makes good what one place of a snapshot has lost; releases did not
+        ):  # refjs repairs a single corrupt spot in a snapshot, but these nats-server releases did not
             _forget_snapshot(wal, before, peers)
     elif recovery.damage is not None and KnownBug.SKIP_HOLES in known_bugs:
         _skip_unreadable(wal, recovery, before)
@@ -36,7 +37,7 @@ def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
 
 
 def _forget_snapshot(wal: Wal, data: bytes, peers: Peers) -> None:
-    """Write the log anew with an empty snapshot before the entries that can be read."""
+    """Rewrite the log as an empty snapshot followed by the entries that are still readable."""
     entries = _entries(_readable(data, 0))
     if not entries:
         wal.reset(1, b"", [])
@@ -48,7 +49,7 @@ def _forget_snapshot(wal: Wal, data: bytes, peers: Peers) -> None:
 
 
 def _skip_unreadable(wal: Wal, recovery: Recovery, data: bytes) -> None:
-    """Write the log anew with nothing in the place of what cannot be read."""
+    """Rewrite the log with no-op entries in place of the unreadable entries."""
     assert recovery.damage is not None
     found = {recovery.first_index + at: record for at, record in enumerate(recovery.records)}
     entries = _entries(found | _readable(data, recovery.damage.at))
@@ -57,7 +58,7 @@ def _skip_unreadable(wal: Wal, recovery: Recovery, data: bytes) -> None:
 
 
 def _without_holes(entries: dict[int, Entry], first: int) -> list[bytes]:
-    """Return the records from ``first`` on, with an entry that says nothing wherever one is missing."""
+    """Return the encoded entries starting at index ``first``, filling each gap with a no-op entry."""
     term = entries[min(entries)].term
     records: list[bytes] = []
     for index in range(first, max(entries) + 1):
@@ -68,7 +69,7 @@ def _without_holes(entries: dict[int, Entry], first: int) -> list[bytes]:
 
 
 def _readable(data: bytes, begin: int) -> dict[int, bytes]:
-    """Return every record that can still be found from byte ``begin`` on, by its number."""
+    """Return all intact records at or after byte offset ``begin``, keyed by record number."""
     found: dict[int, bytes] = {}
     at, solid = begin, written_size(data)
     while at + OVERHEAD <= solid:
@@ -94,7 +95,7 @@ def _entry(record: bytes, index: int) -> Entry | None:
 
 
 def _make_up_snapshot(disk: SimDisk, group: str, peers: Peers) -> None:
-    """Put an empty state in the place of a whole log that was never turned into a snapshot."""
+    """Replace the entire log with an empty snapshot, if the log has never been compacted."""
     store = DiskStore(disk, group)
     recovered = store.recover()
     if recovered.entries and recovered.snapshot is None:

@@ -1,8 +1,8 @@
-"""Replicas as releases of nats-server kept them: what they made of what they heard, where that cost data.
+"""Raft replicas that reproduce runtime data-loss bugs from nats-server releases.
 
-Each lapse (``sim.cluster.profiles``) of a running server is a class here: a few lines around the steps of the shipped
-Raft. The core has no switches for them, and is not changed for a run either, as it is for ``sim.mutants``: so a lapse
-belongs to one server, it has a memory of its own, and a compiled core can be shown, too.
+Each runtime bug listed in ``sim.cluster.profiles`` is a small class that hooks into the steps of the unmodified Raft
+implementation. The core has no switches for these bugs, and is not patched as it is for ``sim.mutants``. As a result, a
+bug can be enabled on a single server, can keep its own state, and also works with the compiled core.
 """
 
 from __future__ import annotations
@@ -23,18 +23,20 @@ from sim.world.disk import SimDisk
 from sim.world.replica import Asked, Due, Effect, Event, Forget, Heard, Ordered, Replica, SendMessage, pack, unpack
 
 _JUST_NOW: Final[Nanos] = SECOND
-"""For so long what a leader had begun goes on after it was deposed."""
+"""How long a deposed leader continues the work that it started as leader."""
 _CATCH_UP: Final[Nanos] = 10 * SECOND
-"""For so long a server needs its leader after a snapshot came: the content is fetched beside the log (NRG D6)."""
+"""How long a follower depends on its leader after receiving a snapshot. nats-server fetches the snapshot's messages
+separately from the Raft log (NRG D6).
+"""
 _UNFETCHED: Final = "unfetched"
-"""The file that says what a server had before a snapshot came, as long as it fetches the content."""
+"""The file that holds a server's previous state while the server is still fetching a snapshot's content."""
 _FLUSH: Final[Nanos] = 10 * MILLISECOND
-"""After so long what was applied is written out."""
+"""The delay after which applied values are flushed to the store."""
 
 
 @final
 class BuggyReplica(Replica):
-    """A replica with the lapses of a profile."""
+    """A Raft replica that exhibits the known bugs of a profile."""
 
     __slots__ = ("_known_bugs", "_running", "claimed", "disk")
 
@@ -46,7 +48,7 @@ class BuggyReplica(Replica):
         ]
         self._running = False
         self.claimed = 0
-        """The term of a leader's message that this server has just sent without leading; 0 for none."""
+        """The term of a leader message that this server just sent while not being the leader, or 0 if there is none."""
         for known_bug in self._known_bugs:
             known_bug.started()
 
@@ -64,7 +66,7 @@ class BuggyReplica(Replica):
         return effects
 
     def restore(self, snapshot: Snapshot) -> None:
-        if not self._running:  # its own snapshot it takes
+        if not self._running:  # at startup, the server always restores its own snapshot
             super().restore(snapshot)
             for known_bug in self._known_bugs:
                 known_bug.restored()
@@ -77,37 +79,37 @@ class BuggyReplica(Replica):
 
 
 class _BugBehaviour:
-    """What a server does besides; this one does nothing."""
+    """The base class for simulated bugs. Each hook does nothing by default."""
 
     def __init__(self, replica: BuggyReplica, profile: Profile) -> None:
         self.replica = replica
         self.profile = profile
 
     def started(self) -> None:
-        """Do what happens when the server starts."""
+        """Run when the server starts."""
 
     def restored(self) -> None:
-        """Do what happens when the server that starts has taken its own snapshot."""
+        """Run after a starting server has restored its own snapshot."""
 
     def before(self, event: Event, now: Nanos) -> None:
-        """Do what happens before the replica takes an event."""
+        """Run before the replica processes an event."""
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
-        """Do what happens after it, and return what is wanted besides ``effects``."""
+        """Run after the replica processes an event, and return any effects to add to ``effects``."""
         return []
 
     def restores(self) -> bool:
-        """Tell whether the content of a leader's snapshot is taken."""
+        """Return whether the replica should restore the content of a snapshot from the leader."""
         return True
 
     def applies(self) -> bool:
-        """Tell whether the next committed value is taken."""
+        """Return whether the replica should apply the next committed value."""
         return True
 
 
 @final
 class _SkipAfterSnapshot(_BugBehaviour):
-    """The number of the entry behind the snapshot is off by one."""
+    """Skips the first entry after an installed snapshot, because of an off-by-one error."""
 
     _skips = False
 
@@ -122,7 +124,7 @@ class _SkipAfterSnapshot(_BugBehaviour):
 
 @final
 class _SkipCatchUp(_BugBehaviour):
-    """A server without room is content with what it has."""
+    """Ignores the content of the leader's snapshot if the server has reached its storage limit."""
 
     def restores(self) -> bool:
         return not 0 < self.profile.room <= len(self.replica.values)
@@ -130,7 +132,7 @@ class _SkipCatchUp(_BugBehaviour):
 
 @final
 class _SyncDropsWrites(_BugBehaviour):
-    """Values that are not written out yet are lost where the next thing that happens is the sync."""
+    """Loses unflushed values if the periodic fsync runs before the next flush."""
 
     _stepped_at: Nanos = 0
     _unwritten = 0
@@ -148,7 +150,7 @@ class _SyncDropsWrites(_BugBehaviour):
 
 
 class _AfterLeading(_BugBehaviour):
-    """What goes on for a moment after the lead was lost."""
+    """The base class for bugs that occur just after a server loses leadership."""
 
     _led_at: Nanos = -_JUST_NOW
 
@@ -157,13 +159,13 @@ class _AfterLeading(_BugBehaviour):
             self._led_at = now
 
     def lost_lead(self, now: Nanos) -> bool:
-        """Tell whether this server has just lost the lead."""
+        """Return whether this server lost leadership within the last second."""
         return not self.replica.raft.leads() and now < self._led_at + _JUST_NOW
 
 
 @final
 class _RepeatOldProposals(_AfterLeading):
-    """The work of an old term was never stopped, and goes on in a new one."""
+    """Keeps proposals from an old term, and submits them when the server becomes leader again."""
 
     def __init__(self, replica: BuggyReplica, profile: Profile) -> None:
         super().__init__(replica, profile)
@@ -182,7 +184,7 @@ class _RepeatOldProposals(_AfterLeading):
 
 @final
 class _SpeakWhenDeposed(_AfterLeading):
-    """The farewell of a leader carries the term of now, in which another server leads."""
+    """Sends a leader's shutdown message with the current term, although another server leads that term."""
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
         raft = self.replica.raft
@@ -201,7 +203,7 @@ class _SpeakWhenDeposed(_AfterLeading):
 
 @final
 class _KeepOldCatchUp(_BugBehaviour):
-    """A server that is being caught up when it votes goes on with the old leader, until the new one is heard."""
+    """Continues catching up from the old leader after voting, until a message from the new leader arrives."""
 
     _source = NOBODY
     _term = 0
@@ -224,7 +226,7 @@ class _KeepOldCatchUp(_BugBehaviour):
 
 @final
 class _RevertTerm(_BugBehaviour):
-    """To be caught up, a server goes back to the term of its last entry."""
+    """Reverts the server's term to that of its last log entry when a catch-up starts."""
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
         state, message = self.replica.raft.state, _heard(event)
@@ -236,7 +238,7 @@ class _RevertTerm(_BugBehaviour):
 
 @final
 class _DeleteWhenStopped(_BugBehaviour):
-    """Whatever goes wrong in a server that is being stopped counts as a group that cannot be started."""
+    """Deletes the group's data if the server shuts down during recovery, mistaking that for a failed start."""
 
     def __init__(self, replica: BuggyReplica, profile: Profile) -> None:
         super().__init__(replica, profile)
@@ -249,7 +251,7 @@ class _DeleteWhenStopped(_BugBehaviour):
 
 @final
 class _AbandonCatchUp(_BugBehaviour):
-    """A catch-up that failed too often ends with the deletion of the log, and of what was acknowledged with it."""
+    """Deletes the log, including acknowledged entries, after a catch-up has failed too many times."""
 
     _until: Nanos = 0
     _now: Nanos = 0
@@ -268,7 +270,7 @@ class _AbandonCatchUp(_BugBehaviour):
 
 @final
 class _KeepLastEntry(_BugBehaviour):
-    """The terms of the last entries differ, and only their numbers are compared."""
+    """Keeps a conflicting last log entry, because only the indexes are compared and not the terms."""
 
     def before(self, event: Event, now: Nanos) -> None:
         message, memory_log = _heard(event), self.replica.raft.state.memory_log
@@ -284,7 +286,7 @@ class _KeepLastEntry(_BugBehaviour):
 
 @final
 class _QuitCatchUp(_BugBehaviour):
-    """What a snapshot says is fetched beside the log, and a server that starts again takes it for fetched."""
+    """Treats a snapshot as complete after a restart, even if its content had not been fetched yet."""
 
     _until: Nanos = 0
     _now: Nanos = 0
@@ -309,7 +311,7 @@ class _QuitCatchUp(_BugBehaviour):
 
 @final
 class _RecallMembers(_BugBehaviour):
-    """The file with the members was not written when they changed."""
+    """Restores the original membership after a restart, because membership changes were not persisted."""
 
     def started(self) -> None:
         state = self.replica.raft.state
@@ -330,8 +332,10 @@ _KINDS: Final[Mapping[KnownBug, type[_BugBehaviour]]] = {
     KnownBug.QUIT_CATCH_UP: _QuitCatchUp,
     KnownBug.RECALL_MEMBERS: _RecallMembers,
 }
-"""The lapses of running replicas; others happen at the start (``sim.cluster.faulty_logs``), or to the metadata of whole
-servers."""
+"""The implementation of each runtime bug of a Raft replica.
+
+Startup bugs are in ``sim.cluster.faulty_logs``, and the functions below implement the bugs that need a complete server.
+"""
 
 
 def _heard(event: Event) -> Message | None:
@@ -339,27 +343,30 @@ def _heard(event: Event) -> Message | None:
 
 
 def _rejects(effects: list[Effect]) -> bool:
-    """Tell whether a leader is told that our log does not match its own."""
+    """Return whether the effects include a rejection of the leader's entries because of a log mismatch."""
     return any(isinstance(effect, SendMessage) and isinstance(effect.message, AppendRejected) for effect in effects)
 
 
 def known_streams(node: Node) -> Snapshot:
-    """Return what a server knows of its cluster's streams: a new leader of old releases told all servers (#5700)."""
+    """Return a snapshot of the node's stream metadata.
+
+    In old releases, a new leader sent such a snapshot to all servers (nats-server #5700).
+    """
     raft, jetstream = node.group(META).raft, node.broker.jetstream
     assert jetstream is not None
     applied = raft.state.applied
     return Snapshot(applied, raft.state.memory_log.term_at(applied), raft.members, jetstream.snapshot())
 
 
-def take_late(node: Node, on_send: Snapshot) -> None:
-    """Put what another server knew of the streams in the place of what is known here, though that is newer."""
+def take_late(node: Node, snapshot: Snapshot) -> None:
+    """Overwrite the node's stream metadata with an older snapshot from another server."""
     state = node.group(META).raft.state
-    if on_send.index < state.applied:
-        state.restoring = on_send
+    if snapshot.index < state.applied:
+        state.restoring = snapshot
 
 
 def forget_deliveries(node: Node, group: str) -> None:
-    """Take for done what the consumers of a stream wait for, when this server comes to lead them (#6469)."""
+    """Treat all unacknowledged deliveries as acknowledged when the node becomes leader (nats-server #6469)."""
     jetstream = node.broker.jetstream
     host = None if jetstream is None or group == META else jetstream.host_of(group)
     for consumer in [] if host is None else host.replica.consumers.values():

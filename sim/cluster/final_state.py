@@ -1,4 +1,4 @@
-"""What the servers of a cluster hold, count and know, read from their state and put into the history."""
+"""Reads messages, counters and metadata directly from the servers' state, and records them in the history."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from sim.histories.records import Listed, Observed, Placed, Position, Sized
 from sim.world.world import EPOCH_NS
 
 _MOMENT: Final = SECOND
-"""Longer than it takes until all replicas have heard what their leader has committed."""
+"""An upper bound on the time that all replicas need to learn about a commit."""
 
 
 def count(history: History, brokers: Mapping[str, Broker]) -> None:
-    """Record what each server counts in each stream that it keeps."""
+    """Record the counters of every stream replica on every server."""
     for server, stream, _, replica in _replicas(brokers):
         store = replica.stream.store
         counts = store.first_seq, store.last_seq, len(store), store.bytes, store.num_deleted
@@ -27,9 +27,9 @@ def count(history: History, brokers: Mapping[str, Broker]) -> None:
 
 
 def observe(history: History, brokers: Mapping[str, Broker], applied: Callable[[str, str], int]) -> None:
-    """Record everything that each server holds and knows: the end of a run.
+    """Record each server's messages, consumer positions and metadata at the end of a run.
 
-    ``applied`` returns how far a server has applied the log of a group.
+    ``applied`` takes a server and a group, and returns the server's applied index in that group's log.
     """
     for server, stream, group, replica in _replicas(brokers):
         history.add(_observed(history.now, server, stream, replica, applied(server, group)))
@@ -58,10 +58,11 @@ def observe(history: History, brokers: Mapping[str, Broker], applied: Callable[[
 
 
 def _observed(now: Nanos, server: str, stream: str, replica: Replica, applied: int) -> Observed:
-    """Return what a server can give of a stream.
+    """Return a record of the messages that a server can read from its replica of a stream.
 
-    One of which the disk has lost messages knows it since its last start, and gets them from the others: it is as far
-    as it is whole, so that it lags (L2), and only what no server can give is lost (P3).
+    A server detects at startup that its disk has lost messages, and fetches them from other replicas. Until then, the
+    record's last sequence is the one before the first lost message, so the replica counts as lagging (L2). A message
+    counts as lost only if no server can read it (P3).
     """
     held, lost, state = list[tuple[Seq, str]](), list[Seq](), [replica.outline()]
     busy = (replica.stream.store.last_ts or 0) > EPOCH_NS + now - _MOMENT
@@ -78,7 +79,7 @@ def _observed(now: Nanos, server: str, stream: str, replica: Replica, applied: i
 
 
 def _replicas(brokers: Mapping[str, Broker]) -> Iterator[tuple[str, str, str, Replica]]:
-    """Yield each copy of a stream, with its server, its name and its group."""
+    """Yield the server name, stream name, group name and replica object for every stream replica."""
     for server, broker in brokers.items():
         for streams in _accounts(broker):
             for stream, host in streams.hosts.items():
@@ -86,5 +87,5 @@ def _replicas(brokers: Mapping[str, Broker]) -> Iterator[tuple[str, str, str, Re
 
 
 def _accounts(broker: Broker) -> list[AccountStreams]:
-    assert broker.jetstream is not None, "every simulated server has JetStream"
+    assert broker.jetstream is not None, "every simulated server must have JetStream enabled"
     return list(broker.jetstream.streams.values())

@@ -1,7 +1,8 @@
-"""The deployment of whole servers: the shipped node on each, clients that speak the protocol, a replicated stream.
+"""A simulated cluster of complete refjs servers, with replicated streams and clients that use the NATS protocol.
 
-Between servers, Raft's messages travel as packets, which may be lost, doubled and overtaken; what brokers tell one
-another travels in pipes, as over a TCP route.  What one turn tells a server goes together.
+Raft messages between servers travel as packets, which may be lost, duplicated or reordered. All other server-to-server
+messages travel over reliable pipes that model TCP routes. The messages that one step sends over the same link are
+delivered together.
 """
 
 from __future__ import annotations
@@ -86,7 +87,7 @@ _LOOKS: Final = 40
 
 @final
 class _PeerLink:
-    """A way from one server to another: packets for what Raft says, a ``pipe`` for everything else."""
+    """A one-way link to another server. Raft messages use packets, and all other messages use ``pipe``."""
 
     def __init__(self, source: str, server: Server[NodeEvent], link: Link, pipe: Pipe | None = None) -> None:
         self.source = source
@@ -94,21 +95,21 @@ class _PeerLink:
         self.link = link
         self.pipe = pipe
         self.messages: list[PeerMessage] = []
-        """What is told in one turn, and goes together."""
+        """The messages produced during the current step, which are sent together."""
         self.generation = 0
-        """Which process of the server the pipe led to when it was last open."""
+        """The process generation of the target server when the pipe was last unblocked."""
 
 
 @final
 class _Machine(Machine[NodeEvent]):
-    """Runs a cluster node on a server."""
+    """Runs a cluster node on a simulated server."""
 
     def __init__(self, cluster: JetStreamCluster, server: Server[NodeEvent], rng: Rng) -> None:
         self.node: Node | None = None
         self.port = Port(server)
         self.configuration = Configuration()
         self.joins = False
-        """Whether it knows no other server when it starts, and waits to be found and taken in, as a served one does."""
+        """Whether the server starts with no known peers and waits to be added to the cluster, as a real server does."""
         self.packets: dict[ServerId, _PeerLink] = {}
         self.pipes: dict[ServerId, _PeerLink] = {}
         self._cluster = cluster
@@ -116,15 +117,21 @@ class _Machine(Machine[NodeEvent]):
         self._rng = rng
         self._leads: dict[str, int] = {}
         self._turned = 0
-        """What the witness had counted when we looked last for what the node leads."""
+        """The observer's leadership change counter when this node's leader roles were last checked."""
         self._seen: dict[str, Seen] = {}
-        """Every group that the server belongs to."""
+        """The observer's state for each group that the server belongs to."""
         self._since: dict[str, bytes] = {}
-        """In which revision of its stream the server came to keep each group."""
+        """For each group, the revision of the stream at which this server became a member."""
         self._followed = 0
-        """How often the node had seen to its groups when we looked last."""
+        """The value of ``node.followed`` at the last inspection.
+
+        The value changes when the node processes its groups.
+        """
         self._audit_in = 0
-        """After so many more looks the disk is read: what a start has left wrong there, a snapshot may soon hide."""
+        """The number of inspections left until the disk is audited.
+
+        The audit runs soon after startup, because a later snapshot could hide a recovery error.
+        """
 
     def boot(self, now: Nanos) -> None:
         me = ServerId(self._server.name)
@@ -159,7 +166,7 @@ class _Machine(Machine[NodeEvent]):
     def step(self, event: NodeEvent, now: Nanos) -> None:
         assert self.node is not None
         effects = self.node.step(event, now)
-        if len(effects) == 1:  # as of most turns
+        if len(effects) == 1:  # the most common case
             self._perform(effects[0])
         elif effects:
             self._perform_all(effects)
@@ -190,11 +197,11 @@ class _Machine(Machine[NodeEvent]):
         for effect in others:
             self._perform(effect)
 
-    def _peer_link(self, on_send: SendPeer) -> _PeerLink:
-        return (self.packets if isinstance(on_send.message, GroupMessage) else self.pipes)[on_send.peer]
+    def _peer_link(self, effect: SendPeer) -> _PeerLink:
+        return (self.packets if isinstance(effect.message, GroupMessage) else self.pipes)[effect.peer]
 
     def _perform(self, effect: NodeEffect) -> None:
-        if isinstance(effect, SendPeer):  # compiled, a match would ask more slowly
+        if isinstance(effect, SendPeer):  # faster than a match statement in compiled code
             self._cluster.send(self._peer_link(effect), [effect.message])
         elif isinstance(effect, SyncDisk):
             self.watch()
@@ -208,9 +215,9 @@ class _Machine(Machine[NodeEvent]):
     def _perform_rare(self, effect: Reload | CheckPassword | CloseConnection | LogLine) -> None:
         match effect:
             case Reload():
-                pass  # there is no configuration to read again
+                pass  # simulated servers have no configuration file to reload
             case CheckPassword():
-                raise AssertionError("passwords are checked within the turn")
+                raise AssertionError("simulated servers must check passwords synchronously")
             case CloseConnection():
                 self.port.close(effect.conn)
             case LogLine():
@@ -229,7 +236,7 @@ class _Machine(Machine[NodeEvent]):
         self._leads = {}
 
     def audit(self) -> None:
-        """Hold the node, where it runs, to its own invariants, and its states to those of the others."""
+        """Check a running node's invariants, and compare its state with that of the other replicas."""
         if self.node is None:
             return
         self.node.check_invariants()
@@ -243,7 +250,7 @@ class _Machine(Machine[NodeEvent]):
             check_leaks(self._cluster.history, self._server.name, self._server.disk, self.node)
 
     def _read_disk(self, node: Node) -> None:
-        """Compare each group with what a start would make of the disk."""
+        """Compare each group's in-memory state with the state that a restart would recover from disk."""
         store = Store(self._server.name, self._server.disk, self.configuration.keys)
         for group, state in _states(node) if self._server.disk.is_healthy else []:
             self._cluster.auditor.read_disk(
@@ -251,11 +258,11 @@ class _Machine(Machine[NodeEvent]):
             )
 
     def unseed(self) -> int:
-        """Draw once more."""
+        """Return the server's next random number, which is used to detect nondeterminism."""
         return self._rng.below(MILLION)
 
     def watch(self) -> None:
-        """Note what is new in the groups, and in the history that leadership of one was won or lost."""
+        """Inspect the node's groups after a step, and record any leadership changes in the history."""
         node, cluster = self.node, self._cluster
         assert node is not None
         if node.followed == self._followed:
@@ -292,20 +299,20 @@ class _Machine(Machine[NodeEvent]):
     def _pushes_state(self) -> bool:
         return KnownBug.PUSH_STATE in self._cluster.profiles[self._server.name].known_bugs
 
-    def take_late(self, on_send: Snapshot) -> None:
-        """Hand the node, where it runs, what a new leader has told of the streams."""
+    def take_late(self, snapshot: Snapshot) -> None:
+        """Deliver a new leader's metadata snapshot to the node, if the node is running."""
         if self.node is not None:
-            take_late(self.node, on_send)
+            take_late(self.node, snapshot)
 
     def _leave(self, groups: list[Group]) -> None:
-        """Let the witness know which groups the server belongs to no more."""
+        """Notify the observer of any groups that the server has left."""
         for name in sorted(self._seen.keys() - {group.name for group in groups}):
-            if not self._server.disk.list(f"{name}/"):  # else it was restarted, and will open the group again
+            if not self._server.disk.list(f"{name}/"):  # otherwise the group will be reopened after a restart
                 self._cluster.observer.left(self._seen.pop(name))
                 del self._since[name]
 
     def _look(self, node: Node, groups: list[Group]) -> None:
-        """Let the witness see what is new in every group."""
+        """Pass the current state of every group to the observer and the auditor."""
         observer, auditor, jetstream = self._cluster.observer, self._cluster.auditor, node.broker.jetstream
         for group in groups:
             seen = self._seen.get(group.name)
@@ -325,14 +332,14 @@ class _Machine(Machine[NodeEvent]):
                     auditor.follow(self._server.name, group.name, seen.applied, host.replica)
 
     def _check(self, node: Node, group: Group) -> None:
-        """Hold a stream that has changed to its invariants, where nothing of it is damaged."""
+        """Check the invariants of a stream that has changed, unless its replica or disk is corrupt."""
         jetstream = node.broker.jetstream
         host = None if jetstream is None else jetstream.host_of(group.name)
         if host is not None and group.health <= ReplicaHealth.FENCED and self._server.disk.is_healthy:
             self._cluster.auditor.step(self._server.name, group.name, host.replica)
 
     def _opened(self, name: str, seen: Seen | None) -> Seen:
-        """Note that a group was opened; it may have been left, and joined again, without a step between the two."""
+        """Handle a newly opened group, which the server may have left and rejoined within a single step."""
         since = self._server.disk.read(f"{name}/since")
         if seen is not None and self._since[name] != since:
             self._cluster.observer.left(seen)
@@ -343,7 +350,7 @@ class _Machine(Machine[NodeEvent]):
         return seen
 
     def _capture_progress(self, node: Node, capture: Capture) -> None:
-        """Note how far the logs have come, and what the streams hold."""
+        """Capture each group's log position and each stream's message count."""
         for group in node.groups():
             state = group.raft.state
             capture.reach(self._server.name, group.name, state.memory_log.last_index, state.commit, state.applied)
@@ -354,26 +361,26 @@ class _Machine(Machine[NodeEvent]):
 
 
 def _written_and_read(messages: list[PeerMessage]) -> list[PeerMessage]:
-    """Return what the other end of a route makes of the bytes of ``messages``."""
+    """Encode and decode ``messages``, as sending them over a real route would."""
     writing, reading = codec.LastTarget(), codec.LastTarget()
     return [codec.decode(b"".join(codec.pieces_of(message, writing)), reading) for message in messages]
 
 
 def _arrive_late(server: Server[NodeEvent], generation: int, messages: list[PeerMessage]) -> None:
-    """Hand over what a route has held up; messages of clients are lost with the process that they were meant for."""
+    """Deliver messages that a blocked route delayed, dropping routed client messages if the server restarted."""
     left = [each for each in messages if server.generation == generation or not isinstance(each, RouteTo)]
     if left:
         server.receive(PeersReceived(left))
 
 
 def _send(link: _PeerLink, event: NodeEvent) -> None:
-    """Let a server notice something of a route, in order with what comes over it."""
+    """Deliver a route event to a server, in order with the messages on that route."""
     assert link.pipe is not None
     link.pipe.send(Arrival(link.server, event))
 
 
 def _state_of(jetstream: JetStream, group: str) -> JetStream | Replica | None:
-    """Return what applies the log of a group; None where there is none."""
+    """Return the state machine of a group, or ``None`` if the server has no state machine for the group."""
     if group == META:
         return jetstream
     host = jetstream.host_of(group)
@@ -381,7 +388,7 @@ def _state_of(jetstream: JetStream, group: str) -> JetStream | Replica | None:
 
 
 def _states(node: Node) -> list[tuple[Group, JetStream | Replica | None]]:
-    """Return the groups of a node that are not damaged, each with what applies its log."""
+    """Return each of the node's undamaged groups together with its state machine."""
     jetstream = node.broker.jetstream
     assert jetstream is not None
     return [(each, _state_of(jetstream, each.name)) for each in node.groups() if each.health <= ReplicaHealth.FENCED]
@@ -396,24 +403,24 @@ def _finish_counts(node: Node, group: Group) -> None:
 
 
 def _how_far(raft: Raft) -> tuple[int, int]:
-    """Return what puts logs into the order in which elections prefer them."""
+    """Return a sort key that orders Raft logs by how up to date they are."""
     return raft.state.memory_log.last_term, raft.last_index
 
 
 def _written(state: JetStream | Replica) -> bytes:
-    """Return what tells a state from others.
+    """Return a serialised state for comparing replicas.
 
-    Of messages it has no bodies, which the end of the run compares: to read them all each time would take a tenth of
-    the run.
+    Message bodies are omitted and compared only at the end of the run. Reading all bodies for every comparison would
+    take a tenth of the run time.
     """
     return state.snapshot() if isinstance(state, JetStream) else state.outline()
 
 
 @final
 class JetStreamCluster(Served):
-    """The deployment: a node on each server."""
+    """A deployment that runs a complete cluster node on each simulated server."""
 
-    def __init__(  # noqa: PLR0913 - a scenario's own, and what makes clusters differ
+    def __init__(  # noqa: PLR0913 - the common deployment arguments plus cluster options
         self,
         world: World,
         network: Network,
@@ -427,15 +434,16 @@ class JetStreamCluster(Served):
         quicker: int = 1,
         as_served: bool = False,
     ) -> None:
-        """Build the cluster, whose logs become snapshots after ``compact_every`` entries.
+        """Build the cluster. Each log is compacted into a snapshot after ``compact_every`` entries.
 
-        It behaves as ``profile`` says, or safely but for ``rules``, or as the plan says; lapses are those of the
-        metadata alone.  Elections and heartbeats come so many times ``quicker`` than usually.
+        Servers follow ``profile``, whose Raft rules can be overridden with ``rules``. A profile in ``setup`` takes
+        precedence over both. A profile's log recovery bugs affect only the metadata group. Election timeouts and
+        heartbeat intervals are divided by ``quicker``.
         """
         super().__init__(world, network, history, setup, actions)
         self.quicker = setup.quicker or quicker
         self.as_served = as_served
-        """Whether large work is done in parts, what has waited is read at once, and servers tell one another bytes."""
+        """Whether to match ``refjs serve`` by using incremental work, batched reads and encoded route messages."""
         self.capture = history.capture
         self.observer = RaftObserver(history, world.cues, asserts=as_served)
         self.auditor = Auditor(history)
@@ -447,15 +455,15 @@ class JetStreamCluster(Served):
         self.tags = setup.tags
         self.compact_every = setup.snapshot_entries or compact_every
         self.retained = setup.snapshot_entries // 2
-        """How many entries before a snapshot are kept for followers that lag a little; 0 for as many as always."""
+        """The number of entries kept before a snapshot for slightly lagging followers, or 0 for the default."""
         self.snapshot_part = setup.snapshot_part
         self.names = [ServerId(name) for name in setup.server_names]
-        """The servers that found the cluster."""
+        """The names of the cluster's initial members."""
         self.has_grown = False
-        """Whether a server has joined the cluster since it has a leader: the founders are not its members any more."""
+        """Whether a server was added after the first election, so that the initial member list is out of date."""
         self._gone: list[str] = []
         self._account = AccountSettings()
-        """What the latest configuration says of the account."""
+        """The most recently configured account settings."""
         self._console = Console(self._app, self.connect)
         self._servers: dict[str, Server[NodeEvent]] = {}
         self._machines: dict[str, _Machine] = {}
@@ -464,11 +472,11 @@ class JetStreamCluster(Served):
 
     @property
     def hosts(self) -> Sequence[Server[NodeEvent]]:
-        """The servers that have come, and are not gone for good."""
+        """All servers that have been added and not permanently removed."""
         return [server for name, server in self._servers.items() if name not in self._gone]
 
     def leader(self) -> str | None:
-        """Return the living leader of the first stream's group, of the highest term, where there is one."""
+        """Return the running leader of the first stream with the highest term, or ``None`` if there is no leader."""
         leading = [
             (group.raft.term, name)
             for name, machine in self._machines.items()
@@ -479,21 +487,21 @@ class JetStreamCluster(Served):
         return max(leading)[1] if leading else None
 
     def step_down(self) -> None:
-        """Ask, through the API, for another leader of the stream."""
+        """Send an API request that asks the stream's leader to step down."""
         self._workload.ask_for_another_leader()
 
     def reshape(self, members: tuple[str, ...]) -> None:
-        """Ask, through the API, for as many replicas as there are ``members``; which servers keep them is not ours."""
+        """Scale the stream to ``len(members)`` replicas through the API. The cluster chooses the servers."""
         self._workload.scale(self._workload.stream, min(len(members), _REPLICAS_MAX))
 
     def retire(self, server: str) -> None:
-        """Tell a server to be a lame duck, as its operator's signal does; a served one lets others lead first."""
+        """Put a server into lame duck mode. If ``as_served`` is set, the server first transfers leadership."""
         if self.as_served:
             self._servers[server].receive(Retiring())
         self._servers[server].receive(Announced(Announcement(lame_duck=True)))
 
     def operate(self, server: str, *, up: bool) -> None:
-        """Conversations count on what served ones do: the others notice at once that a process has ended."""
+        """Kill or start a server. Peers detect a kill immediately, as conformance vectors expect."""
         self._routes_end = True
         super().operate(server, up=up)
 
@@ -506,7 +514,10 @@ class JetStreamCluster(Served):
             self._servers[server].receive(reloaded)
 
     def add_server(self, instead_of: str) -> Server[NodeEvent]:
-        """Set up a machine with the accounts of the others; it shares an address, or has that of one that is gone."""
+        """Add a server with the cluster's account settings.
+
+        The new server shares an existing address, or takes over the address of the server ``instead_of``.
+        """
         name = server_name(len(self._servers) + 1)
         self._build(self._world, name)
         self._machines[name].joins = True
@@ -514,24 +525,24 @@ class JetStreamCluster(Served):
         self.has_grown = any(mark.mark is Mark.LED for mark in self.history.of(Marked))
         shared = [backends for backends in self._backends.values() if instead_of in backends]
         backends = shared[0] if shared else min(self._backends.values(), key=len)
-        if instead_of in self._gone:  # connections to it are reset, now that its address answers
+        if instead_of in self._gone:  # the address responds again, so old connections are reset
             self._port(instead_of).without_power = False
         backends[:] = [name, *[each for each in backends if each not in self._gone]]
         return self._servers[name]
 
     def give_up(self, server: str) -> None:
-        """Count on a server no more; clients try it in vain as long as no other has its address."""
+        """Remove a server permanently. Clients keep trying its address until another server takes it over."""
         self._gone.append(server)
         for backends in self._backends.values():
             if server in backends and len(backends) > 1:
                 backends.remove(server)
 
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
-        """Ask the API as the operator."""
+        """Send an API request as the operator."""
         self._console.ask(request, body, heard)
 
     def members(self) -> Members:
-        """Return the members of the cluster, as far as the leader of the metadata knows them to be committed."""
+        """Return the committed cluster membership, according to the metadata leader."""
         node = self._metadata_leader()
         if node is None:
             return Members(())
@@ -539,14 +550,17 @@ class JetStreamCluster(Served):
         return raft.state.members.at(raft.commit)
 
     def keeps(self, server: str) -> bool:
-        """Tell whether the leader of the metadata has a stream on a server; without one that may well be."""
+        """Return whether any stream is assigned to the server. Assume so if there is no metadata leader."""
         node = self._metadata_leader()
         if node is None or node.broker.jetstream is None:
             return True
         return any(server in known.holders() for known in node.broker.jetstream.assignments())
 
     def quorum_left(self) -> int:
-        """Return most of the voters that are left, where no server leads the metadata and these are too few to."""
+        """Return the size of a majority of the remaining metadata voters, if too few remain to elect a leader.
+
+        Return 0 if the metadata group has a leader or can still elect one.
+        """
         rafts = [machine.node.group(META).raft for machine in self._machines.values() if machine.node is not None]
         if not rafts or self._metadata_leader() is not None:
             return 0
@@ -555,19 +569,19 @@ class JetStreamCluster(Served):
         return left // 2 + 1 if 0 < 2 * left <= len(voters) else 0
 
     def _metadata_leader(self) -> Node | None:
-        """Return the living server that leads the metadata in the latest term that any knows."""
+        """Return the running node that leads the metadata group in the highest known term, if any."""
         nodes = [machine.node for machine in self._machines.values() if machine.node is not None]
         term = max([node.group(META).raft.term for node in nodes], default=0)
         leading = [node for node in nodes if node.group(META).raft.term == term and node.group(META).raft.leads()]
         return leading[0] if leading else None
 
     def reinstall(self, server: str, release: Release) -> None:
-        """Let a server begin anew as one of another release."""
+        """Switch a server to the behaviour of a different release."""
         self.profiles[server] = PROFILES[release]
         self._servers[server].disk.adopt(PROFILES[release].disk_behaviour)
 
     def observe(self) -> None:
-        """Record what every living server holds and knows at the end."""
+        """Record and audit the final state of every running server."""
         self._note_copies()
         final_state.observe(self.history, self._living(), self._applied)
         for machine in self._machines.values():
@@ -582,15 +596,15 @@ class JetStreamCluster(Served):
 
     def _applied(self, server: str, group: str) -> int:
         node = self._machines[server].node
-        assert node is not None, "only the living are asked"
+        assert node is not None, "the applied index is available only for a running server"
         return node.group(group).raft.state.applied
 
     def unseed(self) -> int:
-        """Draw once more from every server's randomness."""
+        """Return a value derived from every server's next random number, which is used to detect nondeterminism."""
         return sum(machine.unseed() for machine in self._machines.values()) % MILLION
 
     def send(self, link: _PeerLink, messages: list[PeerMessage]) -> None:
-        """Send what one turn of a server tells another."""
+        """Send the messages that one step of a server produced for one peer."""
         if self.as_served:
             messages = _written_and_read(messages)
         event = PeerReceived(messages[0]) if len(messages) == 1 else PeersReceived(messages)
@@ -614,19 +628,20 @@ class JetStreamCluster(Served):
         self._network.carry(link.link, deliver, size)
 
     def send_stream_status(self, source: str, known: Snapshot) -> None:
-        """Send all other servers what one knows of the streams."""
+        """Send one server's snapshot of the stream metadata to all other servers."""
         for name, machine in self._machines.items():
             if name != source:
                 self._network.send(source, name, partial(machine.take_late, known))
 
     def hang_up(self, name: str) -> None:
-        """Let every other server notice that the routes to ``name`` have ended."""
+        """Notify every other server that its route to ``name`` has closed."""
         self._notify(name, PeerLost(ServerId(name)))
 
     def greet(self, name: str) -> None:
-        """Let every other server notice that ``name`` has opened its routes.
+        """Notify every other server that ``name`` has opened its routes.
 
-        Where one of two servers has joined, they know of each other by nothing else, and both notice it.
+        If either of two servers was added after startup, both servers are notified, because they have no other way to
+        discover each other.
         """
         self._notify(name, PeerFound(ServerId(name)))
         machine = self._machines[name]

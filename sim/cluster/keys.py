@@ -1,4 +1,7 @@
-"""The keys of a simulated server.  They keep nothing secret, and tell a wrong key or place as real ones do."""
+"""Encryption keys for simulated servers.
+
+The cipher is not secure, but it detects a wrong key or a wrong context just as the real cipher does.
+"""
 
 from __future__ import annotations
 
@@ -12,19 +15,19 @@ _TAG: Final = 16
 
 @final
 class Keys:
-    """A keyring (``refjs.storage.cipher.Keyring``) with all keys that a server has had; at first it has none."""
+    """A ``refjs.storage.cipher.Keyring`` that holds a server's current and former keys, and starts empty."""
 
     def __init__(self) -> None:
         self.current = ""
         self.former: tuple[str, ...] = ()
 
     def renew(self) -> None:
-        """Write with a new key from now on."""
+        """Rotate to a new key, which is used for all further writes."""
         self.former = (self.current, *self.former)
         self.current = f"{len(self.former):08x}"
 
     def cipher(self, key: str, purpose: str) -> Cipher | None:
-        """Return what seals with ``key``; None where that is no key."""
+        """Return the cipher for ``key``, or ``None`` if ``key`` is empty."""
         return _Cipher(f"{key} {purpose} ".encode()) if key else None
 
 

@@ -1,4 +1,4 @@
-"""Many servers on one simulated switch, without judges: what a cluster costs is seen there (``benchmarks.crowd``)."""
+"""A large simulated cluster without checkers, which ``benchmarks.crowd`` uses to measure cluster overhead."""
 
 from __future__ import annotations
 
@@ -40,9 +40,9 @@ from sim.world.setup import Weather
 from sim.world.world import NEVER, World
 
 RATE: Final = 100
-"""How many messages a second are published under load."""
+"""The number of messages published per second under load."""
 WINDOW_SECONDS: Final = 6
-"""Whole rounds of what servers tell each other every two seconds."""
+"""The length of a measurement, chosen as a multiple of the servers' two-second status interval."""
 _TIMEOUT_SECONDS: Final = 120
 _CONN: Final = ConnId(1)
 
@@ -50,7 +50,7 @@ _CONN: Final = ConnId(1)
 @final
 @dataclass(frozen=True, slots=True)
 class StepCost:
-    """What a simulated second took: CPU seconds, events, and what servers told one another."""
+    """The cost of one simulated second: CPU seconds, events, and the number and size of route messages."""
 
     cpu: float
     events: float
@@ -60,7 +60,7 @@ class StepCost:
 
 @final
 class Member(Machine[NodeEvent]):
-    """Runs a node on a simulated server, with one client right at it."""
+    """Runs a node on a simulated server, with one directly attached client."""
 
     def __init__(self, large_cluster: LargeCluster, server: Server[NodeEvent], seed: int) -> None:
         self.node: Node | None = None
@@ -105,22 +105,22 @@ class Member(Machine[NodeEvent]):
                 assert_never(effect)
 
     def connect(self) -> None:
-        """Let the client come."""
+        """Connect the attached client."""
         self._server.receive(ConnectionOpened(_CONN, "10.0.0.1", 4222))
         self.send(wire.connect(b'{"verbose":false}') + wire.sub(self._inbox, b"1"))
 
     def ask(self, subject: str, payload: bytes) -> None:
-        """Let the client publish something that is answered."""
+        """Send a request from the attached client."""
         self.send(wire.pub(subject.encode(), payload, self._inbox))
 
     def send(self, data: bytes) -> None:
-        """Let the client say something."""
+        """Send raw protocol data from the attached client."""
         self._server.receive(Received(_CONN, self._parser.feed(data)))
 
 
 @final
 class LargeCluster:
-    """Many servers on one simulated switch."""
+    """A cluster of many servers connected by one simulated switch."""
 
     def __init__(self, size: int, seed: int = 1) -> None:
         self.names = [f"n{number}" for number in range(1, size + 1)]
@@ -151,36 +151,40 @@ class LargeCluster:
         self.run(1)
 
     def send(self, source: str, effect: SendPeer) -> None:
-        """Carry a message from one server to another, in order."""
+        """Send a message from one server to another over an ordered connection."""
         self.messages += 1
         if self.counts_bytes:
             self.bytes += len(encode(effect.message))
         self._pipes[source, effect.peer].send(Arrival(self.servers[effect.peer], PeerReceived(effect.message)))
 
     def run(self, seconds: float) -> None:
-        """Let simulated time pass."""
+        """Advance simulated time by ``seconds``."""
         self.world.run_until(self.world.now + round(seconds * SECOND))
 
     def slow_down(self, work: Nanos) -> None:
-        """Let every event take a server so many nanoseconds from now on."""
+        """Make every server spend ``work`` nanoseconds on each subsequent event."""
         for server in self.servers.values():
             server.step_ns = work
 
     def leaders(self) -> dict[str, str]:
-        """Return the leader of each group that has one."""
+        """Return the name of each group's leader, omitting groups that have no leader."""
         nodes = [(name, machine.node) for name, machine in self.machines.items() if machine.node is not None]
         return {group.name: name for name, node in nodes for group in node.groups() if group.raft.role is Role.LEADER}
 
     def until(self, groups: set[str]) -> float:
-        """Let time pass until all ``groups`` are led; return how many seconds that took."""
+        """Run until all ``groups`` have a leader, and return the elapsed time in simulated seconds."""
         began = self.world.now
         while not groups <= self.leaders().keys():
-            assert self.world.now - began < _TIMEOUT_SECONDS * SECOND, "some groups find no leader"
+            assert self.world.now - began < _TIMEOUT_SECONDS * SECOND, "some groups did not elect a leader in time"
             self.run(0.001)
         return (self.world.now - began) / SECOND
 
     def spend(self) -> StepCost:
-        """Return what a second takes now: time and events first, and then, in as long, what the messages weigh."""
+        """Measure the current cost of one simulated second.
+
+        CPU time and events are measured first. Message counts and sizes are measured in a second window of equal
+        length.
+        """
         steps, cpu = self.steps(), process_time()
         self.run(WINDOW_SECONDS)
         steps, cpu = self.steps() - steps, process_time() - cpu
@@ -191,20 +195,20 @@ class LargeCluster:
         return StepCost(*(round(figure / WINDOW_SECONDS, 4) for figure in figures))
 
     def steps(self) -> int:
-        """Return how many events all servers have handled."""
+        """Return the total number of events that the servers have processed."""
         return sum(server.steps for server in self.servers.values())
 
     def create_stream(self, number: int) -> None:
-        """Create a stream of three replicas, and wait for it."""
+        """Create a stream with three replicas, and wait for the response."""
         config = json.dumps({"name": f"S{number}", "subjects": [f"s.{number}"], "num_replicas": 3}).encode()
         self.machines["n1"].ask(f"$JS.API.STREAM.CREATE.S{number}", config)
         until = self.world.now + _TIMEOUT_SECONDS * SECOND
         while self.answers <= number:
             self.run(0.01)
-            assert self.world.now < until, f"stream {number} is not created"
+            assert self.world.now < until, f"stream {number} was not created in time"
 
     def publish(self, streams: int) -> None:
-        """Publish from now on to one stream after the other, at one server after the other."""
+        """Start publishing at a constant rate, rotating through the streams and the servers."""
         if self.loaded:
             machine = self.machines[self.names[self.published % len(self.names)]]
             machine.ask(f"s.{self.published * 13 % streams}", b"x" * 100)
@@ -212,7 +216,7 @@ class LargeCluster:
             self.world.after(SECOND // RATE, partial(self.publish, streams))
 
     def lose(self, name: str, *, noticed: bool = True) -> None:
-        """Kill a server; all others notice that its connections end, or make nothing of it."""
+        """Kill a server. If ``noticed`` is true, the other servers see its connections close."""
         self.servers[name].kill()
         for other in self.names:
             if other != name and noticed:

@@ -1,7 +1,8 @@
-"""A deployment of Raft alone: replicas of a list of values, and proposers that append to it.
+"""A Raft-only deployment, in which clients called proposers append values to a replicated list.
 
-Nothing of NATS is in it, so that thousands of runs take minutes.  A proposer asks the server it believes to lead; the
-answer is the index at which its value was committed, which the judges read as a stream's sequence.
+The deployment includes no NATS code, so thousands of runs take only minutes. A proposer sends each value to the server
+that it believes is the leader. The response contains the value's log index, which the checkers treat as a stream
+sequence.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ _CLOCK_ERROR_NS: Final = SECOND
 
 @final
 class _Machine(Machine[Event]):
-    """Runs a replica on a server: its disk, its links to the other replicas, and the notes on its leader."""
+    """Runs a Raft replica on a simulated server, performing its disk and network I/O and recording leader changes."""
 
     def __init__(self, group: RaftGroup, server: Server[Event], rng: Rng) -> None:
         self.replica: Replica | None = None
@@ -98,7 +99,7 @@ class _Machine(Machine[Event]):
         self._perform_all(self.replica.drain())
 
     def audit(self) -> None:
-        """Record where a start would find damage on a disk that has kept all that it had to."""
+        """Record a violation if log recovery would report corruption on a disk that has not been corrupted."""
         disk, history = self._server.disk, self._group.history
         if self._group.tuning is None or not disk.is_healthy or disk.is_lax:
             return
@@ -140,16 +141,16 @@ class _Machine(Machine[Event]):
                 assert_never(effect)
 
     def stopped(self, *, power: bool) -> None:
-        del power  # packets know no connections: either way there is nothing to break
+        del power  # Raft packets are connectionless, so there are no connections to close
         self.replica = None
         self._led = 0
 
     def unseed(self) -> int:
-        """Draw once more."""
+        """Return the server's next random number, which is used to detect nondeterminism."""
         return self._rng.below(MILLION)
 
     def watch(self) -> None:
-        """Note in the history that leadership was won or lost."""
+        """Record in the history whether the server gained or lost leadership in the last step."""
         raft = self._look()
         if self._group.history.capture is not None:
             last = raft.state.memory_log.last_index
@@ -161,7 +162,7 @@ class _Machine(Machine[Event]):
             self._led = led
 
     def _look(self) -> Raft:
-        """Let the witness see what is new."""
+        """Pass the replica's current state to the observer."""
         assert self.replica is not None
         raft, observer = self.replica.raft, self._group.observer
         if self._seen is None:
@@ -173,9 +174,9 @@ class _Machine(Machine[Event]):
 
 @final
 class RaftGroup:
-    """The deployment: a replica on each server, and the proposers."""
+    """A deployment with one Raft replica on each server, plus the proposers."""
 
-    def __init__(  # noqa: PLR0913 - what every deployment gets, and how this one behaves
+    def __init__(  # noqa: PLR0913 - the common deployment arguments plus Raft options
         self,
         world: World,
         network: Network,
@@ -187,10 +188,11 @@ class RaftGroup:
         profile: Profile = SAFE,
         tuning: RaftConfig | None = None,
     ) -> None:
-        """Build the replicas, which behave as ``profile`` says, or safely but for ``rules``, or as the plan says.
+        """Build the replicas and the proposers.
 
-        With ``tuning`` they have its timers, windows and sizes.  Raises ``BadPlanError`` where an action is more than
-        to append values.
+        Replicas follow ``profile``, whose Raft rules can be overridden with ``rules``. A profile in ``setup`` takes
+        precedence over both. ``tuning`` overrides Raft's timeouts, window sizes and batch sizes. Raises
+        ``BadPlanError`` if an action does anything other than append values.
         """
         self.tuning = tuning
         self.history = history
@@ -209,21 +211,21 @@ class RaftGroup:
 
     @property
     def hosts(self) -> Sequence[Server[Event]]:
-        """The servers."""
+        """The servers of the deployment."""
         return list(self.servers.values())
 
     @property
     def clients(self) -> Sequence[str]:
-        """The proposers' names."""
+        """The names of the proposers."""
         return [proposer.name for proposer in self._proposers]
 
     @property
     def consumers(self) -> tuple[str, ...]:
-        """None: nothing is delivered here."""
+        """An empty tuple, because a Raft-only deployment has no consumers."""
         return ()
 
     def leader(self) -> str | None:
-        """Return the living leader of the highest term, where there is one."""
+        """Return the running leader with the highest term, or ``None`` if there is no leader."""
         leading = [
             (machine.replica.raft.term, name)
             for name, machine in self.machines.items()
@@ -232,46 +234,46 @@ class RaftGroup:
         return max(leading)[1] if leading else None
 
     def step_down(self) -> None:
-        """Ask the leader to hand over to the next server."""
+        """Make the leader transfer leadership to the next server."""
         for server in self.servers.values():
             server.receive(Ordered())
 
     def reshape(self, members: tuple[str, ...]) -> None:
-        """Tell every server, now and after each start, which servers are to keep the group."""
+        """Set the group's target membership on every server, including servers that restart later."""
         self.wanted = tuple(ServerId(name) for name in sorted(set(members)))
         for server in self.servers.values():
             server.receive(Ordered(self.wanted))
 
     def retire(self, server: str) -> None:
-        """Let a server hand over before it ends."""
+        """Make a server transfer leadership before it shuts down."""
         self.servers[server].receive(Ordered(retiring=True))
 
     def configure(self, server: str, settings: Settings) -> None:
-        """Nothing changes: a list of values has no limits."""
+        """Do nothing, because a Raft-only deployment has no server settings."""
 
     def reinstall(self, server: str, release: Release) -> None:
-        """Let a server begin anew as one of another release."""
+        """Switch a server to the behaviour of a different release."""
         self.profiles[server] = PROFILES[release]
         self.servers[server].disk.adopt(PROFILES[release].disk_behaviour)
 
     def start(self) -> None:
-        """Start the servers; proposers begin at once and ask until there is a leader."""
+        """Start the servers and schedule the proposers, which retry until a leader is elected."""
         for server in self.servers.values():
             server.start()
         for proposer in self._proposers:
             self._world.at(proposer.begins_at, proposer.start)
 
     def finish(self) -> None:
-        """Let the proposers begin nothing new."""
+        """Stop the proposers from sending new values."""
         for proposer in self._proposers:
             proposer.stop()
 
     def undone(self) -> list[str]:
-        """Return nothing: proposers ask for no more than to be answered."""
+        """Return an empty list, because proposers send no create or update requests."""
         return []
 
     def observe(self) -> None:
-        """Record every living replica's values."""
+        """Record the values held by every running replica."""
         for name, machine in self.machines.items():
             if machine.replica is not None:
                 machine.audit()
@@ -281,7 +283,7 @@ class RaftGroup:
                 self.history.add(Observed(self.history.now, name, STREAM, last, digest, values))
 
     def unseed(self) -> int:
-        """Draw once more from every server's randomness."""
+        """Return a value derived from every server's next random number, which is used to detect nondeterminism."""
         return sum(machine.unseed() for machine in self.machines.values()) % MILLION
 
     def pipe(self, source: str, target: str) -> Pipe:
@@ -289,7 +291,7 @@ class RaftGroup:
         return self._network.pipe(source, target)
 
     def send(self, message: Message) -> None:
-        """Send a packet from one replica to another."""
+        """Send a Raft message from one replica to another as an unreliable packet."""
         self.observer.on_send(GROUP, message)
         deliver: Deliver = Arrival(self.servers[message.target], Heard(message))
         if self.history.capture is not None:
@@ -311,7 +313,7 @@ class RaftGroup:
 
 @final
 class Proposer:
-    """Appends one value after the other, and goes where it is told that the leader is."""
+    """A client that appends values one at a time and follows redirects to the leader."""
 
     def __init__(self, group: RaftGroup, world: World, action: Publish, servers: tuple[str, ...]) -> None:
         self.name = name = action.client
@@ -338,7 +340,7 @@ class Proposer:
         self._try()
 
     def stop(self) -> None:
-        """Begin nothing new."""
+        """Stop proposing new values."""
         self._stopped = True
 
     def _try(self) -> None:
@@ -346,9 +348,9 @@ class Proposer:
         attempt, server, back = self._attempt, self._target, self._back[self._target]
 
         def answer(index: int, leader: str) -> None:
-            on_send = f"stored as {index}" if index else f"ask {leader or 'somebody else'}"
+            text = f"stored as {index}" if index else f"ask {leader or 'somebody else'}"
             deliver = partial(self._answered, attempt, index, leader)
-            back.send(self._captured(server, self.name, Frame("answer", on_send), deliver))
+            back.send(self._captured(server, self.name, Frame("answer", text), deliver))
 
         value = f"{self.name}-{self._count}"
         deliver = partial(self._group.servers[server].receive, Asked(value.encode(), answer))
@@ -384,9 +386,9 @@ class Proposer:
 
 
 def _appending(action: Action) -> Publish:
-    """Return the action where it does no more than append values."""
+    """Return the action if it is a plain publish, and raise ``BadPlanError`` otherwise."""
     if not isinstance(action, Publish) or action.ids is not Ids.NONE or action.again_one_in or action.padding:
         raise BadPlanError(
-            f"the action at {action.at_ms} ms is not for Raft alone: it knows `publish` with `ids: none`"
+            f"the action at {action.at_ms} ms is invalid: Raft-only scenarios accept only `publish` with `ids: none`"
         )
     return action

@@ -1,9 +1,9 @@
-"""The witness: looks into the servers' Raft groups after every step, and notes what the judges of Raft need.
+"""Inspects every Raft group after each step, and records the evidence that the Raft checkers need.
 
-It knows every log only by a running checksum for each index, so that "the same up to here" is one comparison.  What
-agrees with what is known already is noted now and then only (``EVERY`` entries); a vote, an election, a cut, a lack of
-copies and every disagreement are noted always.  Nothing here feeds back into the run, but for the
-cues that an ambush waits for.
+The observer stores each log as a running checksum per index, so comparing two log prefixes takes a single comparison.
+Commits that agree with earlier observations are recorded only once every ``EVERY`` entries. Votes, elections, log
+truncations, commits without a durable quorum, and disagreements between logs are always recorded. The observer does not
+influence the run, except by signalling cues that can trigger faults.
 """
 
 from __future__ import annotations
@@ -32,18 +32,18 @@ from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summ
 from sim.world.cues import Cue, Cues
 
 EVERY: Final = 32
-"""How many entries lie between two notes that say nothing new."""
+"""The number of log entries between two routine commit records."""
 _CHECKED: Final = 8
-"""How many entries of a log are checked for each step, on average."""
+"""The average number of log entries whose invariants are checked per step."""
 _KINDS: Final = 16
-"""More than there are kinds of entries."""
+"""An upper bound on the number of entry kinds."""
 _MASK: Final = (1 << 32) - 1
 _NO_HARD_STATE: Final = HardState()
 
 
 @final
 class _Chain:
-    """A log as checksums: for each index the entry's term, and the checksum of everything up to there."""
+    """A summary of a Raft log, which stores each entry's term and a checksum of the log up to that entry."""
 
     __slots__ = ("sums", "terms")
 
@@ -53,34 +53,34 @@ class _Chain:
 
     @property
     def last(self) -> int:
-        """The last index."""
+        """The index of the last log entry."""
         return len(self.sums) - 1
 
     def at(self, index: int) -> tuple[int, int, int]:
-        """Return an index with its term and checksum, as histories name a log."""
+        """Return the index, term and checksum with which a history identifies a log prefix."""
         return index, self.terms[index], self.sums[index]
 
     def add(self, entries: Sequence[Entry]) -> None:
-        """Add what was appended."""
+        """Extend the checksum chain with newly appended entries."""
         for entry in entries:
             self.terms.append(entry.term)
             before = (self.sums[-1] + entry.term * _KINDS + entry.kind) & _MASK
             self.sums.append(crc32(entry.data, before))
 
     def cut_to(self, index: int) -> None:
-        """Forget all behind ``index``."""
+        """Discard all entries after ``index``."""
         del self.terms[index + 1 :]
         del self.sums[index + 1 :]
 
     def extend_from(self, other: _Chain, upto: int) -> None:
-        """Take from another log what lies behind our last index, up to ``upto``."""
+        """Extend this chain with the entries of another chain, up to index ``upto``."""
         self.terms.extend(other.terms[self.last + 1 : upto + 1])
         self.sums.extend(other.sums[self.last + 1 : upto + 1])
 
 
 @final
 class Seen:
-    """What was last seen of one server in one group."""
+    """The most recently observed Raft state of one server in one group."""
 
     __slots__ = (
         "applied",
@@ -110,22 +110,22 @@ class Seen:
         self.group = group
         self.raft: Raft | None = None
         self.chain = _Chain()
-        self.term = 0  # the highest in which it gave its vote
+        self.term = 0  # the highest term in which the server has voted
         self.commit = 0
-        self.committed = 0  # the most that this server knows to be committed, of what it has
+        self.committed = 0  # the highest index in the server's log that it knows to be committed
         self.applied = 0
-        self.base = 0  # the index of its last snapshot
+        self.base = 0  # the index of the server's latest snapshot
         self.noted = 0
-        self.unchecked = 0  # how many steps it has taken since its whole log was checked
+        self.unchecked = 0  # the number of steps since the whole log was last checked
         self.leading = 0
         self.durable = 0
-        self.syncing: dict[int, int] = {}  # up to where each sync under way reaches
-        self.hard_state = self.saved = _NO_HARD_STATE  # as it was last seen, and as the disk has it
-        self.saved_by = 0  # the sync that has put it there
-        self.due: dict[int, int] = {}  # what was committed in each term when its disk was found to lack something
+        self.syncing: dict[int, int] = {}  # the last log index that each running fsync covers
+        self.hard_state = self.saved = _NO_HARD_STATE  # the latest hard state, and the hard state on disk
+        self.saved_by = 0  # the number of the fsync that persisted ``saved``
+        self.due: dict[int, int] = {}  # each term's last commit index when data loss was detected
 
     def cut_to(self, index: int) -> None:
-        """Forget all behind ``index``."""
+        """Discard all observations of entries after ``index``."""
         self.chain.cut_to(index)
         self.durable = min(self.durable, index)
         self.syncing = {number: min(upto, index) for number, upto in self.syncing.items()}
@@ -133,7 +133,7 @@ class Seen:
 
 @final
 class _Syncing:
-    """A sync under way, of all that a server has; called when it is done."""
+    """An fsync in progress that covers all of a server's groups. The disk calls this object on completion."""
 
     __slots__ = ("_done", "_hard_states", "_late", "_number")
 
@@ -149,14 +149,14 @@ class _Syncing:
         for seen in self._late:
             seen.durable = max(seen.durable, seen.syncing.pop(self._number, 0))
         for seen, hard_state in self._hard_states:
-            if self._number > seen.saved_by:  # of two syncs the earlier may end last
+            if self._number > seen.saved_by:  # fsyncs can complete out of order
                 seen.saved, seen.saved_by = hard_state, self._number
         self._done()
 
 
 @final
 class _Group:
-    """What is known of a group: its servers, and the log that a server knew to be committed."""
+    """The observed state of a Raft group: its servers, and the longest log prefix known to be committed."""
 
     __slots__ = ("committed", "reached", "seen", "snapshots", "voters", "votes")
 
@@ -164,38 +164,38 @@ class _Group:
         self.seen: dict[str, Seen] = {}
         self.committed = _Chain()
         self.reached: dict[int, int] = {}
-        """The last index that was committed in each term."""
+        """The last committed index of each term."""
         self.voters: tuple[str, ...] = ()
         self.snapshots: set[int] = set()
         self.votes: dict[tuple[int, str], set[str]] = {}
-        """By term and candidate, the servers that have told it their vote."""
+        """The servers that have sent a vote, keyed by term and candidate."""
 
 
 class Listener(Protocol):
-    """Hears what the witness sees: what a server tells, and then the server as its step has left it."""
+    """Receives the messages that a server sends during a step, followed by the server's state after the step."""
 
     def on_send(self, group: str, message: Message) -> None:
-        """Hear a message that a server of a group sends."""
+        """Handle a Raft message that a server sends."""
 
     def looked(self, group: str, raft: Raft) -> None:
-        """See a server's part of a group after a step."""
+        """Handle a server's Raft state after a step."""
 
 
 @final
 class RaftObserver:
-    """Watches every server's groups."""
+    """Observes the Raft groups of all servers."""
 
     __slots__ = ("_asserts", "_cues", "_groups", "_history", "_of_server", "_syncs", "listener", "on_commit", "turned")
 
     def __init__(self, history: History, cues: Cues | None = None, *, asserts: bool = False) -> None:
-        """Watch; where it ``asserts``, Raft is held to its own invariants while it runs, which costs time."""
+        """Create an observer. If ``asserts`` is true, Raft's internal invariants are also checked, which is slower."""
         self._asserts = asserts
         self.on_commit: list[Callable[[str, Sequence[Entry]], None]] = []
-        """Are told of entries that a group has just committed."""
+        """Callbacks that receive a group's newly committed entries."""
         self.turned = 0
-        """How often a server began or ended to lead a group, or opened one: as long as that stays, the leaders do."""
+        """A counter that increases whenever a server gains leadership, loses leadership, or opens a group."""
         self.listener: Listener | None = None
-        """Hears, where there is one, what every server of a group tells and does."""
+        """An optional listener that receives every server's Raft messages and state."""
         self._history = history
         self._cues = cues or Cues()
         self._groups: dict[str, _Group] = {}
@@ -203,7 +203,7 @@ class RaftObserver:
         self._syncs = 0
 
     def join(self, server: str, name: str) -> Seen:
-        """Begin to watch a server in a group, to which it did not belong before."""
+        """Start observing a server that has just joined a group."""
         group = self._groups.get(name)
         if group is None:
             group = self._groups[name] = _Group()
@@ -212,10 +212,10 @@ class RaftObserver:
         return seen
 
     def look(self, seen: Seen, raft: Raft) -> bool:
-        """Note what is new in a group of a server that took a step.
+        """Record the changes that a server's last step made to a group.
 
-        Returns whether a digest of the group's state machine is wanted now, by ``sum_up``: another server has one of
-        just this moment.
+        Return whether the caller should pass a digest of the state machine to ``sum_up``. A digest is needed if any
+        server has taken a snapshot at the same applied index.
         """
         if self.listener is not None:
             self.listener.looked(seen.name, raft)
@@ -248,26 +248,26 @@ class RaftObserver:
         return state.applied != seen.applied and self._applied(seen, raft)
 
     def _applied(self, seen: Seen, raft: Raft) -> bool:
-        """Note that a server has applied more; return whether some server has a snapshot of just this moment."""
+        """Record a new applied index, and return whether any server has a snapshot at that index."""
         state = raft.state
         seen.applied = state.applied
         snapshots = seen.group.snapshots
         if state.snapshot is not None and state.snapshot.index == state.applied:
             snapshots.add(state.applied)
-            known, on_send = state.members.at(state.applied), state.snapshot.members
-            if known != on_send and state.memory_log.base_index == state.applied:
+            known, in_snapshot = state.members.at(state.applied), state.snapshot.members
+            if known != in_snapshot and state.memory_log.base_index == state.applied:
                 where = self._history.now, seen.server, seen.name, state.applied
-                self._history.add(Unequal(*where, "members", str(known), str(on_send)))
+                self._history.add(Unequal(*where, "members", str(known), str(in_snapshot)))
         return state.applied in snapshots
 
     def left(self, seen: Seen) -> None:
-        """Note that a server belongs to a group no more: should it come back, it begins with nothing, as any server."""
+        """Record that a server has left a group. If the server rejoins, it is treated as a new, empty member."""
         del seen.group.seen[seen.server]
         self._of_server[seen.server].remove(seen)
         self._history.mark(Mark.LEFT, seen.server, group=seen.name)
 
     def on_send(self, name: str, message: Message) -> None:
-        """Note the votes that a server gives: only what it tells binds it."""
+        """Record the votes and acknowledgements that a server sends, which bind the server only once they are sent."""
         if self.listener is not None:
             self.listener.on_send(name, message)
         if isinstance(message, AppendAccepted):
@@ -290,12 +290,12 @@ class RaftObserver:
             self._cues.give(Cue.HANDS_OVER, message.source)
 
     def syncing(self, server: str, done: Callable[[], None]) -> Callable[[], None]:
-        """Return ``done`` for a sync that begins now, after ``look``, so that its end is noticed."""
+        """Wrap an fsync's ``done`` callback so that the observer sees the completion. Call ``look`` first."""
         self._syncs += 1
         return _Syncing(self._syncs, self._of_server.get(server, []), done)
 
     def sum_up(self, seen: Seen, raft: Raft, digest: str) -> None:
-        """Note the digest of a group's state machine."""
+        """Record the digest of a group's state machine."""
         memory_log, applied = raft.state.memory_log, raft.state.applied
         is_restored = applied == memory_log.base_index
         self._history.add(Summed(self._history.now, seen.server, seen.name, applied, digest, is_restored))
@@ -312,7 +312,7 @@ class RaftObserver:
             self._history.add(Promised(self._history.now, server, name, "vote", term, seen.saved.term))
 
     def _accepted(self, name: str, message: AppendAccepted) -> None:
-        """Note where a server tells that it has stored what its disk may still lose."""
+        """Record a violation if a follower acknowledges log entries that are not yet durable."""
         if message.fenced:
             self._cues.give(Cue.REFILLS_ITS_LOG, message.source)
         group = self._groups.get(name)
@@ -321,18 +321,21 @@ class RaftObserver:
             self._history.add(Promised(self._history.now, seen.server, name, "log", message.match, seen.durable))
 
     def _on_hard_state(self, seen: Seen, hard_state: HardState) -> None:
-        """Note a new ballot, and where it ends a fence before the disk has what the fence stood for."""
+        """Track a new hard state, and record a violation if a server's voting fence is lifted too early.
+
+        A server that has lost data must not vote until the previously committed entries are durable on its disk again.
+        """
         before, seen.hard_state = seen.hard_state, hard_state
         if not before.fence or hard_state.fence:
             return
-        known = min(before.fence - 1, seen.chain.terms[-1])  # it promised nothing in later terms, or not yet again
+        known = min(before.fence - 1, seen.chain.terms[-1])  # the server has acknowledged nothing in later terms
         due = max((upto for term, upto in seen.due.items() if term <= known), default=0)
         if seen.durable < due:
             self._history.add(Promised(self._history.now, seen.server, seen.name, "fence", due, seen.durable))
         seen.due = {}
 
     def _restarted(self, seen: Seen, raft: Raft) -> None:
-        """Begin anew with what a server's disk has kept; what no sync had covered may be gone."""
+        """Reset the observed state to the log that a restarted server recovered, which may lack unsynced entries."""
         self.turned += 1
         seen.raft, seen.commit, seen.applied, seen.leading, seen.syncing = raft, 0, 0, 0, {}
         seen.base = 0 if raft.state.snapshot is None else raft.state.snapshot.index
@@ -344,7 +347,7 @@ class RaftObserver:
         self._follow(seen, raft)
 
     def _follow(self, seen: Seen, raft: Raft) -> None:
-        """Bring what is known of a log up to what it is, and note where it was cut back."""
+        """Update the checksum chain to match the server's log, and record any truncation."""
         memory_log = raft.state.memory_log
         agreed = self._agreed(seen, raft)
         if agreed < seen.chain.last:
@@ -352,7 +355,7 @@ class RaftObserver:
             self._history.add(CutBack(self._history.now, seen.server, seen.name, agreed, seen.committed, leading))
             seen.cut_to(agreed)
             self._cues.give(Cue.CUTS_ITS_LOG, seen.server)
-        elif agreed == memory_log.base_index:  # a snapshot may have taken the place of a longer log
+        elif agreed == memory_log.base_index:  # a snapshot may have replaced a longer log
             seen.cut_to(agreed)
         if agreed < memory_log.last_index:
             seen.chain.add(memory_log.slice(agreed + 1, memory_log.last_index))
@@ -360,7 +363,10 @@ class RaftObserver:
                 self._cues.give(Cue.CHANGES_MEMBERS, seen.server)
 
     def _agreed(self, seen: Seen, raft: Raft) -> int:
-        """Return up to where a log is what it was; before its base it is what was committed."""
+        """Return the last index up to which a log is unchanged since the previous observation.
+
+        The compacted part of the log is assumed to equal the group's committed log.
+        """
         memory_log, chain = raft.state.memory_log, seen.chain
         base, agreed = memory_log.base_index, min(chain.last, memory_log.last_index)
         if base > chain.last or (base and chain.terms[base] != memory_log.base_term):
@@ -372,9 +378,9 @@ class RaftObserver:
         return agreed
 
     def _elected(self, seen: Seen, term: int, quorum: int) -> None:
-        """Note what a new leader's log holds of what was committed in the terms before.
+        """Record how much of the log committed in earlier terms a new leader holds.
 
-        A server may learn that it has won long after another one leads a later term.
+        Only earlier terms count, because a delayed vote can elect a server after a later term already has a leader.
         """
         chain, committed = seen.chain, seen.group.committed
         due = max((upto for known, upto in seen.group.reached.items() if known < term), default=0)
@@ -384,7 +390,7 @@ class RaftObserver:
         self._history.add(Elected(self._history.now, seen.server, seen.name, term, *log, lacks))
 
     def _commit(self, seen: Seen, raft: Raft, before: int) -> None:
-        """Note a commit, where it says something new; the log ended at ``before`` when the step began."""
+        """Record a commit if it adds information. ``before`` is the log's last index at the start of the step."""
         group, index = seen.group, raft.state.commit
         back = index < seen.commit
         seen.commit, seen.committed = index, max(seen.committed, index)
@@ -400,7 +406,7 @@ class RaftObserver:
         agrees = group.committed.sums[index] == seen.chain.sums[index]
         voters: tuple[str, ...] = ()
         durable: tuple[str, ...] = ()
-        if raft.state.role is Role.LEADER and is_first:  # else who had a copy then may have left with it
+        if raft.state.role is Role.LEADER and is_first:  # later, a server that had a copy may have left
             copies = {each for each, other in group.seen.items() if _holds(other, index, seen.chain.sums[index])}
             voters, durable = _count(raft, before, copies)
             if raft.state.members.last_change > before:
@@ -415,7 +421,7 @@ class RaftObserver:
             )
 
     def _note_between(self, seen: Seen, raft: Raft, voters: tuple[str, ...]) -> None:
-        """Note the members by whom a leader counted for a part of this step only, before it counted by ``voters``."""
+        """Record an intermediate voter set that the leader used within a step before switching to ``voters``."""
         members, group, chain = raft.state.members, seen.group, seen.chain
         index = members.last_change - 1
         if voters == group.voters or not group.voters or index <= raft.state.memory_log.base_index:
@@ -424,7 +430,7 @@ class RaftObserver:
         if between in (voters, group.voters):
             return
         while index - 1 > raft.state.memory_log.base_index and members.at(index - 1).voters == between:
-            index -= 1  # to the entry that made them the members, which was committed before the next change
+            index -= 1  # find the entry that created this voter set, which committed before the next change
         copies = {each for each, other in group.seen.items() if _holds(other, index, chain.sums[index])}
         durable = tuple([each for each in between if each in copies])
         group.voters = between
@@ -433,7 +439,10 @@ class RaftObserver:
 
 
 def _hold_to_invariants(seen: Seen, raft: Raft) -> None:
-    """Check what a leader knows of its followers, and now and then everything: much is wrong for a few steps only."""
+    """Check Raft's invariants: follower progress on every step, and the whole log periodically.
+
+    The checks must be frequent because many violations last for only a few steps.
+    """
     memory_log = raft.state.memory_log
     seen.unchecked += 1
     if seen.unchecked * _CHECKED >= memory_log.last_index - memory_log.base_index:
@@ -444,9 +453,9 @@ def _hold_to_invariants(seen: Seen, raft: Raft) -> None:
 
 
 def _count(raft: Raft, before: int, copies: set[str]) -> tuple[Peers, Peers]:
-    """Return by whose votes a leader has just committed, and which of them are among ``copies``.
+    """Return the voter set that the leader used for its latest commit, and the voters that are in ``copies``.
 
-    Members that changed in this very step may have changed before the commit or after it.
+    If the membership changed in the same step, the commit may have used either the old or the new voter set.
     """
     members = raft.state.members
     voters = raft.peers
@@ -457,5 +466,5 @@ def _count(raft: Raft, before: int, copies: set[str]) -> tuple[Peers, Peers]:
 
 
 def _holds(seen: Seen, index: int, digest: int) -> bool:
-    """Tell whether a server's disk has the log with ``digest`` up to ``index``."""
+    """Return whether a server's log is durable up to ``index`` and has the checksum ``digest`` at that index."""
     return seen.durable >= index and seen.chain.sums[index] == digest

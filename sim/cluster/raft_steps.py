@@ -1,7 +1,8 @@
-"""Raft alone, step by step: every server does what the plan says when it says so, and nothing by itself.
+"""A scripted Raft-only deployment, in which servers act only when a step of the plan instructs them to.
 
-So whole servers, with their disks, take the steps of a counterexample that an exploration has found (``refjs models``),
-and are judged as in any other run.  What a server was sent waits until a step lets it arrive, any number of times.
+This deployment replays a counterexample from the model checker (``refjs models``) on servers with simulated disks. The
+usual checkers then examine the history. A sent message is held until a step delivers it, and can be delivered any
+number of times.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
 StepAction: TypeAlias = Callable[[Raft, Nanos], object]
-"""What happens to a server at a time of its clock."""
+"""An action to perform on a server's Raft node, given the time on that server's clock."""
 
 _RULES: Final = tuple(rule.name for rule in fields(RaftRules))
 _TERMS: Final = re.compile(
@@ -51,12 +52,12 @@ _EVENT: Final = re.compile(
 
 @final
 class _Machine(Machine[StepAction]):
-    """Runs Raft on a server."""
+    """Runs a Raft node on a simulated server."""
 
     def __init__(self, group: RaftSteps, server: Server[StepAction], rng: Rng) -> None:
         self.raft: Raft | None = None
         self.late_sync: Callable[[], None] | None = None
-        """Begins the sync that a slow disk has yet to do."""
+        """A callback that starts the fsync which a slow disk has postponed."""
         self._group = group
         self._server = server
         self._rng = rng
@@ -75,7 +76,7 @@ class _Machine(Machine[StepAction]):
         self._take()
 
     def _take(self) -> None:
-        """Do what Raft has ready."""
+        """Send Raft's pending messages and start any requested fsync."""
         assert self.raft is not None
         ready = self.raft.ready()
         for message in ready.messages:
@@ -127,12 +128,12 @@ def _campaign(raft: Raft, now: Nanos) -> None:
 
 @final
 class RaftSteps:
-    """The deployment: the servers, and what they were sent."""
+    """A deployment of scripted Raft servers, which stores every message that the servers send."""
 
     def __init__(
         self, world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
     ) -> None:
-        """Build the servers; raise ``BadPlanError`` where the plan has anything but steps that there are."""
+        """Build the servers. Raise ``BadPlanError`` if any action in the plan is not a valid Raft step."""
         del network
         self.history = history
         self.observer = RaftObserver(history)
@@ -141,10 +142,10 @@ class RaftSteps:
         self.has_slow_disks = False
         self._world = world
         self._outbox: dict[tuple[str, str], Message] = {}
-        """What was ever sent, by the server that it is for, and in words."""
+        """Every message sent so far, keyed by its target server and its text description."""
         self._steps = [(action, found) for action in actions if (found := self._understood(action)) is not None]
         if not self._steps:
-            raise BadPlanError("raft_steps takes the steps of a plan: refjs models --plans FOLDER writes some")
+            raise BadPlanError("raft_steps needs a plan with steps: generate one with `refjs models --plans FOLDER`")
         self.servers: dict[str, Server[StepAction]] = {}
         self.machines: dict[str, _Machine] = {}
         for name in setup.server_names:
@@ -154,12 +155,12 @@ class RaftSteps:
             server.install(self.machines[name])
 
     def _understood(self, action: Action) -> re.Match[str] | None:
-        """Return a step, or None where it says something about all servers, which is seen to at once."""
+        """Parse a step. If the step is a setting for all servers, apply the setting and return ``None``."""
         event = action.event if isinstance(action, Step) else ""
         terms, found = _TERMS.fullmatch(event), _EVENT.fullmatch(event)
         if terms is None and found is None:
             raise BadPlanError(
-                f"the action at {action.at_ms} ms is no step of Raft: `refjs models --plans` writes some"
+                f"the action at {action.at_ms} ms is not a Raft step: generate a plan with `refjs models --plans`"
             )
         if terms is None:
             assert found is not None
@@ -167,7 +168,7 @@ class RaftSteps:
             return found
         if terms["rule"]:
             if terms["rule"] not in _RULES:
-                raise BadPlanError(f"there is no rule {terms['rule']!r} to break; there are {', '.join(_RULES)}")
+                raise BadPlanError(f"unknown Raft rule {terms['rule']!r}; the rules are {', '.join(_RULES)}")
             self.config = replace(self.config, rules=replace(self.config.rules, **{terms["rule"]: True}))
         elif terms["batch"]:
             self.config = replace(self.config, batch_entries=int(terms["batch"]))
@@ -184,12 +185,14 @@ class RaftSteps:
         for name in names:
             if name not in known:
                 there = ", ".join(known)
-                raise BadPlanError(f"the step at {action.at_ms} ms names the server {name!r}; there are {there}")
+                raise BadPlanError(
+                    f"the step at {action.at_ms} ms names an unknown server {name!r}; the servers are {there}"
+                )
 
-    # --- one step ----------------------------------------------------------------------------------------------
+    # --- executing steps ---------------------------------------------------------------------------------------
 
     def send(self, message: Message) -> None:
-        """Keep what a server sends until it is received."""
+        """Store a sent message so that a later step can deliver it."""
         self.observer.on_send(GROUP, message)
         self._outbox[message.target, text_of(message)] = message
 
@@ -200,8 +203,8 @@ class RaftSteps:
             message = self._outbox.get((name, found["message"]))
             if message is None:
                 raise BadPlanError(
-                    f"the step at {step.at_ms} ms is not possible: nothing of the kind was sent to {name}."
-                    " These servers do not come to what the plan shows"
+                    f"the step at {step.at_ms} ms is not possible: no such message was sent to {name}."
+                    " The servers did not reach the state that the plan expects"
                 )
             server.receive(lambda raft, now: raft.step(message, now))
         elif found["voters"]:
@@ -218,7 +221,7 @@ class RaftSteps:
             self._end(server, does)
 
     def _end(self, server: Server[StepAction], does: str) -> None:
-        """Let a server end in one way or another, and start again."""
+        """Stop a server with a kill, a power failure or log corruption, and then restart the server."""
         if does == "restarts":
             self.history.mark(Mark.KILLED, server.name)
             server.kill()
@@ -232,64 +235,64 @@ class RaftSteps:
         self.history.mark(Mark.STARTED, server.name)
         server.start()
 
-    # --- a deployment ------------------------------------------------------------------------------------------
+    # --- the deployment interface ------------------------------------------------------------------------------
 
     @property
     def hosts(self) -> Sequence[Server[StepAction]]:
-        """The servers."""
+        """The servers of the deployment."""
         return list(self.servers.values())
 
     @property
     def clients(self) -> Sequence[str]:
-        """None: leaders propose when a step says so."""
+        """An empty tuple, because proposals come from the plan's steps rather than from clients."""
         return ()
 
     @property
     def consumers(self) -> tuple[str, ...]:
-        """None."""
+        """An empty tuple, because a Raft-only deployment has no consumers."""
         return ()
 
     def start(self) -> None:
-        """Start the servers; each step comes at its time."""
+        """Start the servers and schedule every step."""
         for server in self.servers.values():
             server.start()
         for step, found in self._steps:
             self._world.at(step.at_ms * MILLISECOND, partial(self._take_step, step, found))
 
     def finish(self) -> None:
-        """Nothing is under way that does not end."""
+        """Do nothing, because this deployment has no clients to stop."""
 
     def undone(self) -> list[str]:
-        """Return nothing: there are no clients."""
+        """Return an empty list, because this deployment has no clients."""
         return []
 
     def observe(self) -> None:
-        """Nothing is recorded besides what the witness sees."""
+        """Do nothing, because the Raft observer has already recorded all relevant state."""
 
     def unseed(self) -> int:
-        """Return 0: nothing is drawn after the start."""
+        """Return 0, because this deployment does not check for nondeterminism through random numbers."""
         return 0
 
     def leader(self) -> str | None:
-        """Return a living leader of the highest term, where there is one."""
+        """Return the running leader with the highest term, or ``None`` if there is no leader."""
         rafts = [machine.raft for machine in self.machines.values() if machine.raft is not None]
         leading = [(raft.term, raft.me) for raft in rafts if raft.role is Role.LEADER]
         return max(leading)[1] if leading else None
 
     def step_down(self) -> None:
-        """Nothing happens by itself."""
+        """Do nothing, because only the plan's steps can change the leader."""
 
     def reshape(self, members: tuple[str, ...]) -> None:
-        """Nothing happens by itself."""
+        """Do nothing, because only the plan's steps can change the membership."""
 
     def retire(self, server: str) -> None:
-        """Nothing happens by itself."""
+        """Do nothing, because only the plan's steps can stop a server."""
 
     def configure(self, server: str, settings: Settings) -> None:
-        """Nothing changes: a list of values has no limits."""
+        """Do nothing, because a Raft-only deployment has no server settings."""
 
     def reinstall(self, server: str, release: Release) -> None:
-        """Nothing changes: the plan says how the servers behave."""
+        """Do nothing, because the plan's steps define how the servers behave."""
 
 
 def _peers(names: str) -> Peers:

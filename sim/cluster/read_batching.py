@@ -1,4 +1,4 @@
-"""What a server that was busy or stopped takes in one turn: a served one reads all that a socket has."""
+"""Merges the events queued for a busy or paused server, just as a real server reads all available socket data."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from refjs.engine.events import DeadlineReached, DiskSynced, Received
 
 
 def gathered(waiting: deque[NodeEvent]) -> NodeEvent:
-    """Take the first event that waits, and as one with it those of its kind that need not wait for any between."""
+    """Remove the first queued event, merged with all later events of the same kind that can safely move ahead."""
     first = waiting.popleft()
     if isinstance(first, PeerReceived | PeersReceived):
-        on_send = [each for each in _ahead(waiting) if isinstance(each, PeerReceived | PeersReceived)]
-        _drop(waiting, on_send)
-        return PeersReceived([message for each in (first, *on_send) for message in _messages(each)])
+        arrivals = [each for each in _ahead(waiting) if isinstance(each, PeerReceived | PeersReceived)]
+        _drop(waiting, arrivals)
+        return PeersReceived([message for each in (first, *arrivals) for message in _messages(each)])
     if isinstance(first, DiskSynced):
         syncs = [each for each in _ahead(waiting) if isinstance(each, DiskSynced)]
         _drop(waiting, syncs)
@@ -30,7 +30,7 @@ def gathered(waiting: deque[NodeEvent]) -> NodeEvent:
 
 
 def _ahead(waiting: deque[NodeEvent]) -> list[NodeEvent]:
-    """Return what waits before the first event that nothing may overtake, such as the end of a connection."""
+    """Return the queued events before the first event that must not be reordered, such as a closed connection."""
     usual = PeerReceived, PeersReceived, DiskSynced, Received, DeadlineReached
     return list(takewhile(lambda event: isinstance(event, usual), waiting))
 

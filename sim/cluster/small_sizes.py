@@ -1,8 +1,8 @@
-"""The core's thresholds made so small that dozens of messages do what else takes thousands, or megabytes.
+"""Shrinks the core's size thresholds, so that dozens of messages reach code that normally needs thousands.
 
-Pages of the index go to disk and come back, segments are begun, emptied and removed, and large work is done in parts.
-No client may notice any of it.  The core has no switch for that: its constants are replaced in this process, and put
-back.
+With small thresholds, index pages are evicted and reloaded, segments are created and removed, and large operations run
+incrementally. None of this activity may be visible to clients. The core has no setting for these thresholds, so this
+module temporarily patches the constants in the current process.
 """
 
 from __future__ import annotations
@@ -50,16 +50,16 @@ SMALL: Final[Mapping[str, Mapping[str, int]]] = {
     "refjs.jetstream.api.info_details": {"_SUBJECTS": 2, "_AT_ONCE": 4},
     "refjs.jetstream.api.subject_counts": {"_RUN": 2, "_SAMPLED": 2},
 }
-"""By module and name, what a constant is instead."""
+"""The replacement value of each constant, keyed by module and constant name."""
 _PACKAGES: Final = ("refjs.stream", "refjs.consumer", "refjs.replica", "refjs.jetstream", "refjs.cluster")
 
 
 @contextmanager
 def small_sizes() -> Iterator[None]:
-    """Let the core of this process have small thresholds; raise ``BadPlanError`` where it is compiled."""
+    """Temporarily shrink the core's thresholds. Raise ``BadPlanError`` if the core is compiled."""
     if COMPILED:
-        raise BadPlanError("small sizes need the core in Python: install refjs with REFJS_CORE=python")
-    for package in _PACKAGES:  # some are loaded late, and would have a constant from another module as it is then
+        raise BadPlanError("small sizes require the uncompiled core: install refjs with REFJS_CORE=python")
+    for package in _PACKAGES:  # import now, or a lazily loaded module would keep a patched constant
         for each in walk_packages(import_module(package).__path__, f"{package}."):
             import_module(each.name)
     positions = [
@@ -78,7 +78,7 @@ def small_sizes() -> Iterator[None]:
 
 
 def _spaces(module: str, name: str) -> list[dict[str, object]]:
-    """Return the globals of the module that has a constant, and of those that have imported it."""
+    """Return the globals of the module that defines a constant, and of every module that imported it."""
     own = vars(import_module(module))
     if name.startswith("_"):
         return [own]

@@ -1,6 +1,7 @@
-"""The deployment of one server that is alone, under ``sync_interval: always``: the shipped broker on its own logs.
+"""A deployment of one standalone server, which by default runs with ``sync_interval: always``.
 
-What it has acknowledged must outlive every power failure, in the middle of whichever write (docs/durability.md).
+Every acknowledged write must survive a power failure at any point, even in the middle of a disk write (see
+docs/durability.md).
 """
 
 from __future__ import annotations
@@ -48,12 +49,12 @@ from sim.world.world import NEVER, World
 
 _RESTART_NS: Final[Nanos] = 100 * MILLISECOND
 _FIRST_AUDIT: Final = 16
-"""After so many steps since its start the server's disk is read, and again whenever they have doubled."""
+"""The number of steps after startup at which the disk is first audited. Later audits run when the count doubles."""
 
 
 @final
 class _Machine(Machine[Event]):
-    """Runs a broker on the server."""
+    """Runs a standalone broker on a simulated server."""
 
     def __init__(
         self, server: Server[Event], rng: Rng, auditor: Auditor, *, sync_always: bool, incremental: bool
@@ -61,9 +62,9 @@ class _Machine(Machine[Event]):
         self._auditor = auditor
         self._lagged = 0
         self._steps = 0
-        """Since the server started."""
+        """The number of steps since the server started."""
         self._last_promises: dict[str, Promises] = {}
-        """Where each stream had come to when it was last looked at."""
+        """The state that each stream had promised to clients when the stream was last inspected."""
         self._sync_always = sync_always
         self._incremental = incremental
         self.port = Port(server)
@@ -71,7 +72,7 @@ class _Machine(Machine[Event]):
         self._store = Store(server.name, server.disk, self.configuration.keys)
         self.broker: Broker | None = None
         self.give_up: Callable[[], None] = server.kill
-        """Ends the process, as it does itself where it cannot go on."""
+        """A callback that terminates the process, as a real server does after an unrecoverable error."""
         self._server = server
         self._rng = rng
 
@@ -87,7 +88,7 @@ class _Machine(Machine[Event]):
         disk = self._server.disk
         try:
             settled, effects = disk.durable_writes, self.broker.step(event, now)
-        except LostBodyError:  # both copies of a page of an index: the next start goes on without (decision 0020)
+        except LostBodyError:  # both copies of an index page are corrupt, so restart (decision 0020)
             if disk.is_healthy:
                 raise
             self.give_up()
@@ -103,15 +104,16 @@ class _Machine(Machine[Event]):
             self._perform(effect)
 
     def read_disk(self) -> None:
-        """Compare each stream in files with what a start would make of them."""
+        """Compare each file-backed stream with the state that a restart would recover from disk."""
         if self._server.disk.is_healthy and not self._server.disk.full:
             for host in self._in_files():
                 self._auditor.read_files(self._store, host)
 
     def _hold_to_answers(self, effects: list[Effect], settled: int) -> None:
-        """Look whether what is new in the streams is durable, where clients hear something and the disk lags.
+        """Check that stream changes are durable if the server responds to clients while writes are unsynced.
 
-        That costs much: where more is ``settled`` than before the step, as with each delivery, it is done now and then.
+        ``settled`` is the number of durable writes before the step. The check is expensive, so it is only sampled for
+        steps that made more writes durable, as every message delivery does.
         """
         disk = self._server.disk
         lags = disk.durable_writes < disk.written
@@ -126,7 +128,7 @@ class _Machine(Machine[Event]):
                     self._auditor.read_durable(self._store, host)
 
     def hosts(self) -> list[StreamHost]:
-        """Return the streams."""
+        """Return the hosts of all streams on the server."""
         jetstream = None if self.broker is None else self.broker.jetstream
         return [] if jetstream is None else [h for each in jetstream.streams.values() for h in each.hosts.values()]
 
@@ -149,7 +151,7 @@ class _Machine(Machine[Event]):
             case CloseConnection():
                 self.port.close(effect.conn)
             case Reload() | CheckPassword():
-                raise AssertionError("no client asks for a reload, and passwords are checked within the turn")
+                raise AssertionError("a simulated server must not request a reload or an asynchronous password check")
             case LogLine():
                 pass
             case _:
@@ -160,15 +162,15 @@ class _Machine(Machine[Event]):
         self.broker = None
 
     def unseed(self) -> int:
-        """Draw once more."""
+        """Return the server's next random number, which is used to detect nondeterminism."""
         return self._rng.below(MILLION)
 
 
 @final
 class StandaloneServer(Served):
-    """The deployment: one server."""
+    """A deployment that consists of one standalone server."""
 
-    def __init__(  # noqa: PLR0913 - what all deployments take, and what makes lone servers differ
+    def __init__(  # noqa: PLR0913 - the common deployment arguments plus standalone options
         self,
         world: World,
         network: Network,
@@ -191,32 +193,32 @@ class StandaloneServer(Served):
             self.reinstall(name, setup.profile)
 
     def _restart(self) -> None:
-        """End the server, and start it again as whatever watches over it does."""
+        """Kill the server and restart it after a short delay, as a process supervisor would."""
         self.operate(self._server.name, up=False)
         self._world.after(_RESTART_NS, partial(self.operate, self._server.name, up=True))
 
     @property
     def hosts(self) -> Sequence[Server[Event]]:
-        """The server."""
+        """A list that contains the single server."""
         return [self._server]
 
     @property
     def is_standalone(self) -> bool:
-        """It does."""
+        """Always true for this deployment."""
         return True
 
     def leader(self) -> str | None:
-        """Return the server, which leads everything, where it lives."""
+        """Return the server's name, or ``None`` if the server is down."""
         return None if self._machine.broker is None else self._server.name
 
     def step_down(self) -> None:
-        """Nothing happens: there is no other server."""
+        """Do nothing, because a standalone server has no peers."""
 
     def reshape(self, members: tuple[str, ...]) -> None:
-        """Nothing happens: there is no other server."""
+        """Do nothing, because a standalone server has no peers."""
 
     def retire(self, server: str) -> None:
-        """Tell the server to be a lame duck, as its operator's signal does."""
+        """Put the server into lame duck mode, as a signal from the operator would."""
         assert server == self._server.name
         self._server.receive(Announced(Announcement(lame_duck=True)))
 
@@ -228,12 +230,12 @@ class StandaloneServer(Served):
             self._server.receive(reloaded)
 
     def reinstall(self, server: str, release: Release) -> None:
-        """Let the server treat its disk as another release does; without a group, nothing else differs."""
+        """Switch to the disk behaviour of another release. A profile's Raft settings do not apply without a cluster."""
         assert server == self._server.name
         self._server.disk.adopt(PROFILES[release].disk_behaviour)
 
     def observe(self) -> None:
-        """Record what the server holds and knows at the end, and hold it to its own invariants."""
+        """Record the server's final state, and check its invariants."""
         self._note_copies()
         final_state.observe(self.history, self._living(), lambda _server, _group: 0)
         for broker in self._living().values():
@@ -251,5 +253,5 @@ class StandaloneServer(Served):
         return {} if self._machine.broker is None else {self._server.name: self._machine.broker}
 
     def unseed(self) -> int:
-        """Draw once more from the server's randomness."""
+        """Return the server's next random number, which is used to detect nondeterminism."""
         return self._machine.unseed()

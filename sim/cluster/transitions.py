@@ -1,8 +1,8 @@
-"""What the servers of one Raft group did, as transitions of the specification in ``models/promela``.
+"""Translates the steps of one Raft group into transitions of the specification in ``models/promela``.
 
-Written by a listener of the witness, from what each step of a server has changed and told.  A line begins with the name
-of a transition, as ``models/promela/replay.pml`` knows it; the numbers are servers, terms and indexes.  Nothing here
-feeds back into the run, and histories stay as they are.
+A listener on the Raft observer derives the transitions from each step's state changes and sent messages. Each output
+line starts with a transition name from ``models/promela/replay.pml``, followed by server numbers, terms and log
+indexes. The translation affects neither the run nor its history.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from refjs.raft.node import Raft
 from refjs.raft.state import Role
 
 NOBODY: Final = 255
-"""The number that stands for no server."""
+"""The server number that means "no server"."""
 _ROLES: Final = {Role.CANDIDATE: 1, Role.LEADER: 2}
 
 
 class _SpecView(NamedTuple):
-    """What the specification knows of a server."""
+    """The part of a server's state that the specification models."""
 
     term: int = 0
     vote: int = NOBODY
@@ -33,11 +33,11 @@ class _SpecView(NamedTuple):
 
 @final
 class Transitions:
-    """Listens to the witness of a run, and hears one group, which ``peers`` have founded."""
+    """A Raft observer listener that translates the steps of one group, whose initial members are ``peers``."""
 
     def __init__(self, peers: Peers, group: str) -> None:
         self.lines: list[str] = []
-        """The transitions, in their order."""
+        """The transitions so far, in order."""
         self._peers = peers
         self._group = group
         self._looks: dict[str, _SpecView] = {}
@@ -45,12 +45,12 @@ class Transitions:
         self._sent: list[AppendAccepted | RequestVote | VoteReply] = []
 
     def on_send(self, group: str, message: Message) -> None:
-        """Hear what a server says; the step in which it does is looked at next."""
+        """Store a sent message until ``looked`` processes the step that sent it."""
         if group == self._group and isinstance(message, RequestVote | VoteReply | AppendAccepted):
             self._sent.append(message)
 
     def looked(self, group: str, raft: Raft) -> None:
-        """Note what the step of a server has changed, and what it told."""
+        """Add the transitions for a step's state changes and sent messages."""
         if group != self._group:
             return
         me = self._peers.index(raft.me)
@@ -73,7 +73,7 @@ class Transitions:
         return _SpecView(raft.term, voted, _ROLES.get(raft.role, 0), log.last_index, log.last_term, raft.commit)
 
     def _changes(self, raft: Raft, me: int, before: _SpecView, now: _SpecView) -> Iterator[str]:
-        """Name what leads from one state to the next: first what belongs to the old term."""
+        """Yield the transitions between two states of a server, starting with those in the old term."""
         term, length, commit = before.term, before.length, before.commit
         if before.role == _ROLES[Role.LEADER] and now.term == term:
             reached = min(now.commit, length)
@@ -87,7 +87,7 @@ class Transitions:
             if campaigned:
                 yield f"Campaign {me} 0 0"
         stood = _ROLES[Role.CANDIDATE] if now.term > term and now.vote == me else before.role
-        if now.role < stood:  # which a server also does when its disk fails in the very step
+        if now.role < stood:  # a server also resigns if its disk fails during the step
             yield f"Resign {me} 0 0"
         if now.vote not in {me, NOBODY} and (now.term > term or now.vote != before.vote):
             yield f"Vote {me} {now.vote} 0"
@@ -102,7 +102,7 @@ class Transitions:
             yield from self._followed(raft, me, before._replace(length=length, last=last, commit=commit), now)
 
     def _appended(self, raft: Raft, me: int, length: int) -> Iterator[str]:
-        """Name what a leader has appended."""
+        """Yield the transitions for the entries that a leader appended."""
         log = raft.state.memory_log
         for entry in log.slice(length + 1, log.last_index):
             voters = self._set(decode_members(entry.data).voters) if entry.kind is EntryKind.PEERS else 0
@@ -111,14 +111,14 @@ class Transitions:
             yield f"Change {me} {voters} {entry.index}" if changes else f"Append {me} 0 0"
 
     def _concluded(self, raft: Raft, me: int, commit: int, reached: int) -> Iterator[str]:
-        """Name what a leader has committed; by then it may count its own disk."""
+        """Yield the transitions for a leader's commit, which may count the leader's own durable log."""
         if reached > commit:
             stored = min(raft.state.durable, reached)
             yield f"Store {me} {raft.term} {stored}"
             yield f"Conclude {me} 0 {reached}"
 
     def _followed(self, raft: Raft, me: int, before: _SpecView, now: _SpecView) -> Iterator[str]:
-        """Name what a follower has taken from its leader."""
+        """Yield the transitions for the entries, snapshot or commit index that a follower accepted."""
         base = raft.state.memory_log.base_index
         if (now.length, now.last) != (before.length, before.last):
             restored = base == now.length == now.commit > before.length
@@ -127,9 +127,9 @@ class Transitions:
             yield f"Learn {me} {now.term} {now.commit}"
 
     def _said(self, me: int, now: _SpecView) -> Iterator[str]:
-        """Name what was told in this step, and rests on the disk."""
-        on_send, self._sent = self._sent, []
-        for message in on_send:
+        """Yield the transitions for the votes and acknowledgements sent in this step, which require durable state."""
+        sent, self._sent = self._sent, []
+        for message in sent:
             if isinstance(message, AppendAccepted):
                 yield f"Store {me} {message.term} {message.match}"
             elif not message.pre and (isinstance(message, RequestVote) or message.granted):

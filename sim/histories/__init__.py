@@ -1,4 +1,4 @@
-"""What is recorded of a run: ``records`` are its lines, ``history`` is the whole, with a fingerprint."""
+"""Histories of runs. ``records`` defines the record types, and ``history`` stores and fingerprints them."""
 
 from sim.histories import records
 from sim.histories.history import BadHistoryError, History, load

@@ -1,8 +1,8 @@
-"""The history of a run: what clients asked and were told, what befell the servers, and what stood there at the end.
+"""The history of a run: client requests and responses, server faults, and the final state of each server.
 
-One record per line of canonical JSON, in the order of time: the same run has the same bytes, and ``fingerprint`` is
-their hash.  Checkers judge nothing but this; a history read back from a file gets the same verdict.  All times are ns
-since the beginning of the run.
+A history is stored as one canonical JSON record per line, in chronological order. The same run always produces the same
+bytes, and ``fingerprint`` returns their hash. Checkers use only the history, so a history loaded from a file gets the
+same verdict as the original run. All times are in nanoseconds since the start of the run.
 """
 
 from __future__ import annotations
@@ -40,12 +40,12 @@ _FIRST_LINE: Final = "a history must start with a `began` record"
 
 
 class BadHistoryError(BadInputError):
-    """The file is no history; ``str(error)`` is one sentence."""
+    """Raised when a file is not a valid history. The error message is a single sentence."""
 
 
 @final
 class History:
-    """The records of one run, in order; ``capture`` is what was filmed beside them, where pictures are wanted."""
+    """The records of one run, in order. ``capture`` holds extra data for diagrams, if capturing was enabled."""
 
     __slots__ = ("_operations", "_world", "capture", "records")
 
@@ -59,33 +59,34 @@ class History:
 
     @property
     def footage(self) -> Capture | None:
-        """The name of ``capture`` up to version 0.2.0."""
+        """An alias for ``capture``, kept for compatibility with version 0.2.0 and earlier."""
         return self.capture
 
     def detached(self) -> History:
-        """Return a history with the records of this one, which has none left.
+        """Move the records into a new history and return it, leaving this history empty.
 
-        What is left of a run refers to the one that it wrote to, and is freed later.
+        The objects of a finished run still refer to the original history and are garbage-collected late. Moving the
+        records allows them to be freed independently.
         """
         records, self.records = self.records, []
         return History(records=records, capture=self.capture)
 
     @property
     def now(self) -> Nanos:
-        """The simulated time, in ns."""
+        """The current simulated time, in nanoseconds."""
         return 0 if self._world is None else self._world.now
 
     def add(self, record: Record) -> None:
-        """Append one record; its time is not before that of the record before."""
+        """Append a record, whose time must not be earlier than that of the previous record."""
         self.records.append(record)
 
     def number(self) -> int:
-        """Return the number of the next operation."""
+        """Allocate and return the next operation number."""
         self._operations += 1
         return self._operations
 
     def invoke(self, client: str, stream: str, value: str, message_id: str = "", subject: str = "") -> int:
-        """Record the beginning of a publish and return the number of the operation."""
+        """Record the start of a publish, and return its operation number."""
         operation = self.number()
         self.add(Invoked(self.now, client, operation, stream, value, message_id, subject))
         return operation
@@ -93,24 +94,24 @@ class History:
     def complete(
         self, client: str, operation: int, outcome: Outcome, *, seq: Seq = 0, error: str = "", attempts: int = 1
     ) -> None:
-        """Record the end of an operation after so many ``attempts``."""
+        """Record the outcome of an operation and the number of attempts that it took."""
         self.add(Completed(self.now, client, operation, outcome, seq, attempts=attempts, error=error))
 
     def mark(self, mark: Mark, server: str = "", *, group: str = "", term: int = 0, detail: str = "") -> None:
-        """Record what befell a server or the network."""
+        """Record a server or network event, such as a fault or a leader change."""
         self.add(Marked(self.now, mark, server, group, term, detail))
 
     def of(self, kind: type[R]) -> Iterator[R]:
-        """Yield the records of one kind, in order."""
-        return (record for record in self.records if type(record) is kind)  # compiled, isinstance takes much longer
+        """Yield the records of the given type, in order."""
+        return (record for record in self.records if type(record) is kind)  # much faster than isinstance when compiled
 
     def lines(self) -> Iterator[bytes]:
-        """Yield the canonical line of each record, without the newline."""
+        """Yield each record as a line of canonical JSON, without the newline."""
         encoder = msgspec.json.Encoder()
         return (encoder.encode(record) for record in self.records)
 
     def fingerprint(self) -> str:
-        """Return the hash of the canonical lines: equal for equal runs, on any machine."""
+        """Return the SHA-256 hash of the history. Identical runs have the same hash on every machine."""
         state = sha256()
         for line in self.lines():
             state.update(line)
@@ -118,21 +119,21 @@ class History:
         return state.hexdigest()
 
     def save(self, path: Path) -> None:
-        """Write the history as JSON lines; raise ``OSError`` where that cannot be done."""
+        """Write the history to a file as JSON lines. Raise ``OSError`` if the file cannot be written."""
         path.write_bytes(b"".join(line + b"\n" for line in self.lines()))
 
 
 def load(path: Path, *, require_end: bool = False) -> History:
-    """Read a history; raise ``BadHistoryError`` at the first line that is invalid or out of place.
+    """Read a history file. Raise ``BadHistoryError`` at the first line that is invalid or out of order.
 
-    With ``require_end``, a history that was cut off before its last record is an error too.
+    If ``require_end`` is true, a history that lacks its final record is also an error.
     """
     records: list[Record] = []
     begun: dict[int, Invoked | Reading | Requested] = {}
     ended: set[int] = set()
     for number, line in enumerate(as_utf8(path.read_bytes()).splitlines(), start=1):
         if not line.strip():
-            continue  # editors leave such lines
+            continue  # text editors often add blank lines
         try:
             record = decode(line)
             _check_place(record, records, begun, ended)
@@ -149,14 +150,17 @@ def load(path: Path, *, require_end: bool = False) -> History:
 
 
 def _is_end(record: Record) -> bool:
-    """Return whether a history can end with this record; a simulated run that aborts writes no ``Ended``."""
+    """Return whether a history can end with this record. An aborted simulation ends with ``Failed``."""
     return isinstance(record, Ended) or (isinstance(record, Failed) and record.what != "clients")
 
 
 def _check_place(
     record: Record, before: list[Record], begun: dict[int, Invoked | Reading | Requested], ended: set[int]
 ) -> None:
-    """Raise ``BadRecordError`` if a record cannot follow those ``before`` it; track operations in the other two."""
+    """Raise ``BadRecordError`` if ``record`` cannot follow the records in ``before``.
+
+    This function also updates ``begun`` and ``ended``, which track the started and completed operations.
+    """
     if not before and not isinstance(record, Began):
         raise BadRecordError(_FIRST_LINE)
     match record:

@@ -1,7 +1,8 @@
-"""Decodes one line of a history, and rejects lines that the checkers would misread.
+"""Decodes one line of a history, and rejects lines that the checkers would misinterpret.
 
-A record may have extra fields, which are ignored.  An extra field is an error only if it looks like a misspelling of a
-field that the record lacks, because the checkers would then use that field's default and report a false violation.
+Unknown fields in a record are normally ignored. An unknown field is an error if it looks like a misspelling of a field
+that the record omits. Otherwise the checkers would use the omitted field's default value and could report a false
+violation.
 """
 
 from __future__ import annotations
@@ -34,14 +35,14 @@ _TYPO_SIMILARITY: Final = 0.75
 
 
 class BadRecordError(Exception):
-    """A line is not a valid record; ``str(error)`` says why."""
+    """Raised when a line is not a valid history record. The error message gives the reason."""
 
 
 def decode(line: bytes) -> Record:
-    """Return the record on a line; raise ``BadRecordError`` if there is none."""
+    """Decode one line of a history. Raise ``BadRecordError`` if the line is not a valid record."""
     try:
         record: Record = _DECODER.decode(line)
-        if msgspec.json.encode(record) != line:  # a canonical line has neither extra nor repeated fields
+        if msgspec.json.encode(record) != line:  # a canonical line has no unknown or duplicate fields
             _check_names(record, json.loads(line, object_pairs_hook=_without_duplicates))
     except msgspec.ValidationError as error:
         raise BadRecordError(explain_mismatch(error, _TYPES if str(error).endswith("`$.type`") else ())) from error
@@ -75,7 +76,7 @@ def _check_names(record: msgspec.Struct, fields: dict[str, object]) -> None:
 
 @lru_cache(maxsize=4096)
 def _is_misspelling(name: str, field: str) -> bool:
-    """Return whether ``name`` is ``field`` in another case, abbreviated or spelled out, or with a typo."""
+    """Return whether ``name`` differs from ``field`` only by letter case, an abbreviation, or a typo."""
     written, right = _WORD.findall(name), _WORD.findall(field)
     if _spelled_out(written) == _spelled_out(right):
         return True

@@ -1,4 +1,4 @@
-"""How a request to the JetStream API is put into the history: read from its own subject and body."""
+"""Converts a JetStream API request into a history record by parsing the request's subject and body."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ _STREAM_ACTIONS: Final = {
 
 @final
 class _Consumer(msgspec.Struct, frozen=True):
-    """What is read of a request that creates a consumer."""
+    """The recorded fields of a consumer create request."""
 
     config: ConsumerTerms = ConsumerTerms()
 
 
 @final
 class _Removal(msgspec.Struct, frozen=True):
-    """What is read of a purge, or of the deletion of a message."""
+    """The recorded fields of a purge request or a message delete request."""
 
     seq: int = 0
     filter: str = ""
@@ -37,40 +37,40 @@ class _Removal(msgspec.Struct, frozen=True):
 
 @final
 class _Peer(msgspec.Struct, frozen=True):
-    """What is read of a request that takes a stream from a server."""
+    """The recorded fields of a request that removes a peer from a stream."""
 
     peer: str = ""
 
 
 @final
 class _Pause(msgspec.Struct, frozen=True):
-    """What is read of a pause; without a time, or with one that is past, it ends the pause."""
+    """The recorded fields of a pause request. A missing or past ``pause_until`` resumes the consumer."""
 
     pause_until: datetime | None = None
 
 
 @final
 class _Placement(msgspec.Struct, frozen=True):
-    """What is read of a stream's placement."""
+    """The recorded fields of a stream's placement."""
 
     tags: tuple[str, ...] = ()
 
 
 @final
 class _Placed(msgspec.Struct, frozen=True):
-    """Where a stream's configuration has its placement."""
+    """A stream configuration, reduced to its ``placement`` field."""
 
     placement: _Placement | None = None
 
 
 def stream_terms(body: bytes) -> StreamTerms:
-    """Return what a history records of a stream configuration; raise ``msgspec.ValidationError`` if it is invalid."""
+    """Return the recorded fields of a stream configuration. Raise ``msgspec.ValidationError`` if invalid."""
     terms, placement = msgspec.json.decode(body, type=StreamTerms), msgspec.json.decode(body, type=_Placed).placement
     return terms if placement is None else msgspec.structs.replace(terms, tags=placement.tags)
 
 
 def record_of(now: Nanos, client: str, operation: int, subject: str, body: bytes) -> Requested | None:
-    """Return the record of a request, or None where it changes nothing that judges look at."""
+    """Return the history record for a request, or ``None`` if the request is irrelevant to the checkers."""
     _, _, room, verb, *names = subject.split(".")
     who = now, client, operation
     if room == "STREAM" and verb in _STREAM_ACTIONS:

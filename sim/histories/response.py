@@ -1,4 +1,4 @@
-"""What simulated clients read of any API response or publish acknowledgement."""
+"""The fields that simulated clients read from API responses and publish acknowledgements."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.types.units import Seq
 
 @final
 class ResponseError(msgspec.Struct, frozen=True):
-    """The error of an API response."""
+    """The error object in an API response."""
 
     code: int = 0
     err_code: int = 0
@@ -20,7 +20,7 @@ class ResponseError(msgspec.Struct, frozen=True):
 
 @final
 class Response(msgspec.Struct, frozen=True):
-    """A response, as far as clients look at it."""
+    """The fields of an API response or publish acknowledgement that clients use."""
 
     error: ResponseError | None = None
     seq: Seq = 0
@@ -28,4 +28,4 @@ class Response(msgspec.Struct, frozen=True):
 
 
 read_response: Final = msgspec.json.Decoder(Response).decode
-"""Returns the response that a payload holds."""
+"""Decodes a JSON payload into a ``Response``."""

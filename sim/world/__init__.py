@@ -1,6 +1,10 @@
-"""The simulated world: ``world`` has the time and the randomness, and everything else happens in it.
+"""The simulated environment: time, randomness, network, disks, clocks and server processes.
 
-``topology`` says what lies between endpoints, ``network`` and ``tcp`` carry messages and connections, ``disk`` forgets
-what was not synced when the power fails, ``clock`` runs wrong.  ``server`` is a machine with a node of the core on it,
-``setup`` the world of a run before anything happens.
+- ``world`` provides simulated time and seeded randomness.
+- ``topology`` describes the links between endpoints.
+- ``network`` carries packets, and ``tcp`` carries connections.
+- ``disk`` simulates a disk that loses unsynced writes when the power fails.
+- ``clock`` simulates clock offset and drift.
+- ``server`` simulates a machine that runs one node of the core.
+- ``setup`` holds the initial parameters of a run.
 """

@@ -1,6 +1,7 @@
-"""Dice: the same numbers as an ``Rng`` draws, rolled many at a time, for callers that need some for every message.
+"""A random number generator that produces the same sequence as ``Rng``, but computes it in batches.
 
-Few bounds are asked for, again and again, and each is applied to a whole roll (``splitmix``), too.
+Batching helps callers that need random numbers for every message. Such callers use a few upper bounds repeatedly, so
+each bound is also applied to a whole batch at once (see ``splitmix``).
 """
 
 from __future__ import annotations
@@ -15,24 +16,24 @@ if TYPE_CHECKING:
 
 @final
 class BatchedRng:
-    """Draws what ``rng`` would have drawn, which is not to be used beside them."""
+    """Produces the numbers that ``rng`` would produce. The caller must not use ``rng`` itself afterwards."""
 
     __slots__ = ("_at", "_below", "_bound", "_end", "_known", "_mixed", "_state")
 
     def __init__(self, rng: Rng) -> None:
         self._state = rng.state
         self._mixed: Numbers | None = None
-        """The numbers of this roll, of 64 bits each."""
+        """The 64-bit random numbers of the current batch."""
         self._at = self._end = 0
-        """Which of them is the next, and how many there are."""
+        """The index of the next unused number, and the size of the batch."""
         self._bound = 0
         self._below: list[int] = []
-        """What they are below ``_bound``, which was asked for last."""
+        """The current batch, scaled to the most recently requested upper bound."""
         self._known: dict[int, list[int]] = {}
-        """What they are below each bound that was asked for."""
+        """A cache of the current batch, scaled to each upper bound requested so far."""
 
     def below(self, bound: int) -> int:
-        """Return a number in ``[0, bound)``."""
+        """Return a random number in ``[0, bound)``."""
         assert bound > 0
         if self._at == self._end:
             self._roll()
@@ -42,19 +43,19 @@ class BatchedRng:
         return self._below[self._at - 1]
 
     def _roll(self) -> None:
-        """Make the next numbers ready, as ``Rng.next64`` does one by one."""
-        from sim.world.splitmix import ROLLED, roll  # noqa: PLC0415 - see there
+        """Generate the next batch, which equals the results of repeated calls to ``Rng.next64``."""
+        from sim.world.splitmix import ROLLED, roll  # noqa: PLC0415 - NumPy is slow to import
 
         self._mixed, self._state = roll(self._state)
         self._at, self._bound, self._end = 0, 0, ROLLED
         self._known = {}
 
     def _turn_to(self, bound: int) -> None:
-        """Have the numbers of this roll below another bound."""
+        """Scale the current batch to a different upper bound."""
         known = self._known.get(bound)
         if known is None:
-            from sim.world.splitmix import below  # noqa: PLC0415 - see there
+            from sim.world.splitmix import below  # noqa: PLC0415 - NumPy is slow to import
 
-            assert self._mixed is not None, "a roll comes first"
+            assert self._mixed is not None, "a batch must be generated before it is scaled"
             known = self._known[bound] = below(self._mixed, bound)
         self._bound, self._below = bound, known

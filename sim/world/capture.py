@@ -1,7 +1,7 @@
-"""What only the pictures of a run need: every message between endpoints, and how far each server's logs had come.
+"""Extra data for drawing diagrams of a run: every network message, and the progress of each server's logs.
 
-It stands beside the history, which has the same bytes whether or not a run is filmed; judges never look at it.  A
-campaign films nothing.
+The capture is kept separately from the history, so a history is identical whether capturing is on or off. Checkers
+never read the capture. Campaigns run with capturing off.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from sim.world.world import World
 @final
 @dataclass(slots=True)
 class CapturedMessage:
-    """One message between two endpoints; ``arrivals`` has a time for each copy that came through, in order."""
+    """A message between two endpoints. ``arrivals`` lists the arrival time of each delivered copy, in order."""
 
     sent: Nanos
     source: str
@@ -30,7 +30,7 @@ class CapturedMessage:
 @final
 @dataclass(frozen=True, slots=True)
 class LogPosition:
-    """From ``at`` on a server's log of one group ended at ``last``, and was committed and applied so far."""
+    """The last index, commit index and applied index of a group's log on one server, as of time ``at``."""
 
     at: Nanos
     server: str
@@ -43,7 +43,7 @@ class LogPosition:
 @final
 @dataclass(frozen=True, slots=True)
 class MessageCount:
-    """From ``at`` on a server held so many messages of a stream."""
+    """The number of messages that one server holds for a stream, as of time ``at``."""
 
     at: Nanos
     server: str
@@ -53,7 +53,7 @@ class MessageCount:
 
 @final
 class Capture:
-    """Everything that was filmed of one run, in the order of time."""
+    """The messages, log positions and message counts captured during one run, in chronological order."""
 
     __slots__ = ("_held", "_latest", "_world", "holdings", "messages", "positions")
 
@@ -66,7 +66,7 @@ class Capture:
         self._held: dict[tuple[str, str], int] = {}
 
     def follow(self, source: str, target: str, frame: Frame, deliver: Callable[[], None]) -> Callable[[], None]:
-        """Note a message that is sent now; return what is to be called in the place of ``deliver``."""
+        """Record a message as sent now, and return a wrapper for ``deliver`` that also records each arrival."""
         carried = CapturedMessage(self._world.now, source, target, frame)
         self.messages.append(carried)
 
@@ -77,14 +77,14 @@ class Capture:
         return arrive
 
     def reach(self, server: str, group: str, last: int, commit: int, applied: int) -> None:
-        """Note how far a log has come, where that is news."""
+        """Record the position of a log, if the position has changed."""
         position = last, commit, applied
         if self._latest.get((server, group)) != position:
             self._latest[server, group] = position
             self.positions.append(LogPosition(self._world.now, server, group, *position))
 
     def hold(self, server: str, stream: str, messages: int) -> None:
-        """Note how many messages a server holds, where that is news."""
+        """Record how many messages a server holds for a stream, if the count has changed."""
         if self._held.get((server, stream)) != messages:
             self._held[server, stream] = messages
             self.holdings.append(MessageCount(self._world.now, server, stream, messages))

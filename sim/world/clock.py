@@ -1,7 +1,8 @@
-"""The clocks of servers: each is off by an offset and runs fast or slow by a drift, in exact integers.
+"""Simulated server clocks, each with its own offset and drift, computed in exact integer arithmetic.
 
-A clock can be set and its drift can change while it runs.  What a server sees of it never falls, as with the clock of
-``refjs serve``: set back, it runs a tenth slower until the time that it shows has come.
+A clock can be set, and its drift can change, during a run. As with the clock of ``refjs serve``, the time that a server
+reads never decreases. After a clock is set back, the reported time advances 10 % slower until the underlying clock
+catches up.
 """
 
 from __future__ import annotations
@@ -16,31 +17,34 @@ _MILLION: Final = 1_000_000
 
 @final
 class Clock:
-    """One server's clock; ``when`` names the first instant at which it ``shows`` a time, to the nanosecond."""
+    """One server's clock. ``shows`` converts simulated time to clock time, and ``when`` is its exact inverse."""
 
     __slots__ = ("_changed", "_floor", "_pace", "_start")
 
     def __init__(self, offset_ns: Nanos = 0, drift_ppm: int = 0) -> None:
-        assert abs(drift_ppm) < _MILLION, "a clock must go forward"
+        assert abs(drift_ppm) < _MILLION, "the drift must be less than 100 %, so that the clock advances"
         self._start = EPOCH_NS + offset_ns
         self._pace = _MILLION + drift_ppm
-        self._floor: Nanos = 0  # what it had shown when it was last changed,
-        self._changed: Nanos = 0  # and when that was
+        self._floor: Nanos = 0  # the clock's reading when it was last adjusted
+        self._changed: Nanos = 0  # the simulated time of the last adjustment
 
     @property
     def drift_ppm(self) -> int:
-        """How much faster than true time it runs, in parts per million."""
+        """How much faster than true time the clock runs, in parts per million."""
         return self._pace - _MILLION
 
     def shows(self, simulated: Nanos) -> Nanos:
-        """Return what this clock shows (ns since the Unix epoch) at the simulated time."""
+        """Return the clock's reading, in nanoseconds since the Unix epoch, at the given simulated time."""
         shown = self._start + _scaled(simulated, self._pace, _MILLION)
         if self._floor:
             return max(shown, self._floor + _scaled(simulated - self._changed, self._slow_pace, _MILLION))
         return shown
 
     def when(self, shown: Nanos) -> Nanos:
-        """Return the first simulated time at which this clock shows ``shown`` or later, or a time before now."""
+        """Return the first simulated time at which the clock reads at least ``shown``.
+
+        If the clock has already passed ``shown``, the result is some time in the past.
+        """
         first = _scaled(shown - self._start, _MILLION, self._pace, self._pace - 1)
         if self._floor:
             return min(first, self._changed - (self._floor - shown) * _MILLION // self._slow_pace)
@@ -48,17 +52,17 @@ class Clock:
 
     @property
     def _slow_pace(self) -> int:
-        """How fast the clock runs after it was set back: a tenth slower."""
+        """The rate at which the clock runs after being set back, which is 10 % slower than its normal rate."""
         return self._pace * 9 // 10
 
     def jump(self, by_ns: Nanos, simulated: Nanos) -> None:
-        """Set the clock forward, or with a negative ``by_ns`` back, at the simulated time."""
+        """Set the clock forward by ``by_ns`` at the given simulated time. A negative value sets the clock back."""
         self._floor, self._changed = self.shows(simulated), simulated
         self._start += by_ns
 
     def drift(self, drift_ppm: int, simulated: Nanos) -> None:
-        """Run faster or slower from the simulated time on."""
-        assert abs(drift_ppm) < _MILLION, "a clock must go forward"
+        """Change the clock's drift, starting at the given simulated time."""
+        assert abs(drift_ppm) < _MILLION, "the drift must be less than 100 %, so that the clock advances"
         self._floor, self._changed = self.shows(simulated), simulated
         raw = self._start + simulated * self._pace // _MILLION
         self._pace = _MILLION + drift_ppm
@@ -66,6 +70,9 @@ class Clock:
 
 
 def _scaled(number: int, by: int, of: int, rounding: int = 0) -> int:
-    """Return ``(number * by + rounding) // of``, by way of products so small that compiled code need not allocate."""
+    """Return ``(number * by + rounding) // of``.
+
+    The intermediate products are kept small so that compiled code does not need to allocate big integers.
+    """
     whole = number // of
     return whole * by + ((number - whole * of) * by + rounding) // of

@@ -1,6 +1,7 @@
-"""Cues: moments in a server's work that last a few milliseconds, and that a fault may wait for.
+"""Cues: short-lived server events, such as an fsync or a vote, that can trigger a fault.
 
-A fault that comes by the clock hardly ever meets them.  Where none waits, a cue changes nothing in a run.
+These events last only a few milliseconds, so a fault scheduled for a fixed time rarely coincides with one. A cue has no
+effect on a run unless a fault is waiting for it.
 """
 
 from __future__ import annotations
@@ -10,12 +11,12 @@ from enum import StrEnum, unique
 from typing import TypeAlias, final
 
 Listener: TypeAlias = Callable[[str], None]
-"""Is told the name of a server, in the middle of that server's step."""
+"""A callback that receives a server's name and is called in the middle of that server's step."""
 
 
 @unique
 class Cue(StrEnum):
-    """What a server does; the first six also one that is alone."""
+    """A server event that can trigger a fault. The first six events also occur on a standalone server."""
 
     STARTS = "starts"
     SYNCS = "syncs"
@@ -29,13 +30,13 @@ class Cue(StrEnum):
     HANDS_OVER = "hands_over"
     COMMITS = "commits"
     CHANGES_MEMBERS = "changes_members"
-    """A change of a group's members enters its log."""
+    """The server appends a membership change to a group's log."""
     REJECTS_ENTRIES = "rejects_entries"
-    """It lacks what comes before them."""
+    """The server rejects Raft entries because its log lacks the preceding entry."""
     CUTS_ITS_LOG = "cuts_its_log"
-    """Its last entries give way to those of a later leader."""
+    """The server truncates its log to replace conflicting entries with those of a newer leader."""
     REFILLS_ITS_LOG = "refills_its_log"
-    """It has lost a part of its log or all of it, and has got something back, but not its vote yet."""
+    """The server is catching up after losing part or all of its log, and is not yet allowed to vote again."""
     COMPACTS_ITS_LOG = "compacts_its_log"
     SENDS_A_SNAPSHOT = "sends_a_snapshot"
     HOLDS_PART_OF_A_SNAPSHOT = "holds_part_of_a_snapshot"
@@ -44,7 +45,7 @@ class Cue(StrEnum):
 
 @final
 class Cues:
-    """Who waits for which cue."""
+    """A registry of the listeners that are waiting for each cue."""
 
     __slots__ = ("_listeners",)
 
@@ -52,11 +53,11 @@ class Cues:
         self._listeners: list[tuple[Cue, Listener]] = []
 
     def listen(self, cue: Cue, listener: Listener) -> None:
-        """Tell ``listener`` from now on of each server that gives the cue."""
+        """Register ``listener`` to be called whenever a server signals the cue."""
         self._listeners.append((cue, listener))
 
     def give(self, cue: Cue, server: str) -> None:
-        """Tell those who wait for it."""
+        """Call every listener that is registered for the cue."""
         for awaited, listener in self._listeners:
             if awaited is cue:
                 listener(server)

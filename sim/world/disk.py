@@ -1,13 +1,17 @@
-"""A simulated disk with three tiers: the process's buffer, the system's page cache, and the platter.
+"""A simulated disk with three tiers: the process's buffer, the OS page cache, and durable storage.
 
-A write is visible at once and becomes durable when a sync that was asked for after it has completed.  Only ``replace``
-is durable on return, as that of real files is, and overtakes what was written before it; a file in a new directory
-waits for a sync all the same.  A killed process loses what it still had in a buffer of its own: nothing, as refjs
-writes, or with ``DiskBehaviour`` the last writes.  A power failure loses what was not synced, and its ``Fate`` says how
-much of that had reached the platter by accident: nothing, some of the writes in their order, or also a part of the next
-one (a torn write), behind which the file may have zeros.
+A write is visible immediately. A write becomes durable when an fsync that started after the write completes. The
+exception is ``replace``, which is durable on return, as it is with real files, and so can become durable before earlier
+writes. In a newly created directory, even a replaced file needs an fsync.
 
-The disk can also be full, slow, lost, or damaged behind the server's back (``sim.world.disk_corruption``).
+A killed process loses the writes that were still in its own buffer. refjs does not buffer writes, but ``DiskBehaviour``
+can model a server that does.
+
+A power failure loses unsynced writes. The failure's ``Fate`` selects which unsynced writes happen to survive: none, a
+prefix of them, or a prefix plus part of the next write (a torn write). A torn write may be followed by zeros in the
+file.
+
+The disk can also be full, slow, wiped, or silently corrupted (see ``sim.world.disk_corruption``).
 """
 
 from __future__ import annotations
@@ -27,36 +31,36 @@ from sim.world.world import World
 
 @unique
 class Fate(StrEnum):
-    """What a power failure does to the writes that were not synced."""
+    """The effect of a power failure on unsynced writes."""
 
     LOST = "lost"
     PARTLY_KEPT = "partly_kept"
     TORN = "torn"
 
 
-class PowerCut(Exception):  # noqa: N818 - the name says what happened
-    """The power has failed in the middle of a write: nothing of the process happens any more."""
+class PowerCut(Exception):  # noqa: N818 - this is a simulated event, not an error
+    """Raised when the power fails in the middle of a write, to stop the simulated process immediately."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class DiskBehaviour:
-    """How a server's software treats its disk; refjs keeps nothing back and syncs whenever it asks for it."""
+    """How a server buffers and fsyncs its writes. The defaults match refjs: no buffering and no delayed fsync."""
 
     sync_every_ns: Nanos = 0
-    """Where not 0, a sync makes only terms and votes durable, and everything else becomes it this often."""
+    """If nonzero, an fsync persists only terms and votes, and all other writes are persisted at this interval."""
     flush_every_ns: Nanos = 0
-    """Where not 0, writes stay in the process for up to so long, and are lost with it."""
+    """If nonzero, writes stay in a process buffer for up to this long, and are lost if the process is killed."""
 
 
 VOTES: Final = ("ballot.a", "ballot.b")
-"""How the names of the files end that hold a term and a vote."""
+"""The name suffixes of the files that store a Raft term and vote."""
 _EDGE: Final = 24
-"""About so many bytes stand before a record's content: its length, its checksum and its number."""
+"""The approximate size in bytes of a record header, which holds the length, checksum and record number."""
 
 
 @final
-class _Append:  # no dataclass: most writes are one
+class _Append:  # not a dataclass, for speed, because most writes are appends
     __slots__ = ("data", "name")
 
     def __init__(self, name: str, data: bytes) -> None:
@@ -102,7 +106,7 @@ class _Remove:
 @final
 @dataclass(slots=True)
 class _Stray:
-    """An append that the drive put elsewhere: its own place is empty, another one is overwritten."""
+    """A misdirected append, which leaves zeros at the intended location and overwrites data elsewhere."""
 
     name: str
     data: bytes
@@ -113,7 +117,7 @@ class _Stray:
 @final
 @dataclass(slots=True)
 class _Done:
-    """A write that became durable before those around it."""
+    """A placeholder for a write that became durable ahead of the surrounding writes."""
 
 
 _Rare: TypeAlias = _Truncate | _Replace | _Overwrite | _Link | _Remove | _Stray | _Done
@@ -122,7 +126,7 @@ _Write: TypeAlias = _Append | _Rare
 
 @final
 class _File:
-    """What a file holds; most are only appended to, and seldom read."""
+    """The content of a file, optimised for frequent appends and rare reads."""
 
     __slots__ = ("_appended", "_data")
 
@@ -134,7 +138,7 @@ class _File:
         self._appended.append(data)
 
     def data(self) -> bytearray:
-        """Return the whole content, which may be changed in place."""
+        """Return the file's whole content as a buffer that the caller may modify in place."""
         if self._appended:
             self._data += b"".join(self._appended)
             self._appended = []
@@ -145,8 +149,8 @@ _Files: TypeAlias = dict[str, _File]
 
 
 def _perform(files: _Files, write: _Write) -> None:
-    """Carry out one write on one tier."""
-    if not isinstance(write, _Append):  # compiled, a match would ask more slowly
+    """Apply one write to the files of one storage tier."""
+    if not isinstance(write, _Append):  # faster than a match statement in compiled code
         _perform_rare(files, write)
     elif write.name in files:
         files[write.name].append(write.data)
@@ -180,7 +184,7 @@ def _perform_rare(files: _Files, write: _Rare) -> None:
 
 
 def _target(write: _Write) -> str:
-    """Return the file that a write changes."""
+    """Return the name of the file that a write modifies."""
     match write:
         case _Link():
             return write.other
@@ -191,7 +195,10 @@ def _target(write: _Write) -> str:
 
 
 def _is_bound(write: _Write, directory: str) -> bool:
-    """Tell whether a write is durable once ``directory`` is: a removal there, and one that may have hit any file."""
+    """Return whether an fsync of ``directory`` also makes this write durable.
+
+    The result is true for a removal from that directory, and for a misdirected append, which may have hit any file.
+    """
     return isinstance(write, _Stray) or (isinstance(write, _Remove) and _directory(write.name) == directory)
 
 
@@ -201,7 +208,7 @@ def _directory(name: str) -> str:
 
 @final
 class SimDisk:
-    """The disk of one server; implements ``refjs.storage.disk.Disk``."""
+    """The simulated disk of one server, implementing ``refjs.storage.disk.Disk``."""
 
     __slots__ = (
         "_batched_rng",
@@ -234,14 +241,17 @@ class SimDisk:
         self.sync_ns = sync_ns
         self.jitter_ns = jitter_ns
         self.full = False
-        """Whether everything that needs room is refused."""
+        """Whether the disk is full and rejects every write that needs more space."""
         self.generation = 0
         self.is_healthy = True
-        """Whether the drive has kept all that it was given where it belongs."""
+        """Whether the disk is free of injected corruption and misdirected writes."""
         self.left = -1
-        """After how many more writes and syncs the power fails, with a ``PowerCut``; below 0: never."""
+        """The number of writes and fsyncs left before ``PowerCut`` is raised.
+
+        A negative value disables the power cut.
+        """
         self.server = ""
-        """Whose disk it is."""
+        """The name of the server that owns this disk."""
         self.written = 0
         self._world = world
         self._batched_rng = BatchedRng(rng)
@@ -254,7 +264,7 @@ class SimDisk:
         self.adopt(disk_behaviour or self._disk_behaviour)
 
     def adopt(self, disk_behaviour: DiskBehaviour) -> None:
-        """Be treated from now on as ``disk_behaviour`` say: another release uses the disk."""
+        """Switch to different buffering and fsync behaviour, because the server now runs a different release."""
         before, self._disk_behaviour = self._disk_behaviour, disk_behaviour
         if disk_behaviour.sync_every_ns and not before.sync_every_ns:
             self._world.after(disk_behaviour.sync_every_ns, self._sync_lazily)
@@ -262,35 +272,35 @@ class SimDisk:
             self._world.after(disk_behaviour.flush_every_ns, self._flush)
 
     def append(self, name: str, data: bytes) -> None:
-        """Append ``data`` to ``name``, creating it first where it does not exist."""
+        """Append ``data`` to the file ``name``, creating the file if it does not exist."""
         if name not in self._visible:
             self._cue(Cue.CREATES_A_FILE)
         self._write(_Append(name, data))
 
     def read(self, name: str) -> bytes:
-        """Return the whole visible content of ``name``; empty where it does not exist."""
+        """Return the visible content of the file ``name``, or empty bytes if the file does not exist."""
         return bytes(self._visible[name].data()) if name in self._visible else b""
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
-        """Return ``size`` visible bytes of ``name`` from byte ``at`` on; fewer where it ends before."""
+        """Return up to ``size`` visible bytes of the file ``name``, starting at offset ``at``."""
         return bytes(self._visible[name].data()[at : at + size]) if name in self._visible else b""
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
-        """Put ``data`` in the place of the bytes that stand at ``at`` in ``name``."""
+        """Overwrite the bytes at offset ``at`` in the file ``name`` with ``data``."""
         self._write(_Overwrite(name, at, data))
 
     def sync_now(self) -> None:
-        """Make durable all that was written so far, in no simulated time."""
+        """Make all previous writes durable without advancing simulated time."""
         self._count()
         self._make_durable(self.written)
 
     def truncate(self, name: str, size: int) -> None:
-        """Cut ``name`` to ``size`` bytes."""
+        """Truncate the file ``name`` to ``size`` bytes."""
         self._cue(Cue.TRUNCATES_A_FILE)
         self._write(_Truncate(name, size))
 
     def replace(self, name: str, data: bytes) -> None:
-        """Put ``data`` in the place of ``name``'s content, whole or not at all."""
+        """Atomically replace the content of the file ``name`` with ``data``."""
         before = self.read(name)
         self._cue(Cue.REPLACES_A_FILE)
         self._write(_Replace(name, data))
@@ -299,48 +309,51 @@ class SimDisk:
             self._durable[name] = _File(data)
 
     def link(self, name: str, other: str) -> None:
-        """Let ``other`` be what ``name`` is now, and stay so once ``replace`` puts something else into its place."""
+        """Create ``other`` as a hard link to ``name``. The link keeps the old content if ``name`` is replaced."""
         self._write(_Link(name, other))
 
     def remove(self, name: str) -> None:
-        """Remove ``name``; nothing happens where it does not exist."""
+        """Remove the file ``name`` if it exists."""
         self._cue(Cue.REMOVES_A_FILE)
         self._write(_Remove(name))
 
     def list(self, prefix: str) -> list[str]:
-        """Return the names that start with ``prefix``, sorted."""
+        """Return the sorted names of the files that start with ``prefix``."""
         return sorted(name for name in self._visible if name.startswith(prefix))
 
     @property
     def durable_writes(self) -> int:
-        """So many of all that was ``written`` no power failure would take."""
+        """The number of writes so far that would survive any power failure."""
         return self.written - len(self._unsynced)
 
     @property
     def is_lax(self) -> bool:
-        """Whether the software lets a sync return before the writes are durable."""
+        """Whether the server reports an fsync as complete before the writes are durable."""
         return self._disk_behaviour.sync_every_ns > 0
 
     def files(self, prefix: str, *, durable: bool = False) -> dict[str, bytes]:
-        """Return the files whose names start with ``prefix``, or what a power failure would leave of them at worst."""
+        """Return the content of the files whose names start with ``prefix``.
+
+        If ``durable`` is true, return only the content that is guaranteed to survive a power failure.
+        """
         tier = self._durable if durable else self._visible
         return {name: bytes(file.data()) for name, file in tier.items() if name.startswith(prefix)}
 
     def sync(self, done: Callable[[], None]) -> None:
-        """Make durable all that was written so far, then call ``done``, unless the power fails first."""
+        """Start an fsync of all previous writes, and call ``done`` on completion unless the power fails first."""
         self._cue(Cue.SYNCS)
         delay = self.sync_ns + self._batched_rng.below(self.jitter_ns + 1)
         self._world.after(delay, _Sync(self, done))
 
     def complete(self, upto: int) -> None:
-        """Make durable the first ``upto`` of all writes, as far as the habits of the software let them be."""
+        """Complete an fsync of the first ``upto`` writes. With delayed fsync, persist only terms and votes."""
         if self._disk_behaviour.sync_every_ns:
             self._make_votes_durable()
         else:
             self._make_durable(upto)
 
     def end_process(self) -> None:
-        """Forget what the process that was killed had not handed to the system."""
+        """Discard the writes that a killed process had buffered but not yet passed to the operating system."""
         if not self._disk_behaviour.flush_every_ns:
             return
         kept = max(0, self._flushed - self.durable_writes)
@@ -350,7 +363,7 @@ class SimDisk:
             _perform(self._visible, write)
 
     def fail_power(self, fate: Fate) -> int:
-        """Forget what was not synced, but for what ``fate`` spares; return how many writes were lost."""
+        """Discard unsynced writes, except those that ``fate`` keeps, and return the number of lost writes."""
         self.generation += 1
         self.left = -1
         pending = self._unsynced
@@ -364,17 +377,17 @@ class SimDisk:
         return len(pending) - kept
 
     def wipe(self) -> None:
-        """Put an empty disk in the place of this one."""
+        """Erase all files, as if the disk had been replaced with an empty one."""
         self.generation += 1
         self._unsynced, self._visible, self._durable = [], {}, {}
 
     def misdirect_appends(self, count: int) -> None:
-        """Let the drive put the next ``count`` appends in a wrong place, which shows when the files are read."""
+        """Send the next ``count`` appends to wrong disk locations. The damage becomes visible after a power failure."""
         self._strays = count
         self.is_healthy = self.is_healthy and not count
 
     def tamper(self, name: str, data: bytes) -> None:
-        """Change what the platter holds of ``name``, after the system has written everything that it had to write."""
+        """Flush all pending writes, then corrupt the file ``name`` by replacing its stored content with ``data``."""
         self.is_healthy = False
         self._make_durable(self.written)
         self._durable[name], self._visible[name] = _File(data), _File(data)
@@ -394,13 +407,14 @@ class SimDisk:
         self._count()
 
     def _has_directory_of(self, name: str) -> bool:
-        """Tell whether the directory of a file is known for good."""
+        """Return whether the directory that contains the file is already durable."""
         return any(known.startswith(_directory(name)) for known in self._durable)
 
     def _overtake(self, name: str, before: bytes) -> None:
-        """Let no earlier write to ``name`` come behind what is durable now; what has its old content keeps that.
+        """Cancel the unsynced writes to ``name``, so that they cannot overwrite the file's durable replacement.
 
-        With its directory the removals there are durable, too.
+        Hard links to the file keep the old content. Replacing a file fsyncs its directory, so pending removals from
+        that directory also become durable.
         """
         bound = [at for at, write in enumerate(self._unsynced, 1) if _is_bound(write, _directory(name))]
         if bound:
@@ -412,7 +426,7 @@ class SimDisk:
                 self._unsynced[at] = _Done()
 
     def _count(self) -> None:
-        """Let the power fail where its time has come."""
+        """Count one disk operation, and raise ``PowerCut`` if a scheduled power failure is due."""
         if self.left == 0:
             raise PowerCut
         if self.left > 0:
@@ -424,7 +438,7 @@ class SimDisk:
         return _Stray(write.name, write.data, victim, self._batched_rng.below(len(self._durable[victim].data()) + 1))
 
     def _make_votes_durable(self) -> None:
-        """Make durable what is written of terms and votes, and nothing else."""
+        """Persist only the pending writes of Raft terms and votes."""
         for at, write in enumerate(self._unsynced):
             if isinstance(write, _Replace) and write.name.endswith(VOTES):
                 _perform(self._durable, write)
@@ -441,16 +455,17 @@ class SimDisk:
             self._world.after(self._disk_behaviour.flush_every_ns, self._flush)
 
     def _make_durable(self, upto: int) -> None:
-        """Move to the durable tier every write up to the count ``upto``."""
+        """Move the first ``upto`` writes to the durable tier."""
         settled = max(0, upto - self.durable_writes)
         for write in self._unsynced[:settled]:
             _perform(self._durable, write)
         del self._unsynced[:settled]
 
     def _tear(self, write: _Write) -> None:
-        """Let a part of an append reach the platter, often its first bytes or all but its last; the rest is atomic.
+        """Simulate a torn write by persisting only part of an append. All other kinds of write are atomic.
 
-        The file's new length may get there without the bytes, which then read as zeros.
+        The tear is biased towards the first few and the last few bytes of the append. The new file length may be
+        persisted without the data, in which case the missing bytes read as zeros.
         """
         if isinstance(write, _Append) and write.data:
             size = len(write.data)
@@ -463,7 +478,7 @@ class SimDisk:
 
 @final
 class _Sync:
-    """A sync under way; called when it is done."""
+    """An fsync in progress, which the scheduler calls when the fsync completes."""
 
     __slots__ = ("_disk", "_done", "_generation", "_upto")
 

@@ -1,7 +1,7 @@
-"""What goes wrong with files at rest: flipped bits, a lost end, an old piece that comes back.
+"""Corruption of stored files: flipped bits, truncation, and pages that revert to stale content.
 
-Damage strikes a *class* of files, as tests of storage choose it: all files of Raft's logs, all votes, or the log
-of the metadata only.  Which file and which place the disk's own randomness draws.
+Each fault targets a class of files, such as all Raft logs, all vote files, or only the metadata log. The file and the
+offset to corrupt are chosen at random.
 """
 
 from __future__ import annotations
@@ -15,36 +15,36 @@ from refjs.types.rng import Rng
 from sim.world.disk import VOTES, SimDisk
 
 CHUNK: Final = 4096
-"""How much comes back at once, in bytes: a page."""
+"""The page size in bytes, which is the amount of data that reverts to stale content at once."""
 _LAST: Final = 64
-"""About so many bytes has a ballot, or a short record."""
+"""The approximate size in bytes of a Raft hard state record or a short log record."""
 _LOG: Final = "/log"
 _META: Final = "_meta_/"
 _BODIES: Final = "/shelf/"
 _KEY: Final = re.compile(r"~\w+")
-"""What says in a file's name which key it is encrypted with."""
+"""Matches the part of a file name that identifies the file's encryption key."""
 _STANDALONE_META: Final = "meta.log"
 _STANDALONE_STREAMS: Final = "streams/"
 
 
 @unique
 class FileClass(StrEnum):
-    """Which files are struck."""
+    """The class of files that a corruption fault targets."""
 
     LOGS = "logs"
-    """The logs of all groups, each with its snapshot, and the messages that are beside them."""
+    """The logs of all Raft groups, including their snapshots and separately stored messages."""
     VOTES = "votes"
-    """Terms and votes."""
+    """The files that store Raft terms and votes."""
     META = "meta"
-    """The log of the cluster's metadata."""
+    """The cluster's metadata log."""
     STREAMS = "streams"
-    """The logs and messages of streams."""
+    """The logs and message files of streams."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """A part of a file as it was."""
+    """A saved copy of part of a file."""
 
     name: str
     at: int
@@ -52,12 +52,12 @@ class Piece:
 
 
 def files_of(disk: SimDisk, kind: FileClass) -> list[str]:
-    """Return the names of the disk's files of that class that hold something, sorted."""
+    """Return the sorted names of the non-empty files in the given class."""
     return [name for name in disk.list("") if _belongs(name, kind) and disk.read_part(name, 0, 1)]
 
 
 def flip_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
-    """Turn over ``bits`` bits in each file of the class; return the files."""
+    """Flip ``bits`` random bits in each file of the class, and return the file names."""
     names = files_of(disk, kind)
     for name in names:
         _flip(disk, rng, name, bits)
@@ -65,7 +65,7 @@ def flip_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
 
 
 def flip_last_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
-    """Turn over ``bits`` bits of what was written last to one file of the class; return that file, if there is one."""
+    """Flip ``bits`` bits near the end of one random file of the class, and return that file's name, if any."""
     names = files_of(disk, kind)
     names = [names[rng.below(len(names))]] if names else []
     for name in names:
@@ -74,7 +74,7 @@ def flip_last_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[
 
 
 def _flip(disk: SimDisk, rng: Rng, name: str, bits: int, last: int = 0) -> None:
-    """Turn over bits anywhere in a file, or in so many ``last`` bytes."""
+    """Flip random bits in a file. If ``last`` is nonzero, change only the final ``last`` bytes."""
     data = bytearray(disk.read(name))
     begin = max(0, len(data) - last) if last else 0
     for _ in range(bits):
@@ -84,7 +84,7 @@ def _flip(disk: SimDisk, rng: Rng, name: str, bits: int, last: int = 0) -> None:
 
 
 def cut_short(disk: SimDisk, rng: Rng, kind: FileClass, most: int) -> list[str]:
-    """Take up to ``most`` bytes, and at least one, from the end of each file of the class; return the files."""
+    """Remove between 1 and ``most`` bytes from the end of each file of the class, and return the file names."""
     names = files_of(disk, kind)
     for name in names:
         data = disk.read(name)
@@ -93,7 +93,7 @@ def cut_short(disk: SimDisk, rng: Rng, kind: FileClass, most: int) -> list[str]:
 
 
 def remember(disk: SimDisk, rng: Rng, kind: FileClass) -> list[Piece]:
-    """Return a chunk of each file of the class as it is now."""
+    """Return a copy of one random page from each file of the class."""
     pieces: list[Piece] = []
     for name in files_of(disk, kind):
         data = disk.read(name)
@@ -103,7 +103,7 @@ def remember(disk: SimDisk, rng: Rng, kind: FileClass) -> list[Piece]:
 
 
 def bring_back(disk: SimDisk, pieces: list[Piece]) -> list[str]:
-    """Put old pieces back where they stood, in files that still reach there; return the files that changed."""
+    """Write saved pages back to their original offsets, and return the names of the files that changed."""
     changed: list[str] = []
     for piece in pieces:
         data = bytearray(disk.read(piece.name))

@@ -1,4 +1,4 @@
-"""How much a message of Raft weighs, for lines that are thin enough for it to matter."""
+"""Size estimates for Raft messages, used to simulate links with limited bandwidth."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ _FRAME_BYTES: Final = 40
 
 
 def weight(message: Message) -> int:
-    """Return about how many bytes a message has on a line."""
+    """Return the approximate size of a message on the wire, in bytes."""
     if isinstance(message, AppendEntries):
         return _FRAME_BYTES + sum(_FRAME_BYTES + len(entry.data) for entry in message.entries)
     return _FRAME_BYTES + (len(message.snapshot.data) if isinstance(message, InstallSnapshot) else 0)

@@ -1,4 +1,4 @@
-"""Messages in words, for pictures: what kind each is, and what it says."""
+"""Human-readable labels for network messages, used in diagrams of a run."""
 
 from __future__ import annotations
 
@@ -44,14 +44,14 @@ _OPERATIONS: Final = {b"PING", b"PONG", b"CONNECT", b"INFO", b"SUB", b"UNSUB", b
 @final
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """A message as pictures show it: ``kind`` is one word of a small vocabulary, ``text`` what it says."""
+    """A message's label in a diagram: a one-word category (``kind``) and a summary of the content (``text``)."""
 
     kind: str
     text: str
 
 
 def of_peer(message: PeerMessage) -> Frame:
-    """Return what one server of a cluster tells another."""
+    """Return the label for a message between two servers of a cluster."""
     match message:
         case GroupMessage():
             frame = of_raft(message.message)
@@ -76,7 +76,7 @@ def of_peer(message: PeerMessage) -> Frame:
 
 
 def of_raft(message: Message) -> Frame:
-    """Return what one replica of a Raft group tells another."""
+    """Return the label for a message between two replicas of a Raft group."""
     term = f"term {message.term}"
     match message:
         case AppendEntries() if message.entries:
@@ -107,7 +107,7 @@ def of_raft(message: Message) -> Frame:
 
 
 def of_client(data: bytes) -> Frame:
-    """Return what a client sends to a server, or a server to a client: operations of the NATS protocol."""
+    """Return the label for NATS protocol data sent between a client and a server, in either direction."""
     verb, _, rest = data.partition(b" ")
     subject = rest.partition(b" ")[0]
     if verb in {b"PUB", b"HPUB"}:
@@ -120,7 +120,7 @@ def of_client(data: bytes) -> Frame:
 
 
 def _entry(entry: Entry) -> str:
-    """Return what an entry is about: the ID of the message that it stores, where it stores one."""
+    """Return a short label for a Raft entry, which is the stored message's ID if the entry has one."""
     if entry.kind is not EntryKind.NORMAL:
         return entry.kind.name.lower()
     found = _MESSAGE_ID.search(entry.data)
@@ -130,7 +130,7 @@ def _entry(entry: Entry) -> str:
 
 
 def _readable(data: bytes) -> str:
-    """Return bytes as text of one line, cut short."""
+    """Return the bytes as a single line of printable text, truncated if too long."""
     text = data[: _SHOWN + 1].decode(errors="replace").replace("\r\n", " \u23ce ")
     clean = "".join(letter if letter.isprintable() else "\u00b7" for letter in text)
     return clean if len(data) <= _SHOWN else clean[:_SHOWN] + "\u2026"

@@ -1,12 +1,15 @@
-"""The simulated network: directed links with latency, jitter, loss, duplication, width, clogs and cuts.
+"""The simulated network: directed links with latency, jitter, loss, duplication and limited bandwidth.
 
-Endpoints are the nodes of a topology (``sim.world.topology``); what lies between two of them is the shortest path's
-sum, computed once.  A *packet* takes its chances: it may be lost, doubled, or overtaken by a later one, as its jitter
-falls. A *pipe* (one direction of a TCP connection) loses and reorders nothing: what the link loses is sent again later,
-what a cut holds up arrives after the heal.  What is under way when a link is cut still arrives.
+Endpoints are the nodes of a topology (see ``sim.world.topology``). The link between two endpoints is computed once, by
+combining the edges of the shortest path.
 
-A cut is a set of directed links, so partitions need not be symmetric nor transitive.  A clogged link loses nothing: it
-delivers everything when it is free again, late.
+A *packet* is unreliable: it may be lost, duplicated, or reordered by jitter. A *pipe* models one direction of a TCP
+connection and never loses or reorders data. A pipe retransmits lost segments, and delivers data blocked by a partition
+after the partition heals.
+
+A partition cuts a set of directed links, so connectivity need not be symmetric or transitive. Data already in flight
+when a link is cut still arrives. A *clogged* link buffers all packets instead of dropping them, and delivers them when
+the clog is removed.
 """
 
 from __future__ import annotations
@@ -26,17 +29,20 @@ __all__ = ["MILLION", "Network", "Pair", "Pipe", "between", "both_ways", "full_m
 
 Deliver: TypeAlias = Callable[[], None]
 Pair: TypeAlias = tuple[str, str]
-"""A directed link: (source, target)."""
+"""A directed link, as a (source, target) pair."""
 
 RETRANSMIT_NS: Final = 200 * MILLISECOND
-"""How long TCP waits before it sends a lost segment again; it doubles with each loss in a row."""
+"""The initial TCP retransmission timeout, which doubles with each consecutive loss."""
 _LATEST_NS: Final = 3 * SECOND
-"""By when a segment is lost no more: its losses are drawn when it is sent, and the weather may have cleared since."""
+"""The delay after which a TCP segment is no longer dropped.
+
+The limit exists because all retransmissions are computed at send time, and the loss rate may fall in the meantime.
+"""
 
 
 @final
 class Link:
-    """One direction between two endpoints, and what is wrong with it."""
+    """One direction of the path between two endpoints, including its current faults."""
 
     __slots__ = (
         "bytes_per_second",
@@ -57,19 +63,19 @@ class Link:
         self.bytes_per_second = path.bytes_per_second
         self.loss_ppm = path.loss_ppm
         self.slow_ns: Nanos = 0
-        """What each packet takes longer than usual."""
+        """The extra latency that injected faults add to each packet."""
         self.cuts = 0
         self.clogs = 0
         self.held: list[Deliver] = []
-        """What goes on when the link is neither cut nor clogged any more."""
+        """The deliveries that resume once the link is neither cut nor clogged."""
         self.free_at: Nanos = 0
-        """When everything that was sent so far has left; counts where the link has a width."""
+        """The time at which a bandwidth-limited link finishes transmitting all data sent so far."""
         self.last_arrival: Nanos = 0
 
 
 @final
 class Network:
-    """Carries packets and pipes between the endpoints of a topology."""
+    """Carries packets and TCP streams between the endpoints of a topology."""
 
     __slots__ = (
         "_batched_rng",
@@ -93,17 +99,17 @@ class Network:
         self._batched_rng = BatchedRng(world.stream("network"))
         self._links = {pair: Link(path) for pair, path in all_paths(topology).items()}
         self.counts_bytes = any(link.bytes_per_second for link in self._links.values())
-        """Whether it matters how large something is that is sent."""
+        """Whether any link has limited bandwidth, in which case senders must supply message sizes."""
 
     @property
     def weather(self) -> Weather:
-        """What the links do to packets now."""
+        """The current jitter, loss, duplication and ordering settings for all links."""
         return self._weather
 
     @weather.setter
     def weather(self, weather: Weather) -> None:
         self._weather = weather
-        self._jitter_ns, self._is_fifo = weather.jitter_ns, weather.fifo  # which every packet asks for
+        self._jitter_ns, self._is_fifo = weather.jitter_ns, weather.fifo  # cached, because every packet needs them
         self._loss_ppm, self._duplicate_ppm = weather.loss_ppm, weather.duplicate_ppm
 
     def link(self, source: str, target: str) -> Link:
@@ -111,44 +117,44 @@ class Network:
         return self._links[source, target]
 
     def connected(self, source: str, target: str) -> bool:
-        """Tell whether packets from ``source`` may reach ``target`` now."""
+        """Return whether packets from ``source`` can currently reach ``target``."""
         return not self._links[source, target].cuts
 
     def cut(self, pairs: Iterable[Pair]) -> None:
-        """Cut directed links; a link that is cut twice is open again after two heals."""
+        """Cut the given directed links. Cuts are counted, so a link that is cut twice must be healed twice."""
         for pair in pairs:
             self._links[pair].cuts += 1
 
     def heal(self, pairs: Iterable[Pair]) -> None:
-        """Undo one cut of each of ``pairs`` and let go what pipes held back."""
+        """Undo one cut on each of the given links, and resume the TCP streams that are no longer blocked."""
         for pair in pairs:
             link = self._links[pair]
             link.cuts = max(0, link.cuts - 1)
             self._release_held(link, RETRANSMIT_NS)
 
     def clog(self, pairs: Iterable[Pair]) -> None:
-        """Let directed links keep what is sent, to deliver it when they are free again."""
+        """Make the given directed links buffer all traffic until they are unclogged."""
         for pair in pairs:
             self._links[pair].clogs += 1
 
     def unclog(self, pairs: Iterable[Pair]) -> None:
-        """Undo one clog of each of ``pairs`` and send on what they kept."""
+        """Undo one clog on each of the given links, and send the traffic that is no longer blocked."""
         for pair in pairs:
             link = self._links[pair]
             link.clogs = max(0, link.clogs - 1)
             self._release_held(link, 0)
 
     def slow(self, pairs: Iterable[Pair], by_ns: Nanos) -> None:
-        """Let directed links take ``by_ns`` longer, or with a negative number less."""
+        """Add ``by_ns`` to the latency of the given directed links. A negative value reduces the latency."""
         for pair in pairs:
             self._links[pair].slow_ns += by_ns
 
     def send(self, source: str, target: str, deliver: Deliver, size: int = 0) -> None:
-        """Send one packet of ``size`` bytes; ``deliver`` is called when it arrives: once, twice or never."""
+        """Send a packet of ``size`` bytes, and call ``deliver`` on each arrival: once, twice or never."""
         self.carry(self._links[source, target], deliver, size)
 
     def carry(self, link: Link, deliver: Deliver, size: int = 0) -> None:
-        """Send one packet over a link, for callers that send many over it."""
+        """Send a packet over a link object, which saves frequent senders from looking up the link."""
         self.carried += 1
         if link.cuts or self._falls(self._loss_ppm) or self._falls(link.loss_ppm):
             self.lost += 1
@@ -164,17 +170,17 @@ class Network:
         link.held.append(lambda: self._launch(link, deliver, size))
 
     def pipe(self, source: str, target: str) -> Pipe:
-        """Open one direction of a connection."""
+        """Open one direction of a TCP connection."""
         return Pipe(self, self._world, self._links[source, target])
 
     def change(self, *, loss_ppm: int, duplicate_ppm: int, jitter_ns: Nanos) -> None:
-        """Let the weather of every link turn; order is kept where it was kept."""
+        """Change the loss rate, duplication rate and jitter of all links. The FIFO setting is unchanged."""
         self.weather = msgspec.structs.replace(
             self.weather, loss_ppm=loss_ppm, duplicate_ppm=duplicate_ppm, jitter_ns=jitter_ns
         )
 
     def flight_ns(self, link: Link, size: int) -> Nanos:
-        """Draw how long ``size`` bytes take over the link, waiting for those before them where it has a width."""
+        """Return a random transit time for ``size`` bytes, including queueing on a bandwidth-limited link."""
         delay = link.latency_ns + link.slow_ns + self._batched_rng.below(self._jitter_ns + 1)
         if link.spread_ns or link.bytes_per_second:
             delay += generate_spread(self._batched_rng, link.spread_ns)
@@ -185,7 +191,7 @@ class Network:
         return delay
 
     def retransmission_ns(self, link: Link) -> Nanos:
-        """Draw how much later a segment arrives because its first copies were lost."""
+        """Return the random extra delay that a TCP segment incurs through loss and retransmission."""
         delay, wait = 0, RETRANSMIT_NS
         while delay < _LATEST_NS and (self._falls(self._loss_ppm) or self._falls(link.loss_ppm)):
             delay += wait
@@ -200,7 +206,7 @@ class Network:
         self._world.after(delay, deliver)
 
     def _release_held(self, link: Link, delay: Nanos) -> None:
-        """Go on with what a link held, where nothing is in its way any more."""
+        """Resume the link's buffered traffic, unless the link is still cut or clogged."""
         if link.cuts or link.clogs:
             return
         held, link.held = link.held, []
@@ -213,7 +219,7 @@ class Network:
 
 @final
 class Pipe:
-    """One direction of a TCP connection: what is written arrives, once and in order."""
+    """One direction of a TCP connection, which delivers data exactly once and in order."""
 
     __slots__ = ("_last_arrival", "_link", "_network", "_waiting", "_world")
 
@@ -225,7 +231,7 @@ class Pipe:
         self._waiting: list[tuple[Deliver, int]] = []
 
     def send(self, deliver: Deliver, size: int = 0) -> None:
-        """Call ``deliver`` when this segment of ``size`` bytes and all before it have arrived."""
+        """Send a segment of ``size`` bytes, and call ``deliver`` once it and all earlier segments have arrived."""
         self._network.carried += 1
         if self._waiting or self._link.cuts or self._link.clogs:
             if not self._waiting:
@@ -235,7 +241,7 @@ class Pipe:
         self._launch(deliver, size)
 
     def break_off(self) -> None:
-        """Send on nothing of what was held up; what is under way arrives, and the receiver is to heed it no more."""
+        """Discard the blocked segments. Segments already in flight still arrive, and the receiver must ignore them."""
         self._waiting = []
 
     def _launch(self, deliver: Deliver, size: int) -> None:
@@ -254,7 +260,7 @@ class Pipe:
 
 
 def between(left: Iterable[str], right: Iterable[str]) -> list[Pair]:
-    """Return the directed links from each of ``left`` to each of ``right``, in order."""
+    """Return the directed links from every endpoint in ``left`` to every endpoint in ``right``, in order."""
     targets = list(right)
     return [(source, target) for source in left for target in targets if source != target]
 

@@ -1,7 +1,7 @@
-"""SimPy's processes, timeouts and events in a simulated world: they take their turns among all its other actions.
+"""Runs SimPy processes, timeouts and events on the simulator's own event queue.
 
-A client that acts in steps, with waits between them, reads best as a process.  What happens a hundred thousand times in
-a run (packets, syncs, a server's steps) is a plain action of the world, which costs a tenth.
+A SimPy process is the most readable way to write a client that alternates between acting and waiting. High-frequency
+events (packets, fsyncs and server steps) use plain callbacks instead, which cost a tenth as much.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from sim.world.world import World
 
 @final
 class Environment(simpy.Environment):
-    """SimPy's environment whose time is the world's, in ns: the world lets it pass, not ``run``."""
+    """A SimPy environment that uses simulated time in nanoseconds. ``World`` advances the time, not ``run``."""
 
     def __init__(self, world: World) -> None:
         super().__init__()
@@ -26,11 +26,15 @@ class Environment(simpy.Environment):
 
     @property
     def now(self) -> Nanos:
-        """The simulated time that has passed, in ns."""
+        """The simulated time since the start of the run, in nanoseconds."""
         return self._world.now
 
     def schedule(self, event: simpy.Event, priority: EventPriority = NORMAL, delay: float = 0) -> None:
-        """Let ``event`` come true in ``delay`` ns, before all that is no event, and after those asked for sooner."""
+        """Trigger ``event`` after ``delay`` nanoseconds.
+
+        SimPy events that are due at the same time run in the order in which they were scheduled, and before any plain
+        callbacks.
+        """
         self._world.after(int(delay), partial(self._succeed, event, priority), first=True)
 
     def _succeed(self, event: simpy.Event, priority: EventPriority) -> None:

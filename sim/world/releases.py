@@ -1,4 +1,4 @@
-"""The releases whose behaviour servers of a run can have; ``sim.cluster.profiles`` says what each comes to."""
+"""The server releases that a simulation can imitate. ``sim.cluster.profiles`` defines their behaviour."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from enum import StrEnum, unique
 
 @unique
 class Release(StrEnum):
-    """Whose rules a server follows, by the name of its profile."""
+    """The name of the release profile that a simulated server follows."""
 
     SAFE = "safe"
-    """refjs as it is served."""
+    """The behaviour of ``refjs serve``."""
     NATS_2_15 = "nats-2.15"
     NATS_2_12_1 = "nats-2.12.1"
     NATS_2_10_22 = "nats-2.10.22"

@@ -1,4 +1,7 @@
-"""One server's node of a group that is Raft alone: a list of values, what it is told, and what it wants done."""
+"""A node for Raft-only simulations, with its input events and output effects.
+
+The replicated state machine is a plain list of values.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ GROUP: Final = "raft"
 @final
 @dataclass(slots=True)
 class Heard:
-    """A message from another replica arrived."""
+    """A message has arrived from another replica."""
 
     message: Message
 
@@ -30,7 +33,7 @@ class Heard:
 @final
 @dataclass(slots=True)
 class Asked:
-    """A proposer asks that ``value`` be appended; ``answer`` takes the index, or 0 and the leader."""
+    """A client's request to append ``value``. ``answer`` receives the log index (0 if rejected) and the leader."""
 
     value: bytes
     answer: Answer
@@ -39,7 +42,7 @@ class Asked:
 @final
 @dataclass(slots=True)
 class Synced:
-    """The disk has made durable what was written before ``ticket``."""
+    """The fsync identified by ``ticket`` has completed."""
 
     ticket: int
 
@@ -47,15 +50,15 @@ class Synced:
 @final
 @dataclass(slots=True)
 class Due:
-    """The deadline has come."""
+    """The node's timer deadline has been reached."""
 
 
 @final
 @dataclass(slots=True)
 class Ordered:
-    """An operator wants the group to be kept by ``members``, or with none named, another leader.
+    """An operator's request to change the membership to ``members``, or to transfer leadership if that is empty.
 
-    ``retiring`` says that this server is about to be stopped.
+    ``retiring`` is true if this server is about to be stopped.
     """
 
     members: tuple[ServerId, ...] = ()
@@ -73,7 +76,7 @@ class SendMessage:
 @final
 @dataclass(slots=True)
 class Sync:
-    """Make durable what was written, then report ``Synced(ticket)``."""
+    """Fsync all previous writes, then deliver the event ``Synced(ticket)``."""
 
     ticket: int
 
@@ -81,7 +84,7 @@ class Sync:
 @final
 @dataclass(slots=True)
 class Reply:
-    """Answer a proposer: with the index, or with 0 and the name of the leader, where known."""
+    """Reply to a client with the log index of its value, or with 0 and the leader's name if known."""
 
     answer: Answer
     index: int
@@ -91,7 +94,7 @@ class Reply:
 @final
 @dataclass(slots=True)
 class Forget:
-    """Delete everything that the group has on this disk, and begin anew: only careless replicas want that."""
+    """Delete all of the group's data on this disk and start again. Only deliberately buggy replicas do this."""
 
 
 Answer: TypeAlias = Callable[[int, str], None]
@@ -100,7 +103,7 @@ Effect: TypeAlias = SendMessage | Sync | Reply | Forget
 
 
 class Replica:
-    """One server's node: Raft, and the values that it has applied."""
+    """One server's Raft node, together with the values that the node has applied."""
 
     __slots__ = ("_compact_every", "_pending", "raft", "values", "wanted")
 
@@ -109,18 +112,18 @@ class Replica:
         recovered = store.recover()
         self.values: list[tuple[int, bytes]] = []
         self.wanted: tuple[ServerId, ...] = ()
-        """The members that the group is on its way to, where an operator has named some."""
+        """The target membership that an operator has requested, if any."""
         self._compact_every = compact_every
         self._pending: dict[int, Asked] = {}
         self.raft = Raft.start(config, store, recovered, rng, now)
 
     @property
     def leads_in(self) -> int:
-        """The term in which this server speaks as the leader; 0 for none."""
+        """The term in which this server acts as leader, or 0 if the server is not the leader."""
         return self.raft.term if self.raft.role is Role.LEADER else 0
 
     def step(self, event: Event, now: Nanos) -> list[Effect]:
-        """Take one event and return everything that Raft then wants done."""
+        """Process one event and return the resulting effects."""
         refused: list[Effect] = []
         match event:
             case Heard():
@@ -144,7 +147,7 @@ class Replica:
         return refused + self.drain()
 
     def drain(self) -> list[Effect]:
-        """Apply what was committed and return what is to be sent, synced and answered."""
+        """Apply the committed entries, and return the pending messages, fsync requests and client replies."""
         ready = self.raft.ready()
         effects: list[Effect] = [SendMessage(message) for message in ready.messages]
         if ready.sync:
@@ -164,24 +167,24 @@ class Replica:
         return effects
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Take the values of a snapshot in the place of all that were there."""
+        """Replace all applied values with the values from a snapshot."""
         self.values = unpack(snapshot.data)
 
     def apply(self, entry: Entry) -> None:
-        """Take one more value, which was committed."""
+        """Append the value of a committed entry to the list of applied values."""
         self.values.append((entry.index, entry.data))
 
     def next_deadline(self) -> Nanos | None:
-        """Return when Raft wants to be woken."""
+        """Return the time of Raft's next timeout."""
         return self.raft.next_deadline()
 
     @property
     def _unsafe_changes(self) -> bool:
-        """Whether members change when they are told to, and not step by step."""
+        """Whether membership changes are applied all at once, rather than in safe steps."""
         return self.raft.state.config.rules.hasty_changes
 
     def _apply_change(self, order: Ordered, now: Nanos) -> None:
-        """Remember the members that are wanted; or hand over to the next leader."""
+        """Record the requested membership, or transfer leadership to the next peer if no members are given."""
         self.wanted = order.members or self.wanted
         peers = self.raft.peers
         if order.members and self._unsafe_changes:
@@ -190,20 +193,21 @@ class Replica:
             self.raft.transfer(peers[(peers.index(self.raft.me) + 1) % len(peers)], now)
 
     def _compact(self, first: int, last: int) -> None:
-        """Replace the log by a snapshot whenever so many more entries have been applied."""
+        """Compact the log into a snapshot after every ``compact_every`` applied entries."""
         if last // self._compact_every > (first - 1) // self._compact_every:
             self.raft.compact(last, pack(self.values))
 
 
 def pack(values: list[tuple[int, bytes]]) -> bytes:
-    """Return values with their indexes as the data of a snapshot.
+    """Serialise values and their log indexes as snapshot data.
 
-    The newest comes first, so that no snapshot begins as another one does, and parts of two do not fit together.
+    The newest value comes first, so that no snapshot is a prefix of another. As a result, mixing chunks from two
+    snapshots produces detectably wrong data.
     """
     return b"\n".join(b"%d %b" % pair for pair in reversed(values))
 
 
 def unpack(data: bytes) -> list[tuple[int, bytes]]:
-    """Return what ``pack`` was given."""
+    """Parse snapshot data produced by ``pack`` into values and their log indexes."""
     pairs = [line.split(b" ", 1) for line in reversed(data.splitlines())]
     return [(int(index), value) for index, value in pairs]

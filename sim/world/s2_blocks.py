@@ -1,7 +1,7 @@
-"""Backups as other servers send them: in compressed blocks, where refjs writes plain ones.
+"""An S2 compressor that converts refjs's uncompressed backups into the compressed form that other servers send.
 
-This is a second reading of the format (STR-SNAP-004), which shares nothing with the core's.  Of the ways in which it
-lets the same thing be said, one is drawn.
+This implementation of the backup format (STR-SNAP-004) shares no code with the core. When the format allows several
+encodings of the same data, the compressor picks one at random.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ _NEAR: Final = 2_048
 _FAR: Final = 65_536
 _LONGEST_COPY: Final = 64
 _REPEATS: Final = ((65_540, 3), (260, 2), (8, 1))
-"""From which length on a repeat may have so many bytes for the rest of it."""
+"""For each S2 repeat encoding, the minimum length and the number of bytes that encode the remaining length."""
 
 
 def compressed(stream: bytes, rng: Rng) -> bytes:
-    """Return the same stream with its plain blocks compressed; raise ``ValueError`` where a checksum is wrong."""
+    """Return the stream with its uncompressed blocks compressed. Raise ``ValueError`` on a wrong checksum."""
     frames: list[bytes] = []
     at = 0
     while at < len(stream):
@@ -35,7 +35,7 @@ def compressed(stream: bytes, rng: Rng) -> bytes:
         if stream[at] == _PLAIN:
             checksum, data = stream[at + _HEAD : at + 2 * _HEAD], stream[at + 2 * _HEAD : end]
             if checksum != _checksum(data):
-                raise ValueError(f"a wrong checksum at byte {at}")
+                raise ValueError(f"the block has a wrong checksum at byte {at}")
             frames.append(_frame(_COMPRESSED, checksum + _number(len(data)) + b"".join(_elements(data, rng))))
         else:
             frames += [stream[at:end], _frame(_PADDING, bytes(rng.below(_HEAD)))]
@@ -52,7 +52,7 @@ def _number(value: int) -> bytes:
 
 
 def _elements(data: bytes, rng: Rng) -> Iterator[bytes]:
-    """Yield texts, and copies of what was there before."""
+    """Yield the S2 elements that encode ``data``: literals, and copies of earlier bytes."""
     seen: dict[bytes, int] = {}
     said = at = 0
     while at + _MATCH <= len(data):
@@ -79,7 +79,7 @@ def _text(text: bytes, rng: Rng) -> bytes:
 
 
 def _copy(distance: int, length: int, rng: Rng) -> bytes:
-    """Return a copy, and a repeat of its distance for what is left."""
+    """Encode a match as a copy element, followed by a repeat element for any remaining length."""
     first = length if length < 2 * _MATCH else rng.between(_MATCH, min(length - _MATCH, _LONGEST_COPY))
     if first <= _SHORT_COPY and distance < _NEAR and rng.below(2):
         copy = bytes([distance >> 8 << 5 | first - _MATCH << 2 | 1, distance & 255])
@@ -95,7 +95,7 @@ def _copy(distance: int, length: int, rng: Rng) -> bytes:
 
 
 def _checksum(data: bytes) -> bytes:
-    """Return the CRC-32C, turned and shifted as the format wants it."""
+    """Return the masked CRC-32C checksum that the S2 framing format requires."""
     crc, table = 0xFFFF_FFFF, _table()
     for byte in data:
         crc = table[(crc ^ byte) & 255] ^ crc >> 8

@@ -1,4 +1,4 @@
-"""What simulated clients ask of the world around them; real time and real sockets can give it as well."""
+"""The timer and connection interfaces that clients use, both in simulation and with real time and sockets."""
 
 from __future__ import annotations
 
@@ -9,31 +9,37 @@ from refjs.types.units import Nanos
 
 
 class Scheduler(Protocol):
-    """Time, and what is to happen later."""
+    """Provides the current time and schedules callbacks."""
 
     @property
     def now(self) -> Nanos:
-        """The time that has passed since the beginning of the run, in ns."""
+        """The time since the start of the run, in nanoseconds."""
 
     def after(self, delay: Nanos, action: Callable[[], None], /) -> None:
-        """Run ``action`` in ``delay`` ns; it cannot be cancelled, so it asks whether it is still wanted."""
+        """Run ``action`` after ``delay`` nanoseconds.
+
+        A scheduled action cannot be cancelled, so the action must check whether it is still needed.
+        """
 
     def at(self, when: Nanos, action: Callable[[], None], /) -> None:
-        """Run ``action`` at ``when``, or at once where ``when`` is past."""
+        """Run ``action`` at time ``when``, or immediately if that time has passed."""
 
     def wait(self, until: Nanos, unless: Callable[[], bool], /) -> bool:
-        """Let time pass within an action, until then or until ``unless()`` holds; return whether the run goes on."""
+        """Block the current action until time ``until`` or until ``unless()`` is true.
+
+        Return whether the run is still in progress.
+        """
 
 
 class Line(Protocol):
-    """A client's connection to a server, as the client sees it."""
+    """The client's side of a connection to a server."""
 
     @property
     def server(self) -> str:
-        """The server's name."""
+        """The name of the connected server."""
 
     def send(self, data: bytes, /) -> None:
         """Send ``data`` to the server."""
 
     def hang_up(self) -> None:
-        """Close the connection; nothing that is still to come will be delivered."""
+        """Close the connection and discard any data that is still in flight to the client."""

@@ -1,8 +1,8 @@
-"""A simulated server: hosts one node of the core, and can be killed, lose power, pause, be slow and start again.
+"""A simulated server that hosts one core node and can be killed, paused, slowed, powered off and restarted.
 
-The node is asked for nothing but ``step`` and ``next_deadline``, as every embedder does (docs/decisions/0007), by the
-``Machine`` that runs it.  What is on the world's agenda cannot be taken back, so a wakeup carries the generation in
-which it was set, and a stale one is ignored.
+Like any embedder, the ``Machine`` that runs the node calls only ``step`` and ``next_deadline`` (see
+docs/decisions/0007). Scheduled actions cannot be cancelled, so each timer records the process generation that set it,
+and stale timers are ignored.
 """
 
 from __future__ import annotations
@@ -24,39 +24,45 @@ E = TypeVar("E")
 
 
 class Machine(ABC, Generic[E]):
-    """How a kind of node runs on a server; each time is in ns since the Unix epoch, by the server's own clock."""
+    """An adapter that runs one type of node on a simulated server.
+
+    All times are in nanoseconds since the Unix epoch, according to the server's own clock.
+    """
 
     @abstractmethod
     def boot(self, now: Nanos) -> None:
-        """Start a node from what the server's disk holds."""
+        """Start a node from the data on the server's disk."""
 
     @abstractmethod
     def step(self, event: E, now: Nanos) -> None:
-        """Let the node take an event, and carry out what it asks for."""
+        """Pass an event to the node and perform the resulting effects."""
 
     @abstractmethod
     def next_deadline(self) -> Nanos:
-        """Return when the node wants to take the event ``deadline``; ``NEVER`` where there is none."""
+        """Return the time of the node's next timeout, or ``NEVER`` if no timeout is pending."""
 
     @abstractmethod
     def deadline(self) -> E:
-        """Return the event that tells a node that its deadline has come."""
+        """Return the event that notifies the node of an expired deadline."""
 
     @abstractmethod
     def stopped(self, *, power: bool) -> None:
-        """Take notice that the process is gone: peers see its connections break, or, without power, see nothing."""
+        """Handle the end of the server process.
+
+        After a kill, peers see their connections close. After a power failure, peers receive no notification.
+        """
 
     def take(self, waiting: deque[E]) -> E:
-        """Take from the events that have had to wait what the node gets in its next step."""
+        """Remove and return the queued event that the node should process next."""
         return waiting.popleft()
 
     def watch(self) -> None:
-        """Look at the node after a step, to know more than what it asks for."""
+        """Inspect the node's internal state after a step."""
 
 
 @unique
 class ProcessState(StrEnum):
-    """What a server is doing."""
+    """Whether a server process is running, paused or down."""
 
     RUNNING = "running"
     PAUSED = "paused"
@@ -65,7 +71,7 @@ class ProcessState(StrEnum):
 
 @final
 class Server(Generic[E]):
-    """One server process on its own clock and disk."""
+    """A server process with its own clock and disk."""
 
     __slots__ = (
         "_armed_at",
@@ -93,7 +99,7 @@ class Server(Generic[E]):
         self.life = ProcessState.DOWN
         self.steps = 0
         self.step_ns: Nanos = 0
-        """What a step costs; while one is under way, further events wait."""
+        """The processing time of one step. Events that arrive during a step are queued."""
         self._busy = False
         self._cut: Callable[[], None] | None = None
         self._world = world
@@ -102,27 +108,27 @@ class Server(Generic[E]):
         self._wakeup = 0
         self._armed_at = NEVER
         self._due = NEVER
-        """The deadline, by the server's clock, for which a wakeup is under way."""
+        """The deadline, on the server's clock, for which a timer is currently scheduled."""
         self._waiting: deque[E] = deque()
 
     def install(self, machine: Machine[E]) -> None:
-        """Put the software on the server."""
+        """Set the ``Machine`` that this server runs."""
         self._machine = machine
 
     @property
     def generation(self) -> int:
-        """How often its process has ended."""
+        """The number of times that the server process has terminated."""
         return self._generation
 
     def now(self) -> Nanos:
-        """Return what the server's clock shows."""
+        """Return the current time on the server's clock."""
         return self.clock.shows(self._world.now)
 
     def start(self) -> None:
-        """Boot the node from the disk; nothing happens to a server that is up."""
+        """Boot the node from disk, unless the server is already up."""
         if self.life is not ProcessState.DOWN:
             return
-        assert self._machine is not None, "a server needs its software before it starts"
+        assert self._machine is not None, "install() must be called before the server starts"
         self.life = ProcessState.RUNNING
         self._world.cues.give(Cue.STARTS, self.name)
         try:
@@ -133,12 +139,12 @@ class Server(Generic[E]):
         except DiskError:
             if not self.disk.full:
                 raise
-            self.kill()  # as a served one ends, with a sentence
+            self.kill()  # a real server also exits if its disk is full at startup
             return
         self._arm()
 
     def receive(self, event: E) -> None:
-        """Hand the node an event: at once, after the pause, or never, as the server's life is."""
+        """Deliver an event to the node. A paused or busy server queues the event, and a stopped server drops it."""
         if self.life is ProcessState.RUNNING and not self.step_ns and not self._busy:
             self._step(event)
         elif self.life is not ProcessState.DOWN:
@@ -146,41 +152,44 @@ class Server(Generic[E]):
             self._work()
 
     def receiver(self, event: E) -> Callable[[], None]:
-        """Return an action that hands over ``event`` if the process of now still lives then."""
+        """Return a callback that delivers ``event`` unless the current server process has terminated by then."""
         return _HandOver(self, event, self._generation)
 
     def hand_over(self, event: E, generation: int) -> None:
-        """Hand over what was meant for the process of ``generation``, if it still lives."""
+        """Deliver an event only if the server process identified by ``generation`` is still alive."""
         if generation == self._generation:
             self.receive(event)
 
     def kill(self) -> None:
-        """End the process; what it wrote stays, for the operating system holds it."""
+        """Kill the server process. Writes that reached the operating system's page cache survive."""
         if self.life is not ProcessState.DOWN:
             self._stop(power=False)
             self.disk.end_process()
 
     def fail_power(self, fate: Fate) -> int:
-        """End the process and lose what was not synced; return how many writes were lost."""
+        """Cut the server's power, discard unsynced writes, and return the number of lost writes."""
         self._stop(power=True)
         return self.disk.fail_power(fate)
 
     def cut_in_write(self, writes: int, cut: Callable[[], None]) -> None:
-        """Let the power fail in the middle of a step, after so many more ``writes``; ``cut`` is to see to it then."""
+        """Schedule a power failure in the middle of a step, after ``writes`` more disk writes.
+
+        The callback ``cut`` is called at that point and must carry out the power failure.
+        """
         self.disk.left, self._cut = writes, cut
 
     def _end_in_write(self) -> None:
-        assert self._cut is not None, "the power fails within a write only where somebody wants it to"
+        assert self._cut is not None, "PowerCut was raised, but cut_in_write() was not called"
         cut, self._cut = self._cut, None
         cut()
 
     def pause(self) -> None:
-        """Stop the process as SIGSTOP does: what arrives waits."""
+        """Pause the process, as SIGSTOP would. Incoming events are queued."""
         if self.life is ProcessState.RUNNING:
             self.life = ProcessState.PAUSED
 
     def resume(self) -> None:
-        """Let a paused process go on, with all that waited, in order."""
+        """Resume a paused process and deliver its queued events in order."""
         if self.life is not ProcessState.PAUSED:
             return
         self.life = ProcessState.RUNNING
@@ -190,19 +199,19 @@ class Server(Generic[E]):
         self._arm()
 
     def set_clock(self, by_ns: Nanos) -> None:
-        """Set the clock forward, or with a negative number back."""
+        """Set the server's clock forward by ``by_ns``. A negative value sets the clock back."""
         self.clock.jump(by_ns, self._world.now)
         self._due = NEVER
         self._arm()
 
     def set_drift(self, drift_ppm: int) -> None:
-        """Let the clock run faster or slower than true time."""
+        """Make the server's clock run faster or slower than true time."""
         self.clock.drift(drift_ppm, self._world.now)
         self._due = NEVER
         self._arm()
 
     def _work(self) -> None:
-        """Begin with what waits, where nothing is under way."""
+        """Start processing the queued events, unless a step is already in progress."""
         if self._waiting and not self._busy and self.life is ProcessState.RUNNING:
             self._busy = True
             generation = self._generation
@@ -244,7 +253,7 @@ class Server(Generic[E]):
         machine.watch()
 
     def _arm(self) -> None:
-        """See to it that the node is woken at its deadline; an earlier wakeup that is under way will do."""
+        """Schedule a timer for the node's next deadline, unless an earlier timer is already scheduled."""
         if self.life is ProcessState.DOWN:
             return
         assert self._machine is not None
@@ -277,7 +286,7 @@ class Server(Generic[E]):
 
 @final
 class Arrival(Generic[E]):
-    """An event on its way to a server; called when it arrives."""
+    """An event in flight to a server, which the network calls on arrival."""
 
     __slots__ = ("_event", "_server")
 
@@ -291,7 +300,7 @@ class Arrival(Generic[E]):
 
 @final
 class _HandOver(Generic[E]):
-    """An event for one process of a server; called when it is due."""
+    """A callback that delivers an event to one specific generation of a server process."""
 
     __slots__ = ("_event", "_generation", "_server")
 

@@ -1,4 +1,4 @@
-"""What an operator writes into the configuration of a server, as far as plans change it."""
+"""The server configuration settings that a fault plan can change."""
 
 from __future__ import annotations
 
@@ -9,25 +9,25 @@ from typing import TypeAlias, final
 @final
 @dataclass(frozen=True, slots=True)
 class ServerSettings:
-    """What is said of the server itself, and read when it starts; sizes in bytes, and 0 says nothing."""
+    """Server-level settings, which are read at startup. Sizes are in bytes, and 0 leaves a setting unset."""
 
     max_storage: int = 0
     max_memory: int = 0
     tags: tuple[str, ...] = ()
-    """Those that it has beside the ones of the set-up."""
+    """Placement tags that the server has in addition to the tags in ``Setup``."""
     sync_interval_ms: int = 0
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class AccountSettings:
-    """What is said of the account of all clients, and read by a reload, too; 0 is no limit.
+    """Settings of the account that all clients use. A reload applies these settings, and 0 means unlimited.
 
-    A server that is told of accounts at all has a user of the system account, for its operator.
+    A server that has account settings also gets a system account user for the operator.
     """
 
     max_bytes: int = 0
-    """In files, and in memory."""
+    """The storage limit, which applies to both file storage and memory storage."""
     max_streams: int = 0
     max_consumers: int = 0
     has_jetstream: bool = True
@@ -35,7 +35,7 @@ class AccountSettings:
 
 @final
 class NewKey:
-    """Another key encrypts the store from the next start on; the earlier ones are still known."""
+    """A key rotation: from its next start, the server encrypts with a new key and still accepts the old keys."""
 
 
 Settings: TypeAlias = ServerSettings | AccountSettings | NewKey

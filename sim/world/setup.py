@@ -1,4 +1,4 @@
-"""The world of a run before anything happens to it: how many servers there are, and what lies between them."""
+"""The initial parameters of a run: the number of servers and the network between them."""
 
 from __future__ import annotations
 
@@ -18,47 +18,49 @@ Ppm: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
 
 @final
 class Weather(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What the links do to packets; ratios in parts per million."""
+    """Network conditions: jitter, loss, duplication and ordering. Rates are in parts per million."""
 
     jitter_ns: Length = 100 * MICROSECOND
     loss_ppm: Ppm = 0
     duplicate_ppm: Ppm = 0
     fifo: bool = False
-    """Packets of one link keep their order."""
+    """Whether each link delivers packets in the order in which they were sent."""
 
 
 @final
 class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The size of a run: with the seed, the clients and the faults, everything that shapes it."""
+    """The cluster and network parameters which, together with the seed, clients and faults, determine a run."""
 
     servers: Annotated[int, msgspec.Meta(ge=1, le=1_000)] = 3
     latency_ns: Length = MILLISECOND
     weather: Weather = Weather()
     shape: Shape = Shape.LAN
-    """How servers and clients are linked; ``latency_ns`` is one way between neighbours."""
+    """The network topology. ``latency_ns`` is the one-way latency between neighbouring endpoints."""
     routes_end: bool = False
-    """Others notice at once that a process ended, by the end of its routes, as they do with refjs; without, they wait
-    for its heartbeats in vain, as nats-server's groups do."""
+    """If true, peers detect a terminated process immediately because its routes close, as in refjs.
+
+    If false, peers wait for a heartbeat timeout, as the Raft groups of nats-server do.
+    """
 
     step_us: Millis = 0
-    """How long a server's processor is busy with each event, in microseconds; others wait their turn."""
+    """The CPU time that a server spends on each event, in microseconds. Other events are queued meanwhile."""
     profile: Release | None = None
-    """Whose rules the servers follow in the beginning; None leaves it to the scenario: refjs's own, as a rule."""
+    """The release that the servers imitate initially. ``None`` selects the scenario's default, usually refjs."""
     quicker: Annotated[int, msgspec.Meta(ge=0, le=50)] = 0
-    """How many times quicker than usually elections and heartbeats come; 0 leaves it to the scenario."""
+    """The factor by which election timeouts and heartbeat intervals are shortened, or 0 for the scenario's default."""
     snapshot_entries: Number = 0
-    """After how many entries a snapshot takes the place of a group's log; 0 leaves it to the scenario."""
+    """The number of entries after which a group's log is compacted, or 0 for the scenario's default."""
     snapshot_part: Number = 0
-    """In parts of how many bytes servers of a cluster send one another a snapshot; 0 for as many as always."""
+    """The chunk size in bytes for snapshot transfers between servers, or 0 for the default size."""
     tags: dict[str, tuple[str, ...]] = {}
-    """By the name of a server, what streams may ask for in their placement."""
+    """The placement tags of each server, keyed by server name."""
 
     @property
     def server_names(self) -> tuple[str, ...]:
-        """``n1``, ``n2`` and so on."""
+        """The names of all servers: ``n1``, ``n2`` and so on."""
         return tuple(server_name(number) for number in range(1, self.servers + 1))
 
 
 def server_name(number: int) -> str:
-    """Return the name of the first server, the second, and so on."""
-    return intern(f"n{number}")  # as ``Reader.text`` does
+    """Return the name of the server with the given number, counting from 1."""
+    return intern(f"n{number}")  # interned, like the strings from ``Reader.text``

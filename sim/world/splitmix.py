@@ -1,7 +1,8 @@
-"""Rolls of ``BatchedRng``: many numbers of SplitMix64 side by side, mixed by NumPy.
+"""A vectorised SplitMix64 generator that uses NumPy to compute batches for ``BatchedRng``.
 
-A number depends on one state alone, and the states follow one another in equal steps; NumPy's unsigned integers wrap
-around as the generator's do.  It stands apart, since what draws nothing, such as a list of scenarios, need not load it.
+SplitMix64 can be vectorised because each output depends on only one state, and the state advances by a constant.
+NumPy's unsigned integers wrap around exactly as the algorithm requires. This module is separate so that commands that
+need no random numbers, such as listing the scenarios, do not import NumPy.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _LOWER: Final = np.uint64((1 << 32) - 1)
 
 
 def roll(state: int) -> tuple[Numbers, int]:
-    """Return the next numbers, as ``Rng.next64`` draws them one by one, and the state behind them."""
+    """Return the next batch of numbers that ``Rng.next64`` would produce, and the generator's new state."""
     mixed = _STEPS + np.uint64(state)
     last = int(mixed[-1])
     for shift, factor in _MIXES:
@@ -32,7 +33,10 @@ def roll(state: int) -> tuple[Numbers, int]:
 
 
 def below(mixed: Numbers, bound: int) -> list[int]:
-    """Return the upper 64 bits of the products, as on paper where the halves of the numbers leave room for that."""
+    """Scale 64-bit numbers into ``[0, bound)`` by taking the upper 64 bits of ``number * bound``.
+
+    If the bound fits in 32 bits, NumPy computes the products by long multiplication on 32-bit halves.
+    """
     if bound > _LOWER:
         return [number * bound >> 64 for number in mixed.tolist()]
     factor = np.uint64(bound)

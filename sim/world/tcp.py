@@ -1,7 +1,8 @@
-"""Simulated TCP connections between clients and servers: bytes in order, refused, closed, or silently gone.
+"""Simulated TCP connections between clients and servers, which can be refused, closed or silently lost.
 
-A killed server's operating system still says goodbye; a server without power says nothing, and its clients learn by
-their own timeouts, or by the reset that the restarted machine sends when they speak on.
+When a server process is killed, its operating system still closes the connections. When a server loses power, its
+clients receive no notification. Those clients detect the failure through their own timeouts, or through a TCP reset
+when they send data to the restarted machine.
 """
 
 from __future__ import annotations
@@ -15,37 +16,37 @@ from sim.world.network import Deliver, Network
 
 
 class Caller(Protocol):
-    """The client's side of a connection."""
+    """The callbacks for the client's side of a connection."""
 
     def connected(self, connection: TcpConnection, /) -> None:
-        """Take notice that the server accepted."""
+        """Handle the server's acceptance of the connection."""
 
     def received(self, connection: TcpConnection, data: bytes, /) -> None:
-        """Take what arrived."""
+        """Handle data received from the server."""
 
     def disconnected(self, connection: TcpConnection, /) -> None:
-        """Take notice that the connection was refused, closed or reset; nothing more comes."""
+        """Handle a refused, closed or reset connection. No more data arrives afterwards."""
 
 
 class Listener(Protocol):
-    """The server's side: a port that accepts while its server is up."""
+    """A server's listening port, which accepts connections while the server is up."""
 
     def accept(self, connection: TcpConnection, /) -> bool:
-        """Take a new connection, or refuse it; a machine without power is never asked."""
+        """Return whether to accept a new connection. This method is never called while the machine has no power."""
 
     def received(self, connection: TcpConnection, data: bytes, /) -> None:
-        """Take what arrived."""
+        """Handle data received from a client."""
 
     def hung_up(self, connection: TcpConnection, /) -> None:
-        """Take notice that the client closed the connection."""
+        """Handle the client closing the connection."""
 
     def powered(self) -> bool:
-        """Tell whether the machine is there to answer at all."""
+        """Return whether the server's machine has power and can respond to packets."""
 
 
 @final
 class TcpConnection:
-    """One connection, from its first packet to its end; each side sends and closes for itself."""
+    """A simulated TCP connection. The client and the server each send and close independently."""
 
     __slots__ = ("_caller", "_down", "_listener", "_up", "accepted", "capture", "client", "dead", "over", "server")
 
@@ -54,15 +55,15 @@ class TcpConnection:
         self.client = client
         self.server = server
         self.accepted = False
-        self.over = False  # the client knows that it has ended, or ended it
-        self.dead = False  # the server's side is gone
+        self.over = False  # the client has closed the connection or seen it close
+        self.dead = False  # the server's side of the connection no longer exists
         self._caller = caller
         self._listener = listener
         self._up = network.pipe(client, server)
         self._down = network.pipe(server, client)
         self._up.send(self._arrive)
 
-    # -- the client's side
+    # -- client side
 
     def send(self, data: bytes) -> None:
         """Send ``data`` to the server."""
@@ -73,13 +74,13 @@ class TcpConnection:
             self._up.send(deliver, len(data))
 
     def hang_up(self) -> None:
-        """Close from the client's side; nothing that is still to come will be delivered."""
+        """Close the connection from the client's side, and discard any data still in flight to the client."""
         if not self.over:
             self.over = True
             self._down.break_off()
             self._up.send(self._hung_up)
 
-    # -- the server's side
+    # -- server side
 
     def answer(self, data: bytes) -> None:
         """Send ``data`` to the client."""
@@ -90,16 +91,16 @@ class TcpConnection:
             self._down.send(deliver, len(data))
 
     def close(self) -> None:
-        """Close from the server's side, after what was sent."""
+        """Close the connection from the server's side, after the data already sent has been delivered."""
         if not self.dead:
             self.dead = True
             self._down.send(self._end)
 
     def vanish(self) -> None:
-        """Lose the server's side without a word; what it had sent is on its way."""
+        """Drop the server's side without notifying the client. Data that was already sent still arrives."""
         self.dead = True
 
-    # -- arrivals
+    # -- packet arrival
 
     def _arrive(self) -> None:
         if self.over or not self._listener.powered():

@@ -1,8 +1,8 @@
-"""How endpoints are linked: networkx graphs whose edges say how long, how evenly, how much and how safely they carry.
+"""Network topologies, as networkx graphs whose edges specify latency, jitter, bandwidth and loss.
 
-An edge has ``latency_ns``, and where it is not perfect ``spread_ns`` (the mean of what comes on top now and then),
-``bytes_per_second`` and ``loss_ppm``.  A node that is only passed through is marked ``relay``.  A directed graph gives
-each direction its own link.
+Every edge has a ``latency_ns`` attribute. An edge may also have ``spread_ns`` (the mean of a random extra delay),
+``bytes_per_second`` and ``loss_ppm``. A node that only forwards traffic is marked ``relay``. In a directed graph, each
+direction has its own link.
 """
 
 from __future__ import annotations
@@ -19,50 +19,50 @@ from refjs.types.units import MILLISECOND, Nanos
 from sim.world.batched_rng import BatchedRng
 
 if TYPE_CHECKING:
-    import networkx as nx  # which takes as long to load as all the rest of the simulator: only a run does
+    import networkx as nx  # imported lazily, because networkx would double the simulator's import time
 
 Graph: TypeAlias = "nx.Graph[str]"
 
 MILLION: Final = 1_000_000
 _STEPS: Final = 1024
 _TAIL: Final = tuple(round(-1000 * log(1 - (step + 0.5) / _STEPS)) for step in range(_STEPS))
-"""The quantiles of an exponential distribution with the mean 1000."""
+"""The quantiles of an exponential distribution with a mean of 1000."""
 
 _REMEMBERED: Final = 16
-"""How many topologies are remembered, with their ways: the runs of a campaign have one."""
+"""The number of topologies to cache along with their paths. The runs of a campaign share one topology."""
 _ZONES: Final = 3
 _REGIONS_MS: Final = ((0, 35, 110), (38, 0, 75), (118, 81, 0))
-"""One-way latencies between three regions; the way back is not the way there."""
+"""The one-way latencies in milliseconds between three regions, which differ by direction."""
 _LEAF_BYTES_PER_SECOND: Final = 2_000_000
 
 
 @unique
 class Shape(StrEnum):
-    """The topologies that a run can have."""
+    """The network topologies available to a run."""
 
     LAN = "lan"
-    """All endpoints are equally far from one another."""
+    """All pairs of endpoints have the same latency."""
     ZONES = "zones"
-    """Three zones of one region, each with its own switch."""
+    """Three availability zones in one region, each with its own switch."""
     REGIONS = "regions"
-    """Three regions on three continents; each direction has its own latency."""
+    """Three regions on different continents, with a different latency in each direction."""
     HUB = "hub"
-    """Everything goes through one place, over thin lines of different lengths."""
+    """All traffic passes through a central hub, over low-bandwidth links with different latencies."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Path:
-    """What carries from one endpoint to another: the sum of the edges on the shortest path."""
+    """The combined latency, jitter, bandwidth and loss of the shortest path between two endpoints."""
 
     latency_ns: Nanos
     spread_ns: Nanos = 0
     bytes_per_second: int = 0
-    """Of the thinnest edge; 0 where none is limited."""
+    """The bandwidth of the slowest edge on the path, or 0 if bandwidth is unlimited."""
     loss_ppm: int = 0
 
     def then(self, edge: Path) -> Path:
-        """Return this path with one more edge."""
+        """Return this path extended by one edge."""
         thin = min(self.bytes_per_second or edge.bytes_per_second, edge.bytes_per_second or self.bytes_per_second)
         arrives = (MILLION - self.loss_ppm) * (MILLION - edge.loss_ppm) // MILLION
         return Path(
@@ -71,15 +71,15 @@ class Path:
 
 
 def generate_spread(batched_rng: BatchedRng, spread_ns: Nanos) -> Nanos:
-    """Draw what comes on top of a latency: little as a rule, now and then several times the mean."""
+    """Return a random extra delay, exponentially distributed with mean ``spread_ns``."""
     return spread_ns * _TAIL[batched_rng.below(_STEPS)] // 1000
 
 
 @lru_cache(_REMEMBERED)
 def build(shape: Shape, servers: tuple[str, ...], clients: tuple[str, ...], latency_ns: Nanos) -> Graph:
-    """Return a topology, the same for all callers, and not to be changed.
+    """Return the topology graph for a shape. The graph is cached and shared, so callers must not modify it.
 
-    ``latency_ns`` is the one-way latency between neighbours, as far as the shape leaves it.
+    ``latency_ns`` is the one-way latency between neighbours, except on links whose latency the shape defines.
     """
     match shape:
         case Shape.LAN:
@@ -95,14 +95,17 @@ def build(shape: Shape, servers: tuple[str, ...], clients: tuple[str, ...], late
 
 
 def full_mesh(servers: Iterable[str], clients: Iterable[str], latency_ns: Nanos) -> Graph:
-    """Return the usual topology: every endpoint is linked to every other with the same one-way latency."""
+    """Return the default topology, in which all endpoints are directly linked with the same one-way latency."""
     graph = _graph()
     graph.add_edges_from(combinations([*servers, *clients], 2), latency_ns=latency_ns)
     return graph
 
 
 def zones(servers: Iterable[str], clients: Iterable[str], latency_ns: Nanos) -> Graph:
-    """Return three zones with a switch each: within one a quarter of ``latency_ns``, between two half as much more."""
+    """Return a topology of three zones, each with its own switch.
+
+    The latency is 0.25 times ``latency_ns`` within a zone, and 1.25 times ``latency_ns`` between zones.
+    """
     graph = _graph()
     switches = _relays(graph, "zone", _ZONES)
     graph.add_edges_from(combinations(switches, 2), latency_ns=latency_ns, spread_ns=latency_ns // 10)
@@ -112,8 +115,8 @@ def zones(servers: Iterable[str], clients: Iterable[str], latency_ns: Nanos) -> 
 
 
 def regions(servers: Iterable[str], clients: Iterable[str], latency_ns: Nanos) -> Graph:
-    """Return three regions far apart, whose latencies depend on the direction; clients are where servers are."""
-    import networkx as nx  # noqa: PLC0415 - see above
+    """Return three distant regions with asymmetric latencies. Each region hosts both servers and clients."""
+    import networkx as nx  # noqa: PLC0415 - networkx is slow to import
 
     graph: nx.DiGraph[str] = nx.DiGraph()
     gates = _relays(graph, "region", len(_REGIONS_MS))
@@ -130,7 +133,7 @@ def regions(servers: Iterable[str], clients: Iterable[str], latency_ns: Nanos) -
 
 
 def hub(servers: Iterable[str], clients: Iterable[str], latency_ns: Nanos) -> Graph:
-    """Return a hub with a line to each endpoint: each server's is longer than the one before, and none is wide."""
+    """Return a star topology in which server links have limited bandwidth and successively higher latencies."""
     graph = _graph()
     (centre,) = _relays(graph, "hub", 1)
     for number, server in enumerate(servers, start=1):
@@ -142,15 +145,15 @@ def hub(servers: Iterable[str], clients: Iterable[str], latency_ns: Nanos) -> Gr
 
 @lru_cache(_REMEMBERED)
 def all_paths(topology: Graph) -> dict[tuple[str, str], Path]:
-    """Return the way from each endpoint to each other one, by the least latency; it is not to be changed."""
+    """Return the lowest-latency path between every pair of endpoints. Callers must not modify the result."""
     names = endpoints(topology)
     paths = {name: paths_from(topology, name) for name in names}
     return {(source, target): paths[source][target] for source, target in permutations(names, 2)}
 
 
 def paths_from(topology: Graph, source: str) -> dict[str, Path]:
-    """Return the way from ``source`` to every other endpoint, by the least latency."""
-    import networkx as nx  # noqa: PLC0415 - see above
+    """Return the lowest-latency path from ``source`` to every other endpoint."""
+    import networkx as nx  # noqa: PLC0415 - networkx is slow to import
 
     found: dict[str, Path] = {}
     for target, route in nx.single_source_dijkstra_path(topology, source, weight="latency_ns").items():
@@ -162,12 +165,12 @@ def paths_from(topology: Graph, source: str) -> dict[str, Path]:
 
 
 def endpoints(topology: Graph) -> list[str]:
-    """Return the nodes that send and receive, sorted."""
+    """Return the sorted names of all nodes that are not relays."""
     return sorted(name for name, relay in topology.nodes.data("relay", default=False) if not relay)
 
 
 def _graph() -> Graph:
-    import networkx as nx  # noqa: PLC0415 - see above
+    import networkx as nx  # noqa: PLC0415 - networkx is slow to import
 
     return nx.Graph()
 

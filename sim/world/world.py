@@ -1,12 +1,12 @@
-"""The world that everything simulated lives in: one clock of integer nanoseconds and the streams of randomness.
+"""The discrete-event loop of the simulator, with a nanosecond clock and seeded random number generators.
 
-Its agenda holds plain actions, for a node is a state machine already and an event around each would cost as much as the
-rest.  SimPy's processes take their turns here, too (``sim.world.processes``), and go first in their nanosecond.  What
-else is due then runs in the order in which it was scheduled; races are explored because the network draws every delay
-to the nanosecond.
+The event queue holds plain callbacks. Nodes are already state machines, and wrapping each callback in an event object
+would double the cost of a run. SimPy processes share the queue (see ``sim.world.processes``) and run before other
+callbacks that are due in the same nanosecond. Other callbacks with the same due time run in the order in which they
+were scheduled. Races are still explored, because every network delay is randomised at nanosecond resolution.
 
-A run is a function of the scenario and the seed.  Each subsystem draws from a stream of its own, found by name, so that
-one more draw in one place shifts nothing anywhere else.
+A run is fully determined by its scenario and seed. Each subsystem has its own named random number generator, so
+consuming an extra random number in one subsystem does not affect any other subsystem.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from sim.world.cues import Cues
 Action: TypeAlias = Callable[[], None]
 
 EPOCH_NS: Final[Nanos] = 1_767_225_600_000_000_000
-"""What every true clock shows when a simulation begins: 2026-01-01T00:00:00Z."""
+"""The true wall-clock time at the start of every simulation: 2026-01-01T00:00:00Z."""
 
 NEVER: Final[Nanos] = (1 << 62) - 1
-"""Later than anything that happens."""
+"""A time later than any simulated event."""
 
 STUCK_AFTER: Final = 100_000
-"""So many actions in a row without delay are no work any more, but a circle."""
+"""The number of consecutive zero-delay actions after which the run is considered to be in an infinite loop."""
 
 _NEAR: Final = 8
-"""How many of the next actions are looked at one by one: most of what is asked for is due among them."""
+"""The number of queue entries to scan linearly before using binary search. Most new actions are due soon."""
 
 
 @final
 class _Due:
-    """An action on the agenda; its ``turn`` is twice its time, and one less where it goes before others."""
+    """A queued action. The sort key ``turn`` is twice the due time, minus 1 if the action has priority."""
 
     __slots__ = ("action", "turn")
 
@@ -46,15 +46,15 @@ class _Due:
 
 
 class StuckError(Exception):
-    """Time stands still: actions go on causing one another at one instant."""
+    """Raised when simulated time stops advancing because actions keep scheduling each other with no delay."""
 
 
 @final
 class World:
-    """Simulated time (ns since the beginning of the run), its agenda, and seeded randomness.
+    """The simulated clock (in nanoseconds since the start of the run), the event queue, and seeded randomness.
 
-    The agenda is a sorted list that ends with what comes next: most of what is asked for is due soon, so that little
-    moves to make room for it.
+    The event queue is a sorted list with the next action at the end. Most new actions are due soon, so an insertion
+    moves only a few elements.
     """
 
     __slots__ = ("_at_once", "_queue", "_until", "actions", "cues", "now", "seed")
@@ -62,7 +62,7 @@ class World:
     def __init__(self, seed: int) -> None:
         self.seed = seed
         self.now: Nanos = 0
-        """The simulated time that has passed, in ns."""
+        """The simulated time since the start of the run, in nanoseconds."""
         self.actions = 0
         self.cues = Cues()
         self._at_once = 0
@@ -70,22 +70,23 @@ class World:
         self._until: Nanos = 0
 
     def stream(self, name: str) -> Rng:
-        """Return the generator of the subsystem ``name``: the same numbers for the same seed and name."""
+        """Return a random number generator for the subsystem ``name``, determined by the seed and the name."""
         digest = blake2b(f"{self.seed}/{name}".encode(), digest_size=8).digest()
         return Rng(int.from_bytes(digest, "big"))
 
     def after(self, delay: Nanos, action: Action, *, first: bool = False) -> None:
-        """Run ``action`` in ``delay`` ns; it cannot be cancelled, so it asks whether it is still wanted.
+        """Run ``action`` after ``delay`` nanoseconds.
 
-        With ``first`` it goes before all that is due then, but for what is ``first`` itself and was asked for sooner.
-        Raises ``StuckError`` where nothing but actions without delay has been asked for, too many times in a row.
+        A scheduled action cannot be cancelled, so the action must check whether it is still needed. If ``first`` is
+        true, the action runs before all ordinary actions with the same due time, but after earlier ``first`` actions.
+        Raises ``StuckError`` if too many consecutive actions are scheduled with no delay.
         """
-        assert delay >= 0, "nothing happens in the past"
+        assert delay >= 0, "an action cannot be scheduled in the past"
         self.actions += 1
         self._at_once = 0 if delay else self._at_once + 1
         if self._at_once > STUCK_AFTER:
-            raise StuckError(f"time stands still at {self.now} ns")
-        turn = (self.now + delay) << 1  # no product: compiled code has to allocate for large ones
+            raise StuckError(f"simulated time stopped advancing at {self.now} ns")
+        turn = (self.now + delay) << 1  # a shift, because compiled code allocates memory for large products
         if first:
             turn -= 1
         queue = self._queue
@@ -93,7 +94,7 @@ class World:
         near = position - _NEAR
         while (
             position > 0 and queue[position - 1].turn <= turn
-        ):  # before its equals, which were asked for and come sooner
+        ):  # actions with the same due time run in the order in which they were scheduled
             position -= 1
             if position == near:
                 position = _index_below(queue, turn, position)
@@ -101,11 +102,11 @@ class World:
         queue.insert(position, _Due(turn, action))
 
     def at(self, when: Nanos, action: Action) -> None:
-        """Run ``action`` at ``when``, or at once where ``when`` is past."""
+        """Run ``action`` at time ``when``, or immediately if that time has passed."""
         self.after(max(0, when - self.now), action)
 
     def run_until(self, when: Nanos) -> None:
-        """Let time pass until ``when``; what is due exactly then has not happened yet."""
+        """Advance simulated time to ``when``, running all actions that are due strictly before that time."""
         self._until = when
         queue, end = self._queue, (when << 1) - 1
         while queue and queue[-1].turn < end:
@@ -115,9 +116,10 @@ class World:
         self.now = max(self.now, when)
 
     def wait(self, until: Nanos, unless: Callable[[], bool]) -> bool:
-        """Let time pass within an action, until then or until ``unless()`` holds; return whether it may pass on.
+        """Block the current action and run other actions, until time ``until`` or until ``unless()`` is true.
 
-        It does not where ``run_until`` ends.  Of two actions that wait, the first goes on only when the second is over.
+        Return false if the end time given to ``run_until`` has been reached. Waits are nested: if two actions are
+        waiting, the first resumes only after the second has finished.
         """
         queue, end = self._queue, (min(until, self._until) << 1) - 1
         while not unless():
@@ -131,7 +133,7 @@ class World:
 
 
 def _index_below(queue: list[_Due], turn: int, end: int) -> int:
-    """Return where ``turn`` belongs among the first ``end`` of an agenda."""
+    """Return the index at which to insert ``turn`` among the first ``end`` entries of the queue."""
     low = 0
     while low < end:
         middle = (low + end) >> 1
