@@ -156,7 +156,7 @@ class StreamProbe:
                 subject = pattern.replace("*", "last")
                 stored = read(self._requester.request(subject, b'{"last":true}'), _Stored, subject).stream
                 if stored != name:
-                    raise UnexpectedResponseError(f"only {name} to store {pattern}", f"an ack from {stored}")
+                    raise UnexpectedResponseError(f"{name} alone to store {pattern}", f"an ack from {stored}")
             for consumer in self._requester.granted(f"CONSUMER.NAMES.{name}", _Names).consumers or ():
                 self._requester.granted(f"CONSUMER.INFO.{name}.{consumer}", _Stored)
         self._add_up([self._info(name) for name in names])
@@ -164,23 +164,27 @@ class StreamProbe:
     def _add_up(self, streams: list[_Stream]) -> None:
         """Check that the account's usage figures equal the totals over its streams."""
         account = self._requester.granted("INFO", _Account)
-        _expect("the account's stream count", account.streams, len(streams))
-        _expect("the account's consumer count", account.consumers, sum(each.state.consumer_count for each in streams))
+        _expect("the stream count of the account", account.streams, len(streams))
+        _expect(
+            "the consumer count of the account", account.consumers, sum(each.state.consumer_count for each in streams)
+        )
         for kind, used, reserved in (
             ("file", account.storage, account.reserved_storage),
             ("memory", account.memory, account.reserved_memory),
         ):
             such = [each for each in streams if each.config.storage == kind]
             _expect(
-                f"bytes used in {kind} storage",
+                f"the bytes in {kind} storage",
                 used,
                 sum(each.state.bytes * len(each.cluster.servers) for each in such),
             )
-            _expect(f"bytes reserved in {kind} storage", reserved, sum(max(each.config.max_bytes, 0) for each in such))
+            _expect(
+                f"the bytes reserved in {kind} storage", reserved, sum(max(each.config.max_bytes, 0) for each in such)
+            )
         self._requester.refused("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
         later = self._requester.granted("INFO", _Account).api
         counted = later.total - account.api.total, later.errors - account.api.errors
-        _expect("the increase in the account's API request and error counts", counted, (2, 1))
+        _expect("the increase in the API request and error counts of the account", counted, (2, 1))
 
     def change(self) -> None:
         """Force a leader change on one of the probe's streams, remove one of its peers, and delete the stream."""
@@ -194,7 +198,7 @@ class StreamProbe:
         self._advised.clear()
         self._requester.granted(f"STREAM.DELETE.{name}", _Stored)
         self._requester.refused(f"STREAM.DELETE.{name}", table.STREAM_NOT_FOUND.code)
-        self._await(f"an advisory for the deletion of {name}", lambda: self._advisory_of("DELETED", name).action)
+        self._await(f"an advisory that {name} is deleted", lambda: self._advisory_of("DELETED", name).action)
 
     def _step_down(self, name: str) -> None:
         former = self._info(name).cluster.leader

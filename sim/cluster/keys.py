@@ -42,7 +42,7 @@ class _Cipher:
     def open(self, sealed: bytes, context: bytes) -> bytes:
         data = self._masked(sealed[:-_TAG], context)
         if self._tag(data, context) != sealed[-_TAG:]:
-            raise WrongKey("what is stored was written with another key")
+            raise WrongKey("the stored data was encrypted with another key")
         return data
 
     def _masked(self, data: bytes, context: bytes) -> bytes:

@@ -1,7 +1,7 @@
-"""The records of a history: what clients asked and were told, what befell the servers, what was seen inside them.
+"""The record types of a history: client operations, server faults, and observations of server state.
 
-Most need not be there: a property whose evidence was not recorded is reported as not judged.  docs/histories.md tells
-others how to write them.
+Most record types are optional. If a history lacks the records that a property needs, that property is not checked.
+docs/histories.md explains how to record a history from another system.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ import msgspec
 from refjs.types.units import MINUTE, SECOND, Nanos, Seq
 
 CONNECTION_BROKE: Final = "the connection broke"
-"""The error of an operation whose answer may have been lost with the connection."""
+"""The error text for an operation whose response may have been lost because the connection broke."""
 
 
 @unique
 class Outcome(StrEnum):
-    """What a client knows of its operation; after UNKNOWN it may have happened, now or later, or not."""
+    """The outcome of an operation as seen by the client. An UNKNOWN operation may take effect at any time, or never."""
 
     OK = "ok"
     FAIL = "fail"
@@ -28,10 +28,10 @@ class Outcome(StrEnum):
 
 @final
 class Began(msgspec.Struct, frozen=True, tag="began", omit_defaults=True):
-    """The first line: which run this is, and its servers and clients; a consumer is named ``stream/consumer``.
+    """The first record of a history, which identifies the run and lists its servers, clients and consumers.
 
-    A simulated run can be repeated from its ``plan`` (``plan_of``); what was recorded elsewhere has none.  ``tags`` are
-    those of each server.
+    Consumers are named ``stream/consumer``. A simulated run can be reproduced from its ``plan`` (see ``plan_of``),
+    whereas a history from a real system has no plan. ``tags`` holds each server's placement tags.
     """
 
     scenario: str
@@ -45,11 +45,11 @@ class Began(msgspec.Struct, frozen=True, tag="began", omit_defaults=True):
 
 @final
 class Invoked(msgspec.Struct, frozen=True, tag="invoked", omit_defaults=True):
-    """A client began to publish ``value`` on a subject that ``stream`` takes; ``operation`` is unique in the run.
+    """A client started to publish ``value`` to ``stream``. The ``operation`` number is unique within the run.
 
-    ``expects`` is the last sequence that the publish demands of its subject.  Publishes with one ``batch`` are stored
-    together or not at all.  ``connection`` names the connection where several publishes were under way on it.  One that
-    ``rolls_up`` removes what was on its subject before.
+    ``expects`` is the expected last sequence for the subject, if the publish is conditional. Publishes with the same
+    ``batch`` are stored atomically. ``connection`` identifies the client's connection if the client pipelines
+    publishes. If ``rolls_up`` is true, the message replaces all earlier messages on its subject.
     """
 
     at: Nanos
@@ -67,9 +67,9 @@ class Invoked(msgspec.Struct, frozen=True, tag="invoked", omit_defaults=True):
 
 @final
 class Completed(msgspec.Struct, frozen=True, tag="completed", omit_defaults=True, gc=False):
-    """An operation ended; of a publish ``seq`` and ``duplicate`` are the acknowledgement's where the outcome is OK.
+    """An operation finished. For a successful publish, ``seq`` and ``duplicate`` come from the publish ack.
 
-    ``value`` is what was read, where something was.
+    For a read, ``value`` is the payload that the read returned.
     """
 
     at: Nanos
@@ -85,10 +85,11 @@ class Completed(msgspec.Struct, frozen=True, tag="completed", omit_defaults=True
 
 @final
 class Delivered(msgspec.Struct, frozen=True, tag="delivered", omit_defaults=True):
-    """A client received a stored message through ``stream/consumer``, for the ``delivery``-th time.
+    """A client received a message from a consumer. ``delivery`` is the message's delivery count.
 
-    ``consumer_seq`` counts the consumer's deliveries; ``pull`` is the client's pull that was answered.  The server says
-    with it how many more messages there are for the consumer (``pending``), and when this one was ``stored``.
+    ``consumer_seq`` is the consumer sequence of the delivery, and ``pull`` identifies the client's pull request.
+    ``pending`` is the number of messages that the consumer has yet to deliver. ``stored`` is the time at which the
+    stream stored the message.
     """
 
     at: Nanos
@@ -105,9 +106,9 @@ class Delivered(msgspec.Struct, frozen=True, tag="delivered", omit_defaults=True
 
 @final
 class Heard(msgspec.Struct, frozen=True, tag="heard", omit_defaults=True):
-    """The server confirmed what a client had sent ``since``: that it wants a message again, or is still at work on it.
+    """The server confirmed a nak or in-progress acknowledgement that the client sent at time ``since``.
 
-    ``delay`` is how long it wants to be left alone with that message.
+    ``delay`` is the redelivery delay that a nak requested.
     """
 
     at: Nanos
@@ -121,7 +122,7 @@ class Heard(msgspec.Struct, frozen=True, tag="heard", omit_defaults=True):
 
 @final
 class AckConfirmed(msgspec.Struct, frozen=True, tag="settled", omit_defaults=True):
-    """The server confirmed a client's acknowledgement (a double ack) of a delivered message."""
+    """The server confirmed a client's acknowledgement of a delivered message (a double ack)."""
 
     at: Nanos
     client: str
@@ -131,27 +132,27 @@ class AckConfirmed(msgspec.Struct, frozen=True, tag="settled", omit_defaults=Tru
 
 @final
 class FloorSeen(msgspec.Struct, frozen=True, tag="floor", omit_defaults=True):
-    """A server reported how far a consumer's acknowledgements have no gap, and how much is under way."""
+    """A server reported a consumer's ack floor, unacknowledged deliveries and waiting pull requests."""
 
     at: Nanos
     consumer: str
     server: str
     floor: Seq
     pending: int = 0
-    """How many deliveries wait for their acknowledgement."""
+    """The number of delivered messages that have not been acknowledged."""
     waiting: int = 0
-    """How many pulls wait for messages."""
+    """The number of pull requests that are waiting for messages."""
 
 
 @unique
 class Mark(StrEnum):
-    """What can befall a server or the network."""
+    """The kinds of event that a history records for a server or the network."""
 
     LED = "led"
     DEPOSED = "deposed"
     TERM = "term"
     LEFT = "left"
-    """The server belongs to the group no more."""
+    """The server is no longer a member of the group."""
     STARTED = "started"
     KILLED = "killed"
     POWER_FAILED = "power failed"
@@ -161,21 +162,24 @@ class Mark(StrEnum):
     HEALED = "healed"
     WIPED = "wiped"
     JOINED = "joined"
-    """A server that was not there in the beginning has come, with nothing on its disk."""
+    """A new server with an empty disk was added to the cluster."""
     GONE = "gone"
-    """The server is down, and will never be back."""
+    """The server is permanently down."""
     REMOVED = "removed"
-    """The cluster has confirmed that the server is no member any more."""
+    """The cluster confirmed that the server is no longer a member."""
     WEATHER = "weather"
     CLEARED = "cleared"
     STRUCK = "struck"
-    """Something else befell; ``detail`` says what."""
+    """Another kind of fault was injected, which the record's ``detail`` field describes."""
     MENDED = "mended"
 
 
 @final
 class Marked(msgspec.Struct, frozen=True, tag="marked", omit_defaults=True):
-    """Something befell a server, or, with no server named, the network; ``term`` is the Raft term of leadership."""
+    """A fault or leadership change affected a server, or the network if ``server`` is empty.
+
+    For a leadership change, ``term`` is the Raft term.
+    """
 
     at: Nanos
     mark: Mark
@@ -187,17 +191,17 @@ class Marked(msgspec.Struct, frozen=True, tag="marked", omit_defaults=True):
 
 @final
 class Quieted(msgspec.Struct, frozen=True, tag="quieted", omit_defaults=True):
-    """From here on there are no faults: the second phase, in which what was promised must come true."""
+    """All faults have ended. From this time on, the system must recover and satisfy the liveness properties."""
 
     at: Nanos
 
 
 @final
 class Observed(msgspec.Struct, frozen=True, tag="observed", omit_defaults=True):
-    """What a live server holds of a stream at the end: its digest and every message, as (seq, value).
+    """The final contents of a stream on a running server: a digest, and every message as a (seq, value) pair.
 
-    ``applied`` is the index up to which it has applied its group's log, where that is known; ``busy`` tells that a
-    message was stored a moment ago, of which other servers may hear later.
+    ``applied`` is the server's applied index in the group's log, or 0 if unknown. ``busy`` is true if the last message
+    was stored so recently that other replicas may not have it yet.
     """
 
     at: Nanos
@@ -212,7 +216,10 @@ class Observed(msgspec.Struct, frozen=True, tag="observed", omit_defaults=True):
 
 @final
 class Copies(msgspec.Struct, frozen=True, tag="copies", omit_defaults=True):
-    """The stream ``copy`` copies ``origin``: a mirror keeps the sequences, another one only the order."""
+    """The stream ``copy`` mirrors or sources the stream ``origin``.
+
+    A mirror preserves sequence numbers, whereas a source preserves only the order of messages.
+    """
 
     at: Nanos
     copy: str
@@ -222,7 +229,11 @@ class Copies(msgspec.Struct, frozen=True, tag="copies", omit_defaults=True):
 
 @final
 class Ended(msgspec.Struct, frozen=True, tag="ended", omit_defaults=True):
-    """The last line; ``unseed`` is one more draw: a value that differs betrays a run that is not deterministic."""
+    """The last record of a history.
+
+    ``unseed`` is a final random number, which differs between two runs of the same seed if the simulation is not
+    deterministic.
+    """
 
     at: Nanos
     actions: int
@@ -231,7 +242,7 @@ class Ended(msgspec.Struct, frozen=True, tag="ended", omit_defaults=True):
 
 @final
 class StreamTerms(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What was asked of a stream, under the names of its configuration; 0 and -1 stand for no limit."""
+    """A requested stream configuration, with the field names of the JetStream API. 0 and -1 mean unlimited."""
 
     subjects: tuple[str, ...] = ()
     retention: Literal["limits", "interest", "workqueue"] = "limits"
@@ -242,13 +253,13 @@ class StreamTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     max_msgs_per_subject: int = -1
     num_replicas: int = 1
     tags: tuple[str, ...] = ()
-    """The tags that each server must have which keeps the stream."""
+    """The placement tags that every server hosting the stream must have."""
     duplicate_window: Nanos = 2 * MINUTE
 
 
 @final
 class ConsumerTerms(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What was asked of a consumer, under the names of its configuration; 0 and -1 stand for no limit."""
+    """A requested consumer configuration, with the field names of the JetStream API. 0 and -1 mean unlimited."""
 
     ack_policy: Literal["explicit", "none", "all"] = "explicit"
     ack_wait: Nanos = 30 * SECOND
@@ -261,16 +272,16 @@ class ConsumerTerms(msgspec.Struct, frozen=True, omit_defaults=True):
     filter_subject: str = ""
     priority_policy: str = ""
     ordered: bool = False
-    """Whether this is a client's view, not one consumer: it asks for a new one wherever something is missing."""
+    """Whether this is a client-side ordered consumer, which creates a new server-side consumer after each gap."""
 
     def longest_wait(self) -> Nanos:
-        """Return after how long at most a message that was not answered is due again."""
+        """Return the longest time that an unacknowledged message can wait before it is due for redelivery."""
         return max((self.ack_wait, *self.backoff))
 
 
 @unique
 class Action(StrEnum):
-    """What a client can ask of the API."""
+    """The kinds of JetStream API request that a history records."""
 
     CREATE_STREAM = "create stream"
     UPDATE_STREAM = "update stream"
@@ -288,11 +299,11 @@ class Action(StrEnum):
 
 @final
 class Requested(msgspec.Struct, frozen=True, tag="requested", omit_defaults=True):
-    """A client began to ask for an ``action`` on a stream, or on a ``stream/consumer``; ``Completed`` ends it.
+    """A client sent an API request for a stream or a ``stream/consumer``. ``Completed`` records the result.
 
-    ``seq`` is the message to delete, or of a purge the first to keep (0: none is kept); ``subject`` narrows a purge,
-    and ``keep`` is how many messages it leaves.  ``until`` is when a pause ends by itself, ``server`` which one is to
-    keep the stream no more.
+    For a message delete, ``seq`` is the message's sequence. For a purge, ``seq`` is the first sequence to keep (0 keeps
+    none), ``subject`` is the filter, and ``keep`` is the number of messages to keep. For a pause, ``until`` is the time
+    at which the pause expires. For a peer removal, ``server`` is the server to remove.
     """
 
     at: Nanos
@@ -311,9 +322,9 @@ class Requested(msgspec.Struct, frozen=True, tag="requested", omit_defaults=True
 
 @final
 class Reading(msgspec.Struct, frozen=True, tag="reading", omit_defaults=True):
-    """A client began to read the last message of ``subject``, or the message ``seq``.
+    """A client started to read either the last message on ``subject`` or the message with sequence ``seq``.
 
-    ``Completed`` ends it with the sequence and the value that was read, or with sequence 0 where there was none.
+    The matching ``Completed`` record holds the message's sequence and value, or sequence 0 if no message was found.
     """
 
     at: Nanos
@@ -326,7 +337,7 @@ class Reading(msgspec.Struct, frozen=True, tag="reading", omit_defaults=True):
 
 @final
 class Acked(msgspec.Struct, frozen=True, tag="acked", omit_defaults=True):
-    """A client sent an answer to a delivery: it is done with the message, wants it again, or is still at work on it."""
+    """A client responded to a delivery with an ack, a nak, a term or an in-progress acknowledgement."""
 
     at: Nanos
     client: str
@@ -337,7 +348,7 @@ class Acked(msgspec.Struct, frozen=True, tag="acked", omit_defaults=True):
 
 @final
 class Pulled(msgspec.Struct, frozen=True, tag="pulled", omit_defaults=True):
-    """A client asked for up to ``batch`` messages; ``pull`` is unique among the client's."""
+    """A client sent a pull request for up to ``batch`` messages. The ``pull`` number is unique for that client."""
 
     at: Nanos
     client: str
@@ -348,7 +359,7 @@ class Pulled(msgspec.Struct, frozen=True, tag="pulled", omit_defaults=True):
 
 @final
 class PullEnded(msgspec.Struct, frozen=True, tag="pull ended", omit_defaults=True):
-    """The server told a client, on the same connection, that a pull is over."""
+    """The server notified a client, on the connection that sent a pull request, that the request has ended."""
 
     at: Nanos
     client: str
@@ -358,7 +369,7 @@ class PullEnded(msgspec.Struct, frozen=True, tag="pull ended", omit_defaults=Tru
 
 @final
 class Sized(msgspec.Struct, frozen=True, tag="sized", omit_defaults=True):
-    """What a server counts in its copy of a stream."""
+    """The sequence range, message count and size of one server's copy of a stream."""
 
     at: Nanos
     server: str
@@ -368,14 +379,15 @@ class Sized(msgspec.Struct, frozen=True, tag="sized", omit_defaults=True):
     messages: int
     size: int
     deleted: int = 0
-    """How many sequences between the first and the last hold no message."""
+    """The number of deleted messages between the stream's first and last sequence."""
 
 
 @final
 class StreamInfoSeen(msgspec.Struct, frozen=True, tag="stream told", omit_defaults=True):
-    """What a server told a client of a stream, which had asked ``since``: its counts, and its configuration.
+    """A client received a stream info response to a request that it sent at time ``since``.
 
-    ``first_stored`` and ``last_stored`` are when the first and the last message were stored.
+    ``first_stored`` and ``last_stored`` are the timestamps of the stream's first and last messages, and ``terms`` is
+    the stream's configuration.
     """
 
     at: Nanos
@@ -397,9 +409,10 @@ class StreamInfoSeen(msgspec.Struct, frozen=True, tag="stream told", omit_defaul
 
 @final
 class ConsumerInfoSeen(msgspec.Struct, frozen=True, tag="consumer told", omit_defaults=True):
-    """What a server told a client of a consumer, which had asked ``since``.
+    """A client received a consumer info response to a request that it sent at time ``since``.
 
-    ``delivered`` and ``floor`` are sequences of the stream, ``consumer_seq`` is the last of the consumer's own.
+    ``delivered`` and ``floor`` are stream sequences, and ``consumer_seq`` is the consumer sequence of the last
+    delivery.
     """
 
     at: Nanos
@@ -411,9 +424,9 @@ class ConsumerInfoSeen(msgspec.Struct, frozen=True, tag="consumer told", omit_de
     consumer_seq: Seq = 0
     floor: Seq = 0
     pending: int = 0
-    """How many messages it has yet to deliver for the first time."""
+    """The number of messages that the consumer has not delivered yet."""
     unanswered: int = 0
-    """How many deliveries wait for their acknowledgement."""
+    """The number of delivered messages that have not been acknowledged."""
     redelivered: int = 0
     paused: bool = False
     terms: ConsumerTerms | None = None
@@ -421,10 +434,10 @@ class ConsumerInfoSeen(msgspec.Struct, frozen=True, tag="consumer told", omit_de
 
 @final
 class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=True):
-    """A client has held a conversation of the conformance corpus, played a script, or restored a backup.
+    """A client ran a conformance vector, played a script, or restored a backup.
 
-    It began ``since``, and ``said`` is a digest of it.  Where the servers answered otherwise than ``vector`` has it,
-    ``place`` is the first such step, with what was ``expected`` there and what ``came``.
+    ``since`` is the start time, and ``said`` is a digest of the exchanged data. If a response was wrong, ``place``
+    identifies the first failing step, and ``expected`` and ``came`` hold the expected and actual responses.
     """
 
     at: Nanos
@@ -439,7 +452,10 @@ class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=T
 
 @final
 class Reanswered(msgspec.Struct, frozen=True, tag="answered again", omit_defaults=True):
-    """A client got one more answer to a request, before anything had befallen the servers; it begins so."""
+    """A client received a second response to one request before any fault or leader change had occurred.
+
+    ``answer`` holds the start of the duplicate response.
+    """
 
     at: Nanos
     client: str
@@ -448,7 +464,7 @@ class Reanswered(msgspec.Struct, frozen=True, tag="answered again", omit_default
 
 @final
 class Placed(msgspec.Struct, frozen=True, tag="placed", omit_defaults=True):
-    """The servers that were chosen to keep a stream."""
+    """The servers that were assigned to host a stream."""
 
     at: Nanos
     stream: str
@@ -457,7 +473,7 @@ class Placed(msgspec.Struct, frozen=True, tag="placed", omit_defaults=True):
 
 @final
 class Listed(msgspec.Struct, frozen=True, tag="listed", omit_defaults=True):
-    """The streams, and the consumers as ``stream/consumer``, that a live server knows of at the end."""
+    """The streams and consumers (named ``stream/consumer``) that a running server lists at the end of the run."""
 
     at: Nanos
     server: str
@@ -466,9 +482,9 @@ class Listed(msgspec.Struct, frozen=True, tag="listed", omit_defaults=True):
 
 @final
 class Position(msgspec.Struct, frozen=True, tag="position", omit_defaults=True):
-    """Where a consumer stands on a server at the end: what it delivered, its ack floor, and its stream's last.
+    """A consumer's final state on a server: last delivered sequence, ack floor, and its stream's last sequence.
 
-    ``start`` is the sequence with which it was told to begin, 0 if it was told none.
+    ``start`` is the consumer's configured start sequence, or 0 if none was configured.
     """
 
     at: Nanos
@@ -482,7 +498,7 @@ class Position(msgspec.Struct, frozen=True, tag="position", omit_defaults=True):
 
 @final
 class Voted(msgspec.Struct, frozen=True, tag="voted", omit_defaults=True):
-    """A server entered a term of a Raft group, or gave its vote there to ``vote``."""
+    """A server entered a new term in a Raft group, or voted for the server named in ``vote``."""
 
     at: Nanos
     server: str
@@ -493,12 +509,17 @@ class Voted(msgspec.Struct, frozen=True, tag="voted", omit_defaults=True):
 
 @final
 class Promised(msgspec.Struct, frozen=True, tag="promised", omit_defaults=True):
-    """A server told what its disk did not have yet, so that a loss of power could have taken it back.
+    """A server made a promise that was not yet durable, so a power failure could have revoked the promise.
 
-    It told its ``vote`` in the term ``told``, or that its ``log`` is stored up to that index, or it ended the ``fence``
-    of a server that has lost its disk, which takes the log up to there.  Or it is alone, syncs always, and answered
-    clients when its ``stream`` had come to that sequence, or it had heard an ``ack`` at that time.
-    The disk had come to ``stored``.
+    ``told`` is the promised position, and ``stored`` is the durable position. ``what`` is the kind of promise:
+
+    - ``vote``: the server sent its vote for term ``told``.
+    - ``log``: the server acknowledged log entries up to index ``told``.
+    - ``fence``: a server that had lost data resumed voting, which requires a durable log up to index ``told``.
+    - ``stream``: a standalone server with ``sync_interval: always`` responded to clients after storing sequence
+      ``told``.
+    - ``ack``: a standalone server with ``sync_interval: always`` responded to clients after receiving an
+      acknowledgement at time ``told``.
     """
 
     at: Nanos
@@ -511,10 +532,10 @@ class Promised(msgspec.Struct, frozen=True, tag="promised", omit_defaults=True):
 
 @final
 class Logged(msgspec.Struct, frozen=True, tag="logged", omit_defaults=True):
-    """What a server's log holds up to ``index``: an entry of ``term`` there, and ``digest`` over everything to it.
+    """A server's Raft log has an entry from ``term`` at ``index``. ``digest`` is a hash of the log up to there.
 
-    ``committed`` says that the server knows all of it to be committed.  Where it leads and commits, ``voters`` are the
-    members that it counts, ``durable`` those whose disks had the same log up to there.
+    ``committed`` is true if the server knows that the entry is committed. If the server committed the entry as leader,
+    ``voters`` lists the voting members, and ``durable`` lists the voters that had the same log prefix on disk.
     """
 
     at: Nanos
@@ -530,10 +551,11 @@ class Logged(msgspec.Struct, frozen=True, tag="logged", omit_defaults=True):
 
 @final
 class Elected(msgspec.Struct, frozen=True, tag="elected", omit_defaults=True):
-    """What the log of a new leader holds, as ``Logged`` says it, up to the last index that it should have.
+    """A server became the leader. ``digest`` is a hash of the new leader's log up to ``index``.
 
-    ``due`` is the last index that any server knew to be committed in the terms before, ``due_digest`` the digest up to
-    there.  ``lacks`` is how many votes were missing for a quorum, of those that were told to it in this term.
+    ``due`` is the highest index committed in earlier terms, which the new leader's log must contain. ``due_digest`` is
+    the hash of the committed log up to ``due``. ``index`` equals ``due`` unless the leader's log is shorter. ``lacks``
+    is the number of votes by which the leader fell short of a quorum in this term.
     """
 
     at: Nanos
@@ -549,9 +571,9 @@ class Elected(msgspec.Struct, frozen=True, tag="elected", omit_defaults=True):
 
 @final
 class CutBack(msgspec.Struct, frozen=True, tag="cut back", omit_defaults=True):
-    """A server removed from its log all behind ``index``, of which it had known ``committed`` to be committed.
+    """A server truncated its Raft log after ``index``. ``committed`` is its commit index before the truncation.
 
-    ``leading`` is the term in which it led before and after, 0 where it did not.
+    ``leading`` is the server's term if the server was the leader throughout the truncation, and 0 otherwise.
     """
 
     at: Nanos
@@ -564,7 +586,7 @@ class CutBack(msgspec.Struct, frozen=True, tag="cut back", omit_defaults=True):
 
 @final
 class Summed(msgspec.Struct, frozen=True, tag="summed", omit_defaults=True):
-    """What the state machine of a group comes to on a server that applied everything up to ``index``."""
+    """The digest of a group's state machine on one server, after the server applied all entries up to ``index``."""
 
     at: Nanos
     server: str
@@ -572,14 +594,15 @@ class Summed(msgspec.Struct, frozen=True, tag="summed", omit_defaults=True):
     index: int
     digest: str
     snapshot: bool = False
-    """Whether the server came there by a snapshot, not by the log."""
+    """Whether the server reached this state by restoring a snapshot rather than by applying log entries."""
 
 
 @final
 class Unequal(msgspec.Struct, frozen=True, tag="unequal", omit_defaults=True):
-    """A ``field`` of a group's state is ``here`` on a server, and ``there`` on the ``other`` that had come as far.
+    """A field of a group's state differs between ``server`` and ``other`` at the same log index.
 
-    Its log and its disk stand for another server, too; without any, ``there`` is what its own snapshot brings back.
+    ``here`` is the value on ``server``, and ``there`` is the value on ``other``. ``other`` can also name the server's
+    own log or disk. If ``other`` is empty, ``there`` is the value restored from the server's own snapshot.
     """
 
     at: Nanos
@@ -594,7 +617,7 @@ class Unequal(msgspec.Struct, frozen=True, tag="unequal", omit_defaults=True):
 
 @final
 class Unlogged(msgspec.Struct, frozen=True, tag="unlogged", omit_defaults=True):
-    """A server ``confirmed`` a client's acknowledgement of a message, and no entry of the stream's log has it."""
+    """A server confirmed a client's ack at time ``confirmed``, but the ack is missing from the stream's log."""
 
     at: Nanos
     client: str
@@ -605,7 +628,7 @@ class Unlogged(msgspec.Struct, frozen=True, tag="unlogged", omit_defaults=True):
 
 @final
 class Erased(msgspec.Struct, frozen=True, tag="erased", omit_defaults=True):
-    """A server confirmed that a message is erased, which alone had this ``text``."""
+    """A server confirmed the secure deletion of a message. No other message contains ``text``."""
 
     at: Nanos
     client: str
@@ -614,7 +637,7 @@ class Erased(msgspec.Struct, frozen=True, tag="erased", omit_defaults=True):
 
 @final
 class LeaksChecked(msgspec.Struct, frozen=True, tag="stocked", omit_defaults=True):
-    """A server's disk and memory were looked through at the end; ``needless`` is what it keeps there for nothing."""
+    """A server's disk and memory were checked for leaks at the end of the run. ``needless`` lists the leaks."""
 
     at: Nanos
     server: str
@@ -623,7 +646,11 @@ class LeaksChecked(msgspec.Struct, frozen=True, tag="stocked", omit_defaults=Tru
 
 @final
 class Failed(msgspec.Struct, frozen=True, tag="failed", omit_defaults=True):
-    """A simulated run could not go on (``time``, ``core``), or its ``clients`` waited in vain for what they asked."""
+    """A simulated run could not complete its work.
+
+    ``what`` is ``time`` if simulated time stopped advancing, ``core`` if the core failed, or ``clients`` if a client's
+    request never succeeded.
+    """
 
     at: Nanos
     what: Literal["time", "core", "clients"]
@@ -669,7 +696,7 @@ Record: TypeAlias = (
     | Ended
 )
 
-# The names up to version 0.2.0.
+# Aliases for the names used in version 0.2.0 and earlier.
 Settled = AckConfirmed
 StreamTold = StreamInfoSeen
 ConsumerTold = ConsumerInfoSeen

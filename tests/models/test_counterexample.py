@@ -42,7 +42,7 @@ def test_servers_that_keep_the_rule_do_not_come_to_it() -> None:
     kept = [plan_of(replace(scope, rules=Scope("").rules), found(scope)) for scope in (double_vote, early_ack)]
 
     assert broken(kept[0]) == set()
-    with pytest.raises(BadPlanError, match="at 80000 ms is not possible: nothing of the kind was sent to n3"):
+    with pytest.raises(BadPlanError, match="at 80000 ms is not possible: no such message was sent to n3"):
         broken(kept[1])
 
 
@@ -70,9 +70,9 @@ def test_what_no_simulated_steps_are_judged_by_has_no_plan() -> None:
 @pytest.mark.parametrize(
     ("event", "said"),
     [
-        ("n1 sleeps", "is no step of Raft"),
-        ("n9 campaigns", "names the server 'n9'; there are n1, n2, n3"),
-        ("all break the_rules", "there is no rule 'the_rules' to break; there are vote_before_sync, "),
+        ("n1 sleeps", "is not a Raft step"),
+        ("n9 campaigns", "names an unknown server 'n9'; the servers are n1, n2, n3"),
+        ("all break the_rules", "unknown Raft rule 'the_rules'; the rules are vote_before_sync, "),
     ],
 )
 def test_a_wrong_step_gets_one_sentence(

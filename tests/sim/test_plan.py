@@ -178,7 +178,7 @@ def test_a_consumer_may_start_at_a_time() -> None:
 @pytest.mark.parametrize("action", [Publish(1, "p1", 4), Pull(1, "p1"), Follow(1, "p1")])
 def test_a_stream_that_nobody_creates_is_refused(action: Publish | Pull | Follow) -> None:
     """The clients of a plan replace the scenario's own, and without a stream they would do nothing, and all be well."""
-    with pytest.raises(BadPlanError, match="the client 'p1' uses the stream 'ORDERS', which nobody creates"):
+    with pytest.raises(BadPlanError, match="the client 'p1' uses the stream 'ORDERS', which no action creates"):
         run(SCENARIOS["leader_crash"], 1, Plan(2_000, 30_000, clients=(AddStream(0, "OTHER"), action)))
 
 

@@ -41,5 +41,5 @@ def test_a_compiled_core_is_refused_in_a_sentence(monkeypatch: pytest.MonkeyPatc
     """Its constants cannot be changed, and the run would only seem to be what it is called."""
     monkeypatch.setattr("sim.cluster.small_sizes.COMPILED", True)
 
-    with pytest.raises(BadPlanError, match="need the core in Python"):
+    with pytest.raises(BadPlanError, match="require the uncompiled core"):
         run(SCENARIOS["fuzz_small"], 0)

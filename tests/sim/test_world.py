@@ -56,7 +56,7 @@ class TestWorld:
             world.after(0, again)
 
         world.after(7, again)
-        with pytest.raises(StuckError, match="time stands still at 7 ns"):
+        with pytest.raises(StuckError, match="simulated time stopped advancing at 7 ns"):
             world.run_until(SECOND)
 
     def test_streams_are_independent_and_repeatable(self) -> None:

@@ -80,7 +80,7 @@ def test_a_reference_that_goes_wrong_does_not_take_the_judge_along() -> None:
     with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         (finding,) = findings(played(1, "streams/requests/delete-99/full/memory"))
 
-    assert "what nats-server answers" in finding
+    assert "the recorded nats-server responses" in finding
 
 
 def test_no_server_is_killed_while_a_pull_waits() -> None:
@@ -97,7 +97,7 @@ def test_no_server_is_killed_while_a_pull_waits() -> None:
 
 def test_a_name_that_no_script_has_is_refused() -> None:
     """The sentence says what names look like."""
-    with pytest.raises(BadPlanError, match="no script is called 'stream/limit'"):
+    with pytest.raises(BadPlanError, match="no script matches 'stream/limit'"):
         played(1, "stream/limit")
 
 
