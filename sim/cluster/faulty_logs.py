@@ -26,9 +26,8 @@ def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
     wal = Wal(disk, name)
     recovery = wal.recover()
     if recovery.repaired or (recovery.damage is not None and recovery.damage.at == 0):
-        if (
-            KnownBug.FORGET_SNAPSHOTS in known_bugs
-        ):  # refjs repairs a single corrupt spot in a snapshot, but these nats-server releases did not
+        # refjs repairs a snapshot that is corrupt in one place, but releases with this bug did not.
+        if KnownBug.FORGET_SNAPSHOTS in known_bugs:
             _forget_snapshot(wal, before, peers)
     elif recovery.damage is not None and KnownBug.SKIP_HOLES in known_bugs:
         _skip_unreadable(wal, recovery, before)

@@ -104,7 +104,7 @@ class _Machine(Machine[Event]):
         if self._group.tuning is None or not disk.is_healthy or disk.is_lax:
             return
         found = DiskStore(disk_of(disk.files(f"{GROUP}/")), GROUP).recover()
-        if damage := found.damage or ("no ballot" if found.hard_state_lost else ""):
+        if damage := found.damage or ("the hard state is missing" if found.hard_state_lost else ""):
             history.add(Unequal(history.now, self._server.name, GROUP, 0, "damage", "none", damage, "its disk"))
 
     def step(self, event: Event, now: Nanos) -> None:
@@ -348,7 +348,7 @@ class Proposer:
         attempt, server, back = self._attempt, self._target, self._back[self._target]
 
         def answer(index: int, leader: str) -> None:
-            text = f"stored as {index}" if index else f"ask {leader or 'somebody else'}"
+            text = f"stored as {index}" if index else f"not the leader, try {leader or 'another server'}"
             deliver = partial(self._answered, attempt, index, leader)
             back.send(self._captured(server, self.name, Frame("answer", text), deliver))
 

@@ -84,24 +84,26 @@ def of_raft(message: Message) -> Frame:
             held = ", ".join(_entry(entry) for entry in message.entries[:_ENTRIES_SHOWN])
             return Frame("entries", f"{term}, entries {first} to {last} ({held}), committed {message.commit}")
         case AppendEntries():
-            return Frame("heartbeat", f"{term}, nothing new after {message.prev_index}, committed {message.commit}")
+            return Frame("heartbeat", f"{term}, no entries after {message.prev_index}, committed {message.commit}")
         case AppendAccepted():
             return Frame("stored", f"{term}, stored up to {message.match}")
         case AppendRejected():
-            return Frame("rejected", f"{term}, entry {message.prev_index} is not there; try {message.hint_index}")
+            return Frame(
+                "rejected", f"{term}, entry {message.prev_index} does not match; retry from {message.hint_index}"
+            )
         case RequestVote():
-            asked = "would you vote for me" if message.pre else "vote for me"
-            return Frame("vote", f"{term}, {asked}? My log ends at {message.last_index} of term {message.last_term}")
+            request = "pre-vote request" if message.pre else "vote request"
+            return Frame("vote", f"{term}, {request}, last entry {message.last_index} in term {message.last_term}")
         case VoteReply():
-            return Frame("vote", f"{term}, {'yes' if message.granted else 'no'}{' (asked beforehand)' * message.pre}")
+            return Frame("vote", f"{term}, {'yes' if message.granted else 'no'}{' (pre-vote)' * message.pre}")
         case InstallSnapshot():
             size = len(message.snapshot.data)
             part = f" (part {message.part + 1} of {message.parts})" * (message.parts > 1)
-            return Frame("snapshot", f"{term}, everything up to {message.snapshot.index}{part}, {size:,} bytes")
+            return Frame("snapshot", f"{term}, snapshot at index {message.snapshot.index}{part}, {size:,} bytes")
         case SnapshotHeld():
-            return Frame("stored", f"{term}, have {message.held} parts of the snapshot of {message.index}")
+            return Frame("stored", f"{term}, received {message.held} parts of the snapshot at index {message.index}")
         case TimeoutNow():
-            return Frame("vote", f"{term}, take over")
+            return Frame("vote", f"{term}, leadership transfer")
         case _:
             assert_never(message)
 

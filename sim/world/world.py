@@ -92,9 +92,8 @@ class World:
         queue = self._queue
         position = len(queue)
         near = position - _NEAR
-        while (
-            position > 0 and queue[position - 1].turn <= turn
-        ):  # actions with the same due time run in the order in which they were scheduled
+        # Actions with the same due time run in the order in which they were scheduled.
+        while position > 0 and queue[position - 1].turn <= turn:
             position -= 1
             if position == near:
                 position = _index_below(queue, turn, position)

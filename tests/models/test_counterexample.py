@@ -87,7 +87,7 @@ def test_a_wrong_step_gets_one_sentence(
     assert main(["sim", "run", "--plan", str(path)]) == 2
     assert said in capsys.readouterr().err
     assert main(["sim", "run", "raft_steps"]) == 2
-    assert "refjs models --plans FOLDER writes some" in capsys.readouterr().err
+    assert "generate one with `refjs models --plans FOLDER`" in capsys.readouterr().err
 
 
 def test_a_folder_that_cannot_be_is_refused_at_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -68,9 +68,9 @@ def test_a_lost_message_never_arrives() -> None:
             "entries",
             "term 3, entries 8 to 8 (p1-5), committed 6",
         ),
-        (AppendEntries(N1, N2, 3, 7, 2, 6, []), "heartbeat", "nothing new after 7"),
-        (RequestVote(N1, N2, 3, 7, 2, pre=False, transfer=False), "vote", "vote for me?"),
-        (VoteReply(N1, N2, 3, granted=False, pre=True, empty=False), "vote", "no (asked beforehand)"),
+        (AppendEntries(N1, N2, 3, 7, 2, 6, []), "heartbeat", "no entries after 7"),
+        (RequestVote(N1, N2, 3, 7, 2, pre=False, transfer=False), "vote", "vote request, last entry 7"),
+        (VoteReply(N1, N2, 3, granted=False, pre=True, empty=False), "vote", "no (pre-vote)"),
     ],
 )
 def test_raft_speaks_in_words(message: Message, kind: str, says: str) -> None:
