@@ -9,8 +9,8 @@ from sim.checkers.leadership import leader_due
 from sim.checkers.verdict import Verdict, conclude, seconds
 from sim.histories.records import Reanswered, VectorPlayed
 
-M5: Final = "each conversation of the conformance corpus, and each script, goes as it should"
-M7: Final = "each request has one answer"
+M5: Final = "every conformance vector and every script gets the expected responses"
+M7: Final = "each request gets only one response"
 
 
 def answered_as_written(evidence: Evidence) -> Verdict:
@@ -28,15 +28,15 @@ def answered_as_written(evidence: Evidence) -> Verdict:
             continue
         examined += 1
         if talk.place:
-            which = f"{talk.vector}, which {talk.client} began at {seconds(talk.since)}"
-            findings.append(f"{which}, leaves its text at {talk.place}: expected {talk.expected}, came {talk.came}")
+            which = f"{talk.vector}, which {talk.client} started at {seconds(talk.since)}"
+            findings.append(f"{which}, failed at {talk.place}: expected {talk.expected}, got {talk.came}")
     return conclude("M5", M5, findings, examined=examined)
 
 
 def answered_once(evidence: Evidence) -> Verdict:
     """M7: before anything befalls the servers, no request is answered again."""
     findings = [
-        f"{each.client} got another answer to a request at {seconds(each.at)}: {each.answer}"
+        f"{each.client} got a second response to one request at {seconds(each.at)}: {each.answer}"
         for each in evidence.of(Reanswered)
     ]
     return conclude("M7", M7, findings, examined=len(evidence.requests))

@@ -32,9 +32,9 @@ from sim.histories.records import (
 )
 from sim.world.world import NEVER
 
-C11: Final = "a message does not come again before its ack wait or its delay is over"
-C13: Final = "no pull runs out while a message is due to it"
-M4: Final = "what was last asked of a stream or consumer is what servers say of it"
+C11: Final = "a message is not redelivered before its ack wait or NAK delay has elapsed"
+C13: Final = "no pull request expires while a message is available for it"
+M4: Final = "servers report the most recently requested configuration of each stream and consumer"
 
 
 _RAN_OUT: Final = "408"
@@ -49,7 +49,7 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
     findings: list[str] = []
     examined = 0
     if evidence.had_wrong_clocks():
-        return conclude("C11", C11, [], examined=0, note="clocks were wrong")
+        return conclude("C11", C11, [], examined=0, note="server clocks were skewed")
     terms = evidence.consumer_terms()
     pulled = {(pull.client, pull.pull): pull.at for pull in evidence.of(Pulled)}
     heard = _heard(evidence)
@@ -70,7 +70,7 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
             if delivered.at < due - evidence.bounds.clock_ns:
                 findings.append(
                     f"{consumer} delivered {delivered.value} ({delivered.seq}) at {seconds(before.at)} and again at "
-                    f"{seconds(delivered.at)}, which was due at {seconds(due)}"
+                    f"{seconds(delivered.at)}, but redelivery was not due until {seconds(due)}"
                 )
     return conclude("C11", C11, findings, examined=examined)
 
@@ -87,7 +87,7 @@ def delivered_in_time(evidence: Evidence) -> Verdict:
         if pull is not None and end.reason.startswith(_RAN_OUT):
             in_vain.setdefault(pull.consumer, []).append((pull.at, end.at))
     if evidence.had_wrong_clocks():
-        return conclude("C13", C13, [], examined=0, note="clocks were wrong")
+        return conclude("C13", C13, [], examined=0, note="server clocks were skewed")
     findings: list[str] = []
     paused = {each.record.target for each in evidence.requests if each.record.action in {Action.PAUSE, Action.RESUME}}
     for consumer, waits in in_vain.items():
@@ -97,7 +97,7 @@ def delivered_in_time(evidence: Evidence) -> Verdict:
         for what, since, until in _waited(evidence, consumer):
             late = [end for begin, end in waits if min(end, until) - max(begin, since) > evidence.bounds.clock_ns]
             if late:
-                findings.append(f"a pull from {consumer} ran out at {seconds(late[0])}, though {what}")
+                findings.append(f"a pull from {consumer} expired at {seconds(late[0])}, although {what}")
     return conclude("C13", C13, findings, examined=sum(map(len, in_vain.values())))
 
 
@@ -126,9 +126,9 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
             and removals.stayed(publish.seq)
         ):
             if publish.completed >= stable_at:
-                yield f"{publish} was there", publish.completed, actual
+                yield f"{publish} was available", publish.completed, actual
             elif publish.completed < troubled:
-                yield f"{publish} was there", publish.completed, min(actual, troubled)
+                yield f"{publish} was available", publish.completed, min(actual, troubled)
     if terms.ack_policy != "explicit":
         return
     for seq, deliveries in given.items():
@@ -139,7 +139,7 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
             due = one.at + terms.longest_wait()
             until = min(NEVER if following is None else following.at, answered.get(seq, NEVER))
             if until - due > slack and one.at >= stable_at and not 0 < terms.max_deliver <= one.delivery:
-                yield f"{one.value} ({seq}) was due again since {seconds(due)}", due, until
+                yield f"{one.value} ({seq}) had been due for redelivery since {seconds(due)}", due, until
 
 
 def _most_unanswered(given: dict[Seq, list[Delivered]], answered: dict[Seq, Nanos]) -> int:
@@ -196,9 +196,10 @@ def configs_converge(evidence: Evidence) -> Verdict:
         if reports.stream not in streams:
             streams[reports.stream] = [_compared(terms) for terms in evidence.possible_terms(reports.stream)]
         if streams[reports.stream] and _compared(reports.terms) not in streams[reports.stream]:
-            who = f"{reports.server or 'a server'} told {reports.client} at {seconds(reports.at)}"
+            who = f"{reports.server or 'a server'} reported to {reports.client} at {seconds(reports.at)}"
             findings.append(
-                f"{who} that {reports.stream} has {reports.terms}, of which was asked {streams[reports.stream][-1]}"
+                f"{who} that {reports.stream} has {reports.terms}, but the request was for "
+                f"{streams[reports.stream][-1]}"
             )
     consumers, paused = evidence.consumer_terms(), pauses_of(evidence)
     for of_consumer in evidence.of(ConsumerInfoSeen):
@@ -210,12 +211,12 @@ def configs_converge(evidence: Evidence) -> Verdict:
 
 def _unlike(reports: ConsumerInfoSeen, terms: ConsumerTerms, paused: list[tuple[Nanos, Nanos]]) -> list[str]:
     """Return what is not as it was asked for."""
-    who = f"{reports.server or 'a server'} told {reports.client} at {seconds(reports.at)}"
+    who = f"{reports.server or 'a server'} reported to {reports.client} at {seconds(reports.at)}"
     findings: list[str] = []
     if reports.terms is not None and reports.terms != terms:
-        findings.append(f"{who} that {reports.consumer} has {reports.terms}, of which was asked {terms}")
+        findings.append(f"{who} that {reports.consumer} has {reports.terms}, but the request was for {terms}")
     if not reports.paused and any(begin < reports.since and reports.at < end for begin, end in paused):
-        findings.append(f"{who} that {reports.consumer} is not paused")
+        findings.append(f"{who} that {reports.consumer} is not paused, although a pause was in effect")
     return findings
 
 

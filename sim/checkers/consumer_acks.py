@@ -15,9 +15,9 @@ from sim.checkers.verdict import Kind, Verdict, conclude, seconds
 from sim.histories.records import Acked, Action, Delivered, Outcome, Pulled, Unlogged
 from sim.world.world import NEVER
 
-C3: Final = "the ack floor never moves back and covers only what was delivered and settled"
-C4: Final = "every acknowledged publish is delivered by the end, and again until it is acknowledged"
-C6: Final = "a message whose acknowledgement was confirmed is not delivered again"
+C3: Final = "the ack floor never decreases and covers only delivered and acknowledged messages"
+C4: Final = "every acknowledged publish is eventually delivered, and is redelivered until a client acks it"
+C6: Final = "a message whose acknowledgement was confirmed is never redelivered"
 
 STILL_AT_WORK_NS: Final[Nanos] = 3 * SECOND
 """A consumer that was given something new so long ago, and an ack wait, has no other work left."""
@@ -42,14 +42,14 @@ def floors_monotone(evidence: Evidence) -> Verdict:
         seen[floor.consumer, floor.server] = max(before, floor.floor)
         reported = f"{floor.server} reported ack floor {floor.floor} of {floor.consumer} at {seconds(floor.at)}"
         if floor.floor < before:
-            findings.append(f"{reported}, after {before}")
+            findings.append(f"{reported}, but had already reported {before}")
         covered = stored[floor.consumer]
         news = covered[bisect_right(covered, before) : bisect_right(covered, floor.floor)]
         for state, times in (("delivered", delivered), ("acknowledged", acked)):
             known = times.get(floor.consumer, {}) if state == "delivered" or floor.consumer in times else None
             claimed = [] if known is None else [seq for seq in news if known.get(seq, NEVER) > floor.at]
             if claimed and not _may_be_given_up(evidence, floor.consumer, claimed):
-                findings.append(f"{reported}, when sequence {claimed[0]} had not been {state}")
+                findings.append(f"{reported}, but sequence {claimed[0]} had not been {state}")
                 break
     return conclude("C3", C3, findings, examined=len(evidence.floors))
 
@@ -68,7 +68,7 @@ def at_least_once(evidence: Evidence) -> Verdict:
         after = _expected_progress(evidence, interest)
         missing = [publish for publish in due if publish.seq not in received and publish.seq <= after]
         if missing and not _may_be_given_up(evidence, consumer, [publish.seq for publish in missing]):
-            findings += [f"{publish} never reached {consumer}" for publish in missing]
+            findings += [f"{publish} was never delivered to {consumer}" for publish in missing]
         findings += _abandoned(evidence, interest, due)
     return conclude("C4", C4, findings, examined=examined, kind=Kind.LIVENESS)
 
@@ -84,12 +84,12 @@ def double_acks_final(evidence: Evidence) -> Verdict:
         record = acked.get((delivered.consumer, delivered.seq))
         if record is not None and sent.get((delivered.consumer, delivered.consumer_seq), delivered.at) > record.at:
             findings.append(
-                f"sequence {delivered.seq} was confirmed acknowledged on {delivered.consumer} at {seconds(record.at)} "
-                f"and delivered again at {seconds(delivered.at)}"
+                f"the ack of sequence {delivered.seq} on {delivered.consumer} was confirmed at {seconds(record.at)}, "
+                f"but the message was redelivered at {seconds(delivered.at)}"
             )
     findings += [
-        f"sequence {each.seq} was confirmed acknowledged on {each.consumer} at {seconds(each.confirmed)}, and the log "
-        f"of its stream does not have that"
+        f"the ack of sequence {each.seq} on {each.consumer} was confirmed at {seconds(each.confirmed)}, "
+        "but is missing from the stream's Raft log"
         for each in evidence.of(Unlogged)
         if not evidence.may_be_gone(each.consumer)  # nothing is kept of one that is being deleted
     ]

@@ -15,7 +15,7 @@ from sim.histories.records import Action, ConsumerTerms, Delivered, Mark, Outcom
 from sim.wording import counted
 from sim.world.world import NEVER
 
-C5: Final = "no consumer exceeds max_deliver, max_ack_pending or max_waiting, and no pull its batch and its end"
+C5: Final = "consumers respect max_deliver, max_ack_pending, max_waiting, and each pull's batch size and expiry"
 C9: Final = "a paused consumer delivers nothing"
 
 DEPOSED: Final = "409 Leadership Change"
@@ -29,17 +29,17 @@ def bounds_kept(evidence: Evidence) -> Verdict:
     for floor in evidence.floors:
         limits = terms.get(floor.consumer, ConsumerTerms())
         for name, count, most in (
-            ("deliveries pending", floor.pending, limits.max_ack_pending),
-            ("pulls waiting", floor.waiting, limits.max_waiting),
+            ("pending acks", floor.pending, limits.max_ack_pending),
+            ("waiting pulls", floor.waiting, limits.max_waiting),
         ):
             if 0 < most < count:
                 where = f"{floor.server} reported at {seconds(floor.at)}"
-                findings.append(f"{where} {count} {name} of {floor.consumer}, which allows {most}")
+                findings.append(f"{where} that {floor.consumer} had {count} {name}, but the limit is {most}")
     for consumer, limits in terms.items():
         if limits.ack_policy == "explicit" and limits.max_ack_pending > 0:
             findings += _too_many_pending(evidence, consumer, limits)
     findings += [
-        f"{each.consumer} delivered {_label(each)} for the {each.delivery}th time, and may do so {most} times"
+        f"{each.consumer} delivered {_label(each)} with delivery count {each.delivery}, but max_deliver is {most}"
         for each in evidence.delivered
         if 0 < (most := terms.get(each.consumer, ConsumerTerms()).max_deliver) < each.delivery
     ]
@@ -61,7 +61,7 @@ def silent_while_paused(evidence: Evidence) -> Verdict:
         for begin, end in pauses.get(delivered.consumer, []):
             if earliest > begin and delivered.at < end:
                 findings.append(
-                    f"{delivered.consumer} was paused at {seconds(begin)}, and delivered {delivered.value} at "
+                    f"{delivered.consumer} was paused at {seconds(begin)}, but delivered {delivered.value} at "
                     f"{seconds(delivered.at)}"
                 )
     return conclude("C9", C9, findings, examined=sum(map(len, pauses.values())))
@@ -97,7 +97,12 @@ def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) 
     for at, change, seq in sorted(changes):
         pending += change
         if pending > limits.max_ack_pending:
-            return [f"{consumer} allows {limits.max_ack_pending} pending, and sent {seq} as one more at {seconds(at)}"]
+            return [
+                (
+                    f"{consumer} exceeded its max_ack_pending of {limits.max_ack_pending} by delivering sequence "
+                    f"{seq} at {seconds(at)}"
+                )
+            ]
     return []
 
 
@@ -118,12 +123,13 @@ def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
         counts[key] = counts.get(key, 0) + 1
         if counts[key] == pull.batch + 1:
             findings.append(
-                f"pull {key[1]} of {key[0]} asked for {counted(pull.batch, 'message')} and got {_label(delivered)} too"
+                f"pull {key[1]} of {key[0]} requested {counted(pull.batch, 'message')}, but also received "
+                f"{_label(delivered)}"
             )
         end = ends.get(key)
         if end is not None and delivered.at > end.at and not _speaks_for_itself(evidence, pull, end):
-            over = f"was over at {seconds(end.at)} ({end.reason})"
-            findings.append(f"pull {key[1]} of {key[0]} {over} and got {_label(delivered)}")
+            over = f"ended at {seconds(end.at)} ({end.reason})"
+            findings.append(f"pull {key[1]} of {key[0]} {over}, but then received {_label(delivered)}")
     return findings
 
 
@@ -147,7 +153,9 @@ def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
         least = sum(begin < floor.at < end for begin, end in waits.get(floor.consumer, []))
         if floor.waiting < least:
             where = f"{floor.server} reported at {seconds(floor.at)}"
-            findings.append(f"{where} {floor.waiting} pulls waiting of {floor.consumer}, of {least}")
+            findings.append(
+                f"{where} that {floor.consumer} had {floor.waiting} waiting pulls; expected at least {least}"
+            )
     return findings
 
 

@@ -18,7 +18,7 @@ from sim.checkers.verdict import Verdict, conclude, seconds
 from sim.histories.records import Acked, Action, ConsumerInfoSeen, ConsumerTerms, Delivered
 from sim.world.world import NEVER
 
-C12: Final = "what servers tell of a consumer's deliveries and acknowledgements is what clients know of them"
+C12: Final = "a consumer's reported deliveries and acks match those that clients observed"
 
 LOOKS: Final = 12
 """So many answers are looked at for each consumer, the last among them: what is wrong stays so."""
@@ -41,7 +41,7 @@ def deliveries_accounted_for(evidence: Evidence) -> Verdict:
         for each in counted[:: -max(1, len(counted) // LOOKS)]:
             if not led_by_two(evidence, known.stream, each.since, each.at):
                 examined += 1
-                who = f"{each.server} told {each.client} at {seconds(each.at)} of {consumer}"
+                who = f"{each.server} reported to {each.client} at {seconds(each.at)} that {consumer} had"
                 findings += [f"{who} {problem}" for problem in known.problems(each)]
     return conclude("C12", C12, findings, examined=examined)
 
@@ -90,18 +90,18 @@ class _Known:
         findings: list[str] = []
         if not waiting.least <= info.unanswered <= waiting.most:
             least = "" if waiting.least == waiting.most else f"{waiting.least} to "
-            findings.append(f"{info.unanswered} deliveries without an acknowledgement, of {least}{waiting.most}")
+            findings.append(f"num_ack_pending {info.unanswered}; expected {least}{waiting.most}")
         if info.redelivered > waiting.again + lost:
-            findings.append(f"{info.redelivered} messages that came again, of {waiting.again + lost}")
+            findings.append(f"num_redelivered {info.redelivered}; expected at most {waiting.again + lost}")
         if lost or not seen:
             return findings
         last = max(each.seq for each in seen)
         if info.delivered != last and not self._removals.any:
-            findings.append(f"the last delivery {info.delivered}, which was {last}")
+            findings.append(f"last delivered sequence {info.delivered}; expected {last}")
         open_from = min((each.seq for each in seen if self._in_time.get(each.seq, NEVER) >= info.since), default=NEVER)
         lowest = max((each.seq for each in seen if each.seq < open_from), default=0)  # what it skips moves no floor
         if info.floor < lowest:
-            findings.append(f"the ack floor {info.floor}, though everything up to {lowest} was confirmed acknowledged")
+            findings.append(f"ack floor {info.floor}, although all acks up to sequence {lowest} were confirmed")
         return findings
 
     def _waiting(self, seen: list[Delivered], lost: int, info: ConsumerInfoSeen) -> _Waiting:

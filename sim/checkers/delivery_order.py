@@ -16,10 +16,10 @@ from sim.checkers.verdict import Verdict, conclude, seconds
 from sim.histories.records import Acked, Action, Delivered, Outcome
 from sim.world.world import NEVER
 
-C1: Final = "first deliveries come in the order of the stream"
+C1: Final = "first deliveries follow stream order"
 C2: Final = "each delivery has the next consumer sequence, and delivery counts are exact"
-C7: Final = "an ordered consumer gets the stream in order, without gap or duplicate"
-C8: Final = "each consumer starts where its deliver policy says"
+C7: Final = "an ordered consumer receives the stream in order, with no gaps or duplicates"
+C8: Final = "each consumer starts at the message that its deliver policy specifies"
 
 
 def in_stream_order(evidence: Evidence) -> Verdict:
@@ -43,7 +43,7 @@ def in_stream_order(evidence: Evidence) -> Verdict:
                 if highest is not None and 0 < highest.consumer_seq == delivered.consumer_seq - 1:
                     skipped = _between(there, highest, delivered)
                     findings += [
-                        f"{consumer} delivered {_describe(delivered)} and skipped {seq}" for seq in skipped[:1]
+                        f"{consumer} delivered {_describe(delivered)} but skipped sequence {seq}" for seq in skipped[:1]
                     ]
                 highest = delivered
     return conclude("C1", C1, findings, examined=examined)
@@ -66,14 +66,14 @@ def counted_exactly(evidence: Evidence) -> Verdict:
             examined += 1
             unseen += max(0, delivered.consumer_seq - previous - 1)
             if delivered.consumer_seq == previous:
-                findings.append(f"{consumer} gave the consumer sequence {previous} again, to {_describe(delivered)}")
+                findings.append(f"{consumer} reused consumer sequence {previous} for {_describe(delivered)}")
             previous = delivered.consumer_seq
             earlier, missed = last.get(delivered.seq, (None, 0))
             last[delivered.seq] = delivered, unseen
             skipped = delivered.delivery - (earlier.delivery if earlier else 0) - 1
             if not 0 <= skipped <= unseen - missed:
-                before = f"after {_describe(earlier)}" if earlier else "as the first"
-                findings.append(f"{consumer} counted {_describe(delivered)} {before}")
+                before = f"after {_describe(earlier)}" if earlier else "with no earlier delivery"
+                findings.append(f"{consumer} reported a wrong delivery count for {_describe(delivered)} {before}")
     return conclude("C2", C2, findings, examined=examined)
 
 
@@ -95,7 +95,9 @@ def exact_order(evidence: Evidence) -> Verdict:
             if before is not None:
                 skipped = _between(there, before, delivered)
                 if skipped:
-                    findings.append(f"{consumer} received {_describe(delivered)} and never sequence {skipped[0]}")
+                    findings.append(
+                        f"{consumer} received {_describe(delivered)} but never received sequence {skipped[0]}"
+                    )
             before = delivered
     return conclude("C7", C7, findings, examined=examined)
 
@@ -122,7 +124,11 @@ def start_as_asked(evidence: Evidence) -> Verdict:
         examined += 1
         if not lowest <= first.seq <= highest:
             policy = interest.terms.deliver_policy
-            findings.append(f"{consumer}, which delivers {policy}, began with {_describe(first)}, not from {lowest} on")
+            expected = f"at least {lowest}" if first.seq < lowest else f"at most {highest}"
+            findings.append(
+                f"{consumer} (deliver policy {policy}) started with {_describe(first)}; expected a sequence of "
+                f"{expected}"
+            )
     return conclude("C8", C8, findings, examined=examined)
 
 

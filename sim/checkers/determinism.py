@@ -9,7 +9,7 @@ from typing import Final
 from sim.checkers.verdict import Verdict, conclude
 from sim.histories.history import History
 
-D1: Final = "one seed gives one history"
+D1: Final = "the same seed produces the same history"
 
 
 def one_history(first: History, second: History) -> Verdict:
@@ -17,7 +17,7 @@ def one_history(first: History, second: History) -> Verdict:
     findings: list[str] = []
     for number, (one, other) in enumerate(zip_longest(first.lines(), second.lines(), fillvalue=b"nothing"), start=1):
         if one != other:
-            findings = [f"the runs part at record {number}: {one.decode()} and {other.decode()}"]
+            findings = [f"the runs diverge at record {number}: {one.decode()} and {other.decode()}"]
             break
     return conclude("D1", D1, findings, examined=len(first.records))
 

@@ -122,7 +122,7 @@ class Read:
 
     def __str__(self) -> str:
         found = f"{self.value} at {self.seq}" if self.seq else "nothing"
-        return f"a read of {self.record.client} that found {found} ({_span(self.invoked, self.completed)})"
+        return f"a read by {self.record.client} that found {found} ({_span(self.invoked, self.completed)})"
 
 
 @final

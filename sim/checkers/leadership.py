@@ -16,9 +16,9 @@ from sim.wording import counted
 from sim.world.world import NEVER
 
 R1: Final = "at most one server leads a group in a term"
-L1: Final = "every group has a leader within the bound after the heal"
-L3: Final = "every publish and every pull after the heal and the bound is answered"
-L4: Final = "elections end: terms stop growing after the heal and the bound"
+L1: Final = "every Raft group has a leader within the time limit after faults are healed"
+L3: Final = "every publish and pull gets a response once the cluster has had time to recover"
+L4: Final = "elections stop once the cluster has had time to recover"
 
 ENDS_LEAD: Final = frozenset({Mark.DEPOSED, Mark.KILLED, Mark.POWER_FAILED})
 
@@ -38,7 +38,7 @@ def one_leader_a_term(evidence: Evidence) -> Verdict:
     for won in evidence.of(Elected):
         if won.lacks:
             where = f"{won.group} in term {won.term} at {seconds(won.at)}"
-            findings.append(f"{won.server} came to lead {where}, with the votes of {won.lacks} less than a quorum")
+            findings.append(f"{won.server} became leader of {where}, {counted(won.lacks, 'vote')} short of a quorum")
     return conclude("R1", R1, findings, examined=len(led))
 
 
@@ -49,16 +49,22 @@ def leader_in_time(evidence: Evidence) -> Verdict:
     """
     has_led = any(mark.mark is Mark.LED for mark in evidence.marks)
     if evidence.quiet_at is None:
-        return conclude("L1", L1, [], examined=0, note="the run has no quiet phase")
+        return conclude("L1", L1, [], examined=0, note="the run has no fault-free final phase")
     if not has_led and any(p.outcome is Outcome.OK for publishes in evidence.publishes.values() for p in publishes):
-        return conclude("L1", L1, [], examined=0, note="who leads was not recorded")
+        return conclude("L1", L1, [], examined=0, note="leadership changes were not recorded")
     if evidence.ended_at < evidence.quiet_at + evidence.bounds.leader_ns:
-        return conclude("L1", L1, ["the run ended before the bound had passed"], examined=0, kind=Kind.LIVENESS)
+        return conclude(
+            "L1",
+            L1,
+            ["the run ended before the time limit for electing a leader had elapsed"],
+            examined=0,
+            kind=Kind.LIVENESS,
+        )
     findings, groups = [] if has_led else ["no group ever had a leader"], _needed(evidence)
     for group in groups:
         limit = leader_due(evidence, group)
         if limit <= evidence.ended_at and not _leaders_at(evidence.marks, limit).get(group):
-            findings.append(f"{group} has no leader at {seconds(limit)}")
+            findings.append(f"{group} has no leader at {seconds(limit)}, the deadline for electing one")
     return conclude("L1", L1, findings, examined=len(groups), kind=Kind.LIVENESS)
 
 
@@ -83,14 +89,18 @@ def answered_after_heal(evidence: Evidence) -> Verdict:
     that may refuse messages for want of room.
     """
     if evidence.quiet_at is None:
-        return conclude("L3", L3, [], examined=0, note="the run has no quiet phase")
+        return conclude("L3", L3, [], examined=0, note="the run has no fault-free final phase")
     since = leader_due(evidence)
     there = [each for each in evidence.publishes if not evidence.may_be_gone(each) and not _may_refuse(evidence, each)]
     asked = [publish for stream in there for publish in evidence.publishes[stream]]
     late = [publish for publish in asked if publish.invoked >= since and not _met_an_end(evidence, publish)]
-    findings = [f"{publish} was not acknowledged" for publish in late if not _is_answered(publish)]
+    findings = [
+        f"{publish} was not acknowledged after the cluster should have recovered"
+        for publish in late
+        if not _is_answered(publish)
+    ]
     waiting = _still_waiting(evidence, asked, since) + _given_up(evidence, asked, since)
-    findings += [f"{publish} was begun before, and never answered" for publish in waiting]
+    findings += [f"{publish} was sent before the cluster recovered and never got a response" for publish in waiting]
     pulls = [] if evidence.had_wrong_clocks() else [each for each in evidence.of(Pulled) if each.at >= since]
     findings += _unanswered_pulls(evidence, pulls) + _silent(evidence, since)
     return conclude("L3", L3, findings, examined=len(late) + len(waiting) + len(pulls), kind=Kind.LIVENESS)
@@ -108,7 +118,8 @@ def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
     for pull in pulls:
         asked.setdefault(pull.client, []).append(pull)
     return [
-        f"pull {pull.pull} of {pull.client} from {pull.consumer} at {seconds(pull.at)} was never ended, and got "
+        f"pull {pull.pull} of {pull.client} from {pull.consumer} at {seconds(pull.at)} never got a final status "
+        "and received only "
         f"{got[pull.client, pull.pull]} of {counted(pull.batch, 'message')}"
         for each in asked.values()
         for pull, following in pairwise(each)
@@ -165,7 +176,9 @@ def _silent(evidence: Evidence, since: Nanos) -> list[str]:
             is_fault_free = bisect_left(disturbed, last) == bisect_right(disturbed, soon)
             led = max([since, *(end + evidence.bounds.leader_ns for end in ends if end <= following)])
             if following > (soon if is_fault_free else max(last, led) + 2 * pause + evidence.bounds.answer_ns):
-                findings.append(f"nothing was told of {consumer} from {seconds(last)} to {seconds(following)}")
+                findings.append(
+                    f"info requests for {consumer} got no response from {seconds(last)} to {seconds(following)}"
+                )
     return findings
 
 
@@ -199,12 +212,14 @@ def _is_answered(publish: Publish) -> bool:
 def elections_end(evidence: Evidence) -> Verdict:
     """L4: once a leader is due again, leadership does not change any more."""
     if evidence.quiet_at is None:
-        return conclude("L4", L4, [], examined=0, note="the run has no quiet phase")
+        return conclude("L4", L4, [], examined=0, note="the run has no fault-free final phase")
     after = [mark for mark in evidence.marks if mark.mark is Mark.LED and mark.at >= evidence.quiet_at]
     due = {mark.group: leader_due(evidence, mark.group) for mark in after}
     late = [mark for mark in after if mark.at >= due[mark.group]]
     findings = [
-        f"{m.server} came to lead {m.group} in term {m.term} at {seconds(m.at)}, long after the heal" for m in late
+        f"{m.server} became leader of {m.group} in term {m.term} at {seconds(m.at)}, after elections should have "
+        "stopped"
+        for m in late
     ]
     examined = sum(mark.mark is Mark.LED for mark in evidence.marks)
     return conclude("L4", L4, findings, examined=examined, kind=Kind.LIVENESS)

@@ -22,12 +22,12 @@ from sim.wording import counted
 ELSEWHERE: Final = "it was published to"
 """What a finding of P4 says of another stream's message."""
 P3: Final = "no acknowledged publish is lost or altered, on any server"
-P4: Final = "every stored message was attempted, and not refused"
-P12: Final = "a copy has each message of its origin once, in its order"
-R11: Final = "replicas that have come equally far have equal digests"
-R12: Final = "no consumer refers to a sequence behind its stream's last"
-L2: Final = "every live replica has caught up by the end"
-L5: Final = "a server that came with nothing has recovered from its peers, and one that is gone is replaced"
+P4: Final = "every stored message was published by a client and was not rejected"
+P12: Final = "a mirror or sourcing stream has each message of its origin exactly once, in order"
+R11: Final = "replicas at the same log position have the same state digest"
+R12: Final = "no consumer refers to a sequence beyond its stream's last sequence"
+L2: Final = "every live replica has caught up by the end of the run"
+L5: Final = "a server with an empty disk recovers from its peers, and a permanently lost server is replaced"
 
 
 def nothing_lost(evidence: Evidence) -> Verdict:
@@ -49,7 +49,7 @@ def nothing_lost(evidence: Evidence) -> Verdict:
         nodes = evidence.observed.get(stream, [])
         subjects = {publish.value: publish.subject for publish in acked} if removals.any else {}
         if acked and not nodes:
-            findings.append(f"no server holds the stream {stream}, of which {_were(acked)} acknowledged")
+            findings.append(f"no server holds the stream {stream}, although {_were(acked)} acknowledged")
         last_seq = {node.server: node.last_seq for node in nodes}
         lost_on = {
             node.server: _missing(
@@ -95,7 +95,7 @@ def no_phantoms(evidence: Evidence) -> Verdict:
 def _origin(evidence: Evidence, stream: str, value: str) -> str:
     """Return where a value belongs that a stream should not hold."""
     others = [name for name, all_of in evidence.publishes.items() if any(each.value == value for each in all_of)]
-    return next((f"{ELSEWHERE} {name}" for name in others if name != stream), "nobody published it")
+    return next((f"{ELSEWHERE} {name}" for name in others if name != stream), "no client published it successfully")
 
 
 def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[str]:
@@ -126,7 +126,7 @@ def copied(evidence: Evidence) -> Verdict:
     for name, copy in evidence.copies.items():
         origins = evidence.observed.get(copy.origin, [])
         if not origins:
-            findings.append(f"no server holds {copy.origin}, which {name} copies")
+            findings.append(f"no server holds {copy.origin}, the origin of {name}")
             continue
         origin = max(origins, key=lambda node: node.last_seq)
         for node in evidence.observed.get(name, []):
@@ -140,9 +140,9 @@ def _copied_otherwise(copy: Observed, origin: Observed, *, is_mirror: bool) -> s
     """Say where a copy and its origin part; empty where they do not."""
     for (seq, mine), (origin_seq, theirs) in zip(copy.messages, origin.messages, strict=False):
         if mine != theirs or (is_mirror and seq != origin_seq):
-            return f"has {mine} at {seq} where {origin.stream} has {theirs} at {origin_seq}"
+            return f"has {mine} at sequence {seq}, but {origin.stream} has {theirs} at sequence {origin_seq}"
     if len(copy.messages) != len(origin.messages):
-        return f"has {len(copy.messages)} of the {counted(len(origin.messages), 'message')} that {origin.stream} has"
+        return f"has {counted(len(copy.messages), 'message')}, but {origin.stream} has {len(origin.messages)}"
     return ""
 
 
@@ -181,7 +181,7 @@ def recovered(evidence: Evidence) -> Verdict:
     gone = {mark.server for mark in evidence.marks if mark.mark is Mark.GONE}
     down = set(wiped) - set(up_at_the_end(evidence.servers, evidence.marks)) - gone
     findings += [
-        f"{server} lost its disk at {seconds(wiped[server].at)} and never came back" for server in sorted(down)
+        f"{server} lost its disk at {seconds(wiped[server].at)} and never restarted" for server in sorted(down)
     ]
     changes = [
         mark for mark in evidence.marks if mark.mark in (Mark.JOINED, Mark.GONE) and had_time_to_recover(evidence)
@@ -203,12 +203,12 @@ def _not_filled(evidence: Evidence, joined: Marked) -> list[str]:
 
 def _not_replaced(evidence: Evidence, gone: Marked) -> list[str]:
     """Return what still counts on a server that is gone; a stream that has no other one is lost, and stays there."""
-    since = f"{gone.server}, which is gone since {seconds(gone.at)}"
+    since = f"{gone.server}, which was permanently lost at {seconds(gone.at)}"
     if not any(mark.mark is Mark.REMOVED and mark.server == gone.server for mark in evidence.marks):
         return [f"the cluster never confirmed the removal of {since}"]
     up = up_at_the_end(evidence.servers, evidence.marks)
     return [
-        f"{stream} is still to be kept by {since}"
+        f"{stream} is still assigned to {since}"
         for stream, servers in evidence.placed.items()
         if gone.server in servers and any(server in up for server in servers)
     ]
@@ -221,7 +221,7 @@ def consumers_within_streams(evidence: Evidence) -> Verdict:
     """
     positions = evidence.of(Position)
     findings = [
-        f"{p.consumer} on {p.server} stands at {max(p.delivered, p.floor)}, behind its stream's last sequence "
+        f"{p.consumer} on {p.server} is at sequence {max(p.delivered, p.floor)}, beyond its stream's last sequence "
         f"{p.last_seq}"
         for p in positions
         if max(p.delivered, p.floor) > max(p.last_seq, p.start - 1)
@@ -240,7 +240,13 @@ def _lagging_servers(evidence: Evidence) -> list[tuple[str, str]]:
         held = {node.server: node.last_seq for node in nodes}
         keepers = evidence.placed.get(stream, held.keys())  # a server that holds nothing of it may have no part in it
         found += [
-            (server, f"{server} is at {held.get(server, 0)} of {stream}, {furthest.server} at {furthest.last_seq}")
+            (
+                server,
+                (
+                    f"{server} is at sequence {held.get(server, 0)} of {stream}, but {furthest.server} is at "
+                    f"{furthest.last_seq}"
+                ),
+            )
             for server in up
             if server in keepers and held.get(server, 0) < furthest.last_seq
         ]
@@ -302,7 +308,7 @@ def _counted(acked: list[Publish]) -> str:
 
 def _first(group: list[Publish]) -> str:
     """Name the one publish, or the first of several."""
-    return f": {group[0]}" if len(group) == 1 else f", first {group[0]}"
+    return f": {group[0]}" if len(group) == 1 else f", starting with {group[0]}"
 
 
 def _were(acked: list[Publish]) -> str:
@@ -311,12 +317,14 @@ def _were(acked: list[Publish]) -> str:
 
 def _describe_unacked(recovered: set[str]) -> str:
     """Say how many messages are stored of which their clients know nothing."""
-    return f"{counted(len(recovered), 'unanswered publish')} stored" if recovered else ""
+    return f"{counted(len(recovered), 'unacknowledged publish')} stored" if recovered else ""
 
 
 def _difference(one: Observed, other: Observed) -> str:
     """Say where two logs of equal length part."""
     for (seq, mine), (_, theirs) in zip(one.messages, other.messages, strict=False):
         if mine != theirs:
-            return f"{one.server} and {other.server} part at sequence {seq} of {one.stream}: {mine} and {theirs}"
-    return f"{one.server} and {other.server} differ in their state of {one.stream}, with the same messages"
+            return (
+                f"{one.server} and {other.server} drift apart at sequence {seq} of {one.stream}: {mine} versus {theirs}"
+            )
+    return f"{one.server} and {other.server} hold the same messages of {one.stream}, but their state digests differ"

@@ -11,11 +11,11 @@ from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.verdict import Verdict, conclude
 from sim.histories.records import Action, Listed, Mark, Outcome, StreamTerms
 
-M1: Final = "a stream or consumer whose creation was acknowledged does not vanish"
-M2: Final = "of creations of one name with different configurations one wins, and equal ones agree"
-M3: Final = "a placement has the replicas and tags that were asked for"
+M1: Final = "a stream or consumer whose creation was acknowledged does not disappear"
+M2: Final = "only one of several conflicting create requests succeeds, and identical requests all succeed"
+M3: Final = "each stream is placed with the requested replica count and tags"
 
-M6: Final = "what was deleted does not come back"
+M6: Final = "a deleted stream or consumer does not reappear"
 
 _TAKEN: Final = "already"
 """What the refusals of a name that is taken say, of streams and of consumers."""
@@ -52,9 +52,7 @@ def deletions_persist(evidence: Evidence) -> Verdict:
     }
     lists = evidence.of(Listed)
     for listed in lists:
-        findings += [
-            f"{listed.server} still knows of {name}, after {gone[name]}" for name in listed.names if name in gone
-        ]
+        findings += [f"{listed.server} still lists {name} after {gone[name]}" for name in listed.names if name in gone]
     return conclude("M6", M6, findings, examined=len(gone) * len(lists))
 
 
@@ -68,12 +66,14 @@ def one_creation_wins(evidence: Evidence) -> Verdict:
         if request.outcome is Outcome.OK:
             winner = winners.setdefault(request.record.target, request)
             if not _equal(winner, request):
-                findings.append(f"both were acknowledged, with different configurations: {winner}; {request}")
+                findings.append(
+                    f"two create requests with different configurations both succeeded: {winner}; {request}"
+                )
     for request in requests:
         refused = request.outcome is Outcome.FAIL and _TAKEN in request.error
         winner = winners.get(request.record.target, request)
         if refused and winner is not request and _equal(winner, request):
-            findings.append(f"{request} was refused, though it equals {winner}")
+            findings.append(f"{request} was rejected, although it is identical to {winner}")
     return conclude("M2", M2, findings, examined=len(requests))
 
 
@@ -97,7 +97,7 @@ def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> lis
         return []
     if any(each is not last and each.completed > last.invoked and _may_overtake(each, last) for each in changes):
         return []
-    return [f"{stream} is kept by {last.record.server} after {last}"]
+    return [f"{stream} is still assigned to {last.record.server} after {last}"]
 
 
 def _may_overtake(one: Request, other: Request) -> bool:
@@ -128,10 +128,10 @@ def _misplaced(evidence: Evidence, stream: str, servers: Sequence[str], terms: S
     findings: list[str] = []
     is_short = len(servers) < terms.num_replicas and not _may_lack_replicas(evidence, stream)
     if is_short or len(servers) > terms.num_replicas or len(set(servers)) != len(servers):
-        findings.append(f"{stream} is kept by {', '.join(servers)}, and was to have {terms.num_replicas} replicas")
-    findings += [f"{stream} is kept by {server}, which there is not" for server in {*servers} - {*evidence.servers}]
+        findings.append(f"{stream} is assigned to {', '.join(servers)}; expected {terms.num_replicas} replicas")
+    findings += [f"{stream} is assigned to the unknown server {server}" for server in {*servers} - {*evidence.servers}]
     findings += [
-        f"{stream} is kept by {server}, which has no tag {tag}"
+        f"{stream} is assigned to {server}, which lacks the required tag {tag}"
         for server in servers
         for tag in terms.tags
         if tag not in evidence.tags.get(server, ())

@@ -19,8 +19,8 @@ from sim.histories.records import Delivered, Observed, Outcome
 from sim.world.world import NEVER
 
 P1: Final = "appends are linearizable: their order by sequence agrees with real time"
-P2: Final = "sequences are unique, never reused and grow along each server's log"
-P6: Final = "inside the window one message ID is stored once, and duplicates name its sequence"
+P2: Final = "sequences are unique, are never reused, and increase along each server's log"
+P6: Final = "within the duplicate window, a message ID is stored once and duplicates get the original sequence"
 
 _APART_NS: Final = 200 * MILLISECOND
 """How far the clocks of two servers may be apart that led a stream one after the other."""
@@ -66,17 +66,17 @@ def sequences(evidence: Evidence) -> Verdict:
                 examined += 1
                 first = holder.setdefault(publish.seq, publish.value)
                 if publish.seq < 1:
-                    findings.append(f"{publish} was acknowledged with no sequence")
+                    findings.append(f"{publish} was acknowledged without a sequence number")
                 elif first != publish.value:
                     findings.append(f"sequence {publish.seq} was given to {first} and again to {publish}")
         findings += [
-            f"{read}, and sequence {read.seq} is {holder[read.seq]} elsewhere"
+            f"{read} conflicts with another record, in which sequence {read.seq} is {holder[read.seq]}"
             for read in evidence.reads.get(stream, [])
             if read.seq and holder.setdefault(read.seq, read.value) != read.value
         ]
         findings += [
-            f"{each.consumer} delivered {each.value} as sequence {each.seq} at {seconds(each.at)}, which is "
-            f"{holder[each.seq]} elsewhere"
+            f"{each.consumer} delivered {each.value} as sequence {each.seq} at {seconds(each.at)}, but that sequence "
+            f"was assigned to {holder[each.seq]}"
             for each in delivered.get(stream, [])
             if holder.setdefault(each.seq, each.value) != each.value
         ]
@@ -113,7 +113,7 @@ def _remembered_too_long(evidence: Evidence, stream: str, groups: list[list[Publ
     for group in groups:
         stored = {p.seq: p for p in group if p.outcome is Outcome.OK and not p.duplicate}
         findings += [
-            f"{publish} is no duplicate of {stored[publish.seq]}, which the stream was to have forgotten"
+            f"{publish} was treated as a duplicate of {stored[publish.seq]} after the duplicate window had expired"
             for publish in group
             if publish.duplicate and publish.seq in stored and publish.attempts == 1
             if publish.invoked > stored[publish.seq].completed + window
@@ -178,10 +178,10 @@ def _out_of_order(appends: list[_Append]) -> list[str]:
 
 def _explain(append: _Append, later: _Append) -> str:
     if append is later or append.earliest == NEVER:
-        return f"{append.publish} was acknowledged as a duplicate before anybody can have stored it"
+        return f"{append.publish} was acknowledged as a duplicate before any original could have been stored"
     return (
-        f"{append.publish} began after {later.publish} had been acknowledged at {seconds(later.latest)}, "
-        f"yet stands before it: {append.seq} < {later.seq}"
+        f"{append.publish} was sent after {later.publish} had been acknowledged at {seconds(later.latest)}, "
+        f"but has the lower sequence: {append.seq} < {later.seq}"
     )
 
 
@@ -191,11 +191,13 @@ def _misnumbered(observed: Observed, holder: dict[Seq, str]) -> list[str]:
     previous = 0
     for seq, value in observed.messages:
         if seq <= previous:
-            findings.append(f"{observed.server} holds sequence {seq} after {previous}")
+            findings.append(f"{observed.server} holds sequence {seq} out of order, after sequence {previous}")
         previous = seq
         known = holder.setdefault(seq, value)
         if known != value:
-            findings.append(f"{observed.server} holds {value} as sequence {seq}, which is {known} elsewhere")
+            findings.append(
+                f"{observed.server} holds {value} as sequence {seq}, but that sequence was assigned to {known}"
+            )
     return findings
 
 
@@ -223,10 +225,10 @@ def _contradictions(group: list[Publish], window_ns: Nanos) -> list[str]:
     """Return how the publishes with one message ID were told different things inside the window."""
     acked = [publish for publish in group if publish.outcome is Outcome.OK]
     if len({publish.seq for publish in acked}) > 1 and _spans(group) <= window_ns:
-        return [f"one message ID, several sequences: {'; '.join(map(str, acked))}"]
+        return [f"one message ID was acknowledged with several sequences: {'; '.join(map(str, acked))}"]
     new = [publish for publish in acked if not publish.duplicate]
     if any(_spans([one, other]) <= window_ns for one, other in pairwise(new)):
-        return [f"one message ID, acknowledged as new more than once: {'; '.join(map(str, acked))}"]
+        return [f"one message ID was acknowledged as new more than once: {'; '.join(map(str, acked))}"]
     return []
 
 
@@ -240,4 +242,8 @@ def _stored_twice(observed: Observed, once: set[str]) -> list[str]:
         if value in seen:
             again[value] = again.get(value, 1) + 1
         seen.add(value)
-    return [f"{observed.server} holds {value} {times} times" for value, times in again.items() if value in once]
+    return [
+        f"{observed.server} holds {times} copies of {value}, which should have been deduplicated"
+        for value, times in again.items()
+        if value in once
+    ]

@@ -11,9 +11,9 @@ from sim.checkers.verdict import Verdict, conclude
 from sim.histories.records import Observed, Outcome
 from sim.wording import counted
 
-P5: Final = "what one connection publishes is stored in the order of its publishing"
-P7: Final = "of publishes that expect the same last sequence at most one is stored"
-P10: Final = "an atomic batch is stored whole and without a gap, or not at all"
+P5: Final = "messages published on one connection are stored in the order in which they were sent"
+P7: Final = "if several publishes expect the same last sequence, at most one is stored"
+P10: Final = "an atomic batch is stored completely and contiguously, or not at all"
 
 
 def ordered_by_connection(evidence: Evidence) -> Verdict:
@@ -30,7 +30,9 @@ def ordered_by_connection(evidence: Evidence) -> Verdict:
                 examined += 1
                 before = latest.setdefault(publish.connection, publish)
                 if publish.seq < before.seq:
-                    findings.append(f"{publish} was sent on {publish.connection} after {before}, and stands before it")
+                    findings.append(
+                        f"{publish} was sent on {publish.connection} after {before}, but has a lower sequence"
+                    )
                 else:
                     latest[publish.connection] = publish
     return conclude("P5", P5, findings, examined=examined)
@@ -56,8 +58,8 @@ def conditions_met(evidence: Evidence) -> Verdict:
             examined += 1
             is_last = publish.expects < publish.seq and (before is None or before.seq <= publish.expects)
             if not is_last or subjects.get(publish.expects, publish.subject) != publish.subject:
-                follows = before or "nothing"
-                findings.append(f"{publish} expected the last sequence {publish.expects}, but it follows {follows}")
+                follows = before or "no other message on its subject"
+                findings.append(f"{publish} expected last sequence {publish.expects}, but was stored after {follows}")
     return conclude("P7", P7, findings, examined=examined)
 
 
@@ -102,7 +104,7 @@ def _torn(
         return []
     if absent:
         whole = f"the {counted(len(members), 'message')} of batch {name}"
-        return [f"{node.server} holds {len(held)} of {whole}, and not {absent[0]}"]
+        return [f"{node.server} holds {len(held)} of {whole}, but is missing {absent[0]}"]
     if held != list(range(held[0], held[0] + len(held))) and not removals.any_or_used:
-        return [f"{node.server} holds batch {name} at {', '.join(map(str, held))}, with a gap"]
+        return [f"{node.server} holds batch {name} at non-contiguous sequences {', '.join(map(str, held))}"]
     return []

@@ -12,34 +12,36 @@ from sim.checkers.evidence import Evidence
 from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Verdict, conclude, seconds
 from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
+from sim.wording import counted
 
 _LATE_NS: Final[Nanos] = 5 * SECOND
 """How long a leader may still count on the answer of a server whose disk was lost since."""
 
 R2: Final = "a leader only appends to its log"
-R3: Final = "logs that agree on one entry agree on all before it"
-R4: Final = "every leader has what was committed before it"
-R5: Final = "no two servers commit different entries at one index"
-R6: Final = "a server's term never moves back, and it votes once a term"
-R7: Final = "the commit index never moves back, and nothing committed is cut off"
-R8: Final = "what is committed is on the disks of a majority"
-R9: Final = "any majority of one membership meets any majority of the next"
-R10: Final = "a snapshot equals the log that it replaces"
-R13: Final = "no server tells what its disk may still lose"
+R3: Final = "logs that agree on one entry agree on all earlier entries"
+R4: Final = "every leader's log contains all entries committed before its election"
+R5: Final = "no two servers commit different entries at the same index"
+R6: Final = "a server's term never decreases, and the server votes at most once per term"
+R7: Final = "the commit index never decreases, and no committed entry is truncated"
+R8: Final = "every committed entry is on disk on a majority of the voters"
+R9: Final = "the majorities of two consecutive Raft memberships always overlap"
+R10: Final = "restoring a snapshot gives the same state as applying the log that it replaces"
+R13: Final = "no server acknowledges data or sends a vote before it is durable on disk"
 
 _PROMISES: Final = {
-    "vote": "told its vote in term {told}, when its disk had come to term {stored}",
-    "log": "told that it has stored its log up to {told}, when its disk had it up to {stored}",
-    "stream": "answered clients when its stream had come to {told}, and its disk to {stored}",
-    "ack": "answered clients when it had heard an acknowledgement at {told}, and its disk the last one at {stored}",
-    "fence": "may vote again, for which its disk must have the log up to {told}, and had it up to {stored}",
+    "vote": "sent its vote for term {told} while only term {stored} was durable",
+    "log": "acknowledged its log up to index {told} while it was durable only up to {stored}",
+    "stream": "replied to clients with its stream at sequence {told} while it was durable only up to {stored}",
+    "ack": "replied to clients after an ack at time {told} while the last durable ack was from time {stored}",
+    "fence": "resumed voting with its log durable only up to index {stored}; expected {told}",
 }
 
 
 def leader_appends(evidence: Evidence) -> Verdict:
     """R2: no server cut its log back in a term that it led."""
     findings = [
-        f"{cut.server} led {cut.group} in term {cut.leading} and cut its log back to {cut.index} at {seconds(cut.at)}"
+        f"{cut.server} led {cut.group} in term {cut.leading} but truncated its log to index {cut.index} at "
+        f"{seconds(cut.at)}"
         for cut in evidence.of(CutBack)
         if cut.leading
     ]
@@ -56,7 +58,7 @@ def logs_match(evidence: Evidence) -> Verdict:
         other = first.setdefault((log.group, log.index, log.term), log)
         if other.digest != log.digest:
             findings.append(
-                f"{_describe(log)} and {_describe(other)} agree on entry {log.index}, and not on those before it"
+                f"{_describe(log)} and {_describe(other)} agree on entry {log.index}, but differ in earlier entries"
             )
     return conclude("R3", R3, findings, examined=len(logs))
 
@@ -65,11 +67,11 @@ def leaders_complete(evidence: Evidence) -> Verdict:
     """R4: when a server comes to lead, its log holds what any server knew to be committed."""
     elections = evidence.of(Elected)
     findings = [
-        f"{won.server} came to lead {won.group} in term {won.term} at {seconds(won.at)} "
+        f"{won.server} became leader of {won.group} in term {won.term} at {seconds(won.at)} "
         + (
-            f"with {won.index} of {won.due} committed entries"
+            f"with only {won.index} of {won.due} committed entries"
             if won.index < won.due
-            else "with other entries committed"
+            else "with a log that differs from the committed entries"
         )
         for won in elections
         if (won.index, won.digest) != (won.due, won.due_digest)
@@ -110,9 +112,12 @@ def votes_once(evidence: Evidence) -> Verdict:
         latest[voted.server, voted.group] = voted
         where = f"{voted.server} in {voted.group} at {seconds(voted.at)}"
         if voted.term < before.term:
-            findings.append(f"{where} went back to term {voted.term}, after {before.term}")
+            findings.append(f"{where} went back to term {voted.term}, after {before.term} had been reached")
         elif voted.term == before.term and before.vote and voted.vote != before.vote:
-            findings.append(f"{where} voted for {voted.vote or 'nobody'} in term {voted.term}, after {before.vote}")
+            findings.append(
+                f"{where} voted for {voted.vote or 'nobody'} in term {voted.term}, but had already voted for "
+                f"{before.vote}"
+            )
     return conclude("R6", R6, findings, examined=len(votes))
 
 
@@ -130,7 +135,7 @@ def commits_persist(evidence: Evidence) -> Verdict:
         before = latest.get((log.server, log.group), log)
         latest[log.server, log.group] = log
         if log.index < before.index and lives.began(log.server, log.at) <= before.at:
-            findings.append(f"{_describe(log)} went back, after {_describe(before)}")
+            findings.append(f"the commit index decreased from {_describe(before)} to {_describe(log)}")
     return conclude("R7", R7, findings, examined=len(commits))
 
 
@@ -160,8 +165,11 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
         voters = left if 0 < 2 * len(left) <= len(log.voters) else set(log.voters)
         copies = {*log.durable, *lost}
         if 2 * len(copies & voters) <= len(voters) and 2 * len(copies & set(log.voters)) <= len(log.voters):
-            disks = ", ".join(log.durable) or "nobody"
-            findings.append(f"{_describe(log)} committed it with the disks of {disks} alone, of {len(log.voters)}")
+            disks = ", ".join(log.durable) or "none"
+            findings.append(
+                f"{_describe(log)} committed an entry that was not durable on a majority of "
+                f"{counted(len(log.voters), 'voter')} (durable on: {disks})"
+            )
     return conclude("R8", R8, findings, examined=examined)
 
 
@@ -183,8 +191,8 @@ def majorities_meet(evidence: Evidence) -> Verdict:
             majorities = len(log.voters) // 2 + len(known.voters) // 2 + 2
             if majorities <= len({*log.voters, *known.voters}) and 2 * len(left) > len(known.voters):
                 findings.append(
-                    f"{log.group} counted {', '.join(log.voters)} at {seconds(log.at)}, "
-                    f"after {', '.join(known.voters)}: both may decide alone"
+                    f"{log.group} changed its voters from {', '.join(known.voters)} to {', '.join(log.voters)} "
+                    f"at {seconds(log.at)}, which allows two disjoint majorities"
                 )
     return conclude("R9", R9, findings, examined=len(reports))
 
@@ -197,8 +205,10 @@ def snapshots_equal_logs(evidence: Evidence) -> Verdict:
     for summed in sums:
         other = first.setdefault((summed.group, summed.index), summed)
         if other.digest != summed.digest:
-            ways = [f"{each.server} by {'a snapshot' if each.snapshot else 'the log'}" for each in (other, summed)]
-            findings.append(f"{summed.group} at {summed.index} is one state on {ways[0]} and another on {ways[1]}")
+            ways = [f"{each.server} (from {'a snapshot' if each.snapshot else 'the log'})" for each in (other, summed)]
+            findings.append(
+                f"the state of {summed.group} at index {summed.index} differs between {ways[0]} and {ways[1]}"
+            )
     findings += [_parted(each) for each in evidence.of(Unequal)]
     return conclude("R10", R10, findings, examined=len(sums))
 
@@ -218,10 +228,10 @@ def promises_kept(evidence: Evidence) -> Verdict:
 
 
 def _parted(found: Unequal) -> str:
-    other = f"{found.other} has" if found.other else "its own snapshot brings back"
-    field = f"the {found.field} of {found.group} at {found.index}"
-    return f"{found.server} has {found.here} as {field}, and {other} {found.there}"
+    other = f"{found.other} has" if found.other else "its own snapshot restores"
+    field = f"the {found.field} of {found.group} at index {found.index}"
+    return f"{found.server} has {found.here} as {field}, but {other} {found.there}"
 
 
 def _describe(log: Logged) -> str:
-    return f"{log.server} ({log.group} up to {log.index}, term {log.term}, at {seconds(log.at)})"
+    return f"{log.server} ({log.group} up to index {log.index}, term {log.term}, at {seconds(log.at)})"

@@ -20,9 +20,9 @@ from sim.checkers.verdict import Verdict, conclude, seconds
 from sim.histories.records import Acked, ConsumerInfoSeen, ConsumerTerms, Delivered, Outcome, Pulled, StreamInfoSeen
 from sim.world.world import NEVER
 
-P13: Final = "the times at which messages were stored never fall, and each message has one"
-P14: Final = "what servers tell of a stream's messages is true"
-C10: Final = "what servers tell of a consumer's messages is true"
+P13: Final = "message timestamps never decrease along a stream, and a message's timestamp never changes"
+P14: Final = "the message counts that servers report for a stream are correct"
+C10: Final = "the pending message counts that servers report for a consumer are correct"
 
 _FULL: Final = "maximum messages exceeded"
 """What a stream says that refuses a message because it has as many as it may."""
@@ -42,14 +42,16 @@ def times_rise(evidence: Evidence) -> Verdict:
         first = stored.setdefault(stream, {}).setdefault(delivered.seq, delivered)
         if first.stored != delivered.stored and first.value == delivered.value:
             times = f"{seconds(first.stored)} and {seconds(delivered.stored)}"
-            findings.append(f"{delivered.value} ({delivered.seq} of {stream}) was stored at {times}")
+            findings.append(
+                f"{delivered.value} ({delivered.seq} of {stream}) was delivered with two different timestamps, {times}"
+            )
     for stream, messages in stored.items():
         before: Delivered | None = None
         for _, delivered in sorted(messages.items()):
             if before is not None and delivered.stored < before.stored:
                 findings.append(
-                    f"{delivered.value} ({delivered.seq} of {stream}) was stored at {seconds(delivered.stored)}, and "
-                    f"{before.value} ({before.seq}) before it at {seconds(before.stored)}"
+                    f"{delivered.value} ({delivered.seq} of {stream}) has timestamp {seconds(delivered.stored)}, but "
+                    f"the earlier message {before.value} ({before.seq}) has timestamp {seconds(before.stored)}"
                 )
             before = delivered
     return conclude("P13", P13, findings, examined=sum(map(len, stored.values())))
@@ -64,10 +66,10 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
         span = reports.last_seq - reports.first_seq + 1
         if reports.messages + reports.deleted != span and reports.last_seq:
             findings.append(
-                f"{_who(reports)} {reports.messages} messages and {reports.deleted} gaps, which are not {span}"
+                f"{_who(reports)} {reports.messages} messages and {reports.deleted} gaps; expected a total of {span}"
             )
         if reports.messages and reports.first_stored > reports.last_stored:
-            findings.append(f"{_who(reports)} a first message that is younger than the last")
+            findings.append(f"{_who(reports)} a first message that is newer than the last")
         if reports.stream not in contents:
             contents[reports.stream] = _Content(evidence, reports.stream)
         content, since = (
@@ -76,7 +78,7 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
         )
         least, most = content.count(0, 0, since, reports.at)
         if not least <= reports.messages <= most:
-            findings.append(f"{_who(reports)} {reports.messages} messages, of {_between(least, most)}")
+            findings.append(f"{_who(reports)} {reports.messages} messages; expected {_between(least, most)}")
     refused = [
         (stream, publish)
         for stream, publishes in evidence.publishes.items()
@@ -89,7 +91,9 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
         fewest = min([each.max_msgs for each in evidence.all_terms(stream) if each.max_msgs > 0], default=0)
         most = contents[stream].count(0, 0, publish.invoked, publish.ended)[1]
         if most < fewest:
-            findings.append(f"{publish} was refused for {fewest} messages in {stream}, which had {most}")
+            findings.append(
+                f"{publish} was rejected for exceeding max_msgs of {fewest}, but {stream} had at most {most}"
+            )
     return conclude("P14", P14, findings, examined=len(all_reports) + len(refused))
 
 
@@ -116,7 +120,7 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
             if delivered.pending is not None and not least <= delivered.pending <= most:
                 findings.append(
                     f"{consumer} delivered {delivered.value} ({delivered.seq}) at {seconds(delivered.at)} with "
-                    f"{delivered.pending} more to come, of {_between(least, most)}"
+                    f"num_pending {delivered.pending}; expected {_between(least, most)}"
                 )
         for reports in asked.get(consumer, []):
             findings += _wrong(evidence, content, reports)
@@ -128,12 +132,15 @@ def _wrong(evidence: Evidence, content: _Content, reports: ConsumerInfoSeen) -> 
     stream = reports.consumer.partition("/")[0]
     since = _since(evidence, stream, reports.server, reports.since, reports.at)
     least, most = content.count(reports.delivered, reports.delivered, since, reports.at)
-    who = f"{reports.server or 'a server'} told {reports.client} at {seconds(reports.at)} of {reports.consumer}"
+    who = (
+        f"{reports.server or 'a server'} reported to {reports.client} at {seconds(reports.at)} that "
+        f"{reports.consumer} had"
+    )
     findings: list[str] = []
     if not least <= reports.pending <= most:
-        findings.append(f"{who} {reports.pending} messages to come, of {_between(least, most)}")
+        findings.append(f"{who} num_pending {reports.pending}; expected {_between(least, most)}")
     if reports.floor > reports.delivered:
-        findings.append(f"{who} the ack floor {reports.floor}, behind its last delivery {reports.delivered}")
+        findings.append(f"{who} ack floor {reports.floor}, beyond its last delivered sequence {reports.delivered}")
     return findings
 
 
@@ -241,7 +248,10 @@ def _since(evidence: Evidence, stream: str, server: str, since: Nanos, until: Na
 
 
 def _who(reports: StreamInfoSeen) -> str:
-    return f"{reports.server or 'a server'} told {reports.client} at {seconds(reports.at)} of {reports.stream}"
+    return (
+        f"{reports.server or 'a server'} reported to {reports.client} at {seconds(reports.at)} that {reports.stream} "
+        "had"
+    )
 
 
 def _between(least: int, most: int) -> str:

@@ -13,9 +13,9 @@ from sim.checkers.verdict import Kind, Verdict, conclude, seconds
 from sim.histories.records import Acked, Action, Outcome
 from sim.world.world import NEVER
 
-W1: Final = "a message of a work queue goes when its one consumer has acknowledged it, and not before"
-W2: Final = "interest retention keeps what any interested consumer still needs, and nothing that none wanted"
-W3: Final = "after its last acknowledgement a message is gone from every replica"
+W1: Final = "a work queue delivers each message to one consumer and keeps it until it is acknowledged"
+W2: Final = "interest retention keeps the messages that a consumer still needs, and none that no consumer matched"
+W3: Final = "a message is removed from every replica after its last required acknowledgement"
 
 
 def queue_keeps(evidence: Evidence) -> Verdict:
@@ -29,7 +29,8 @@ def queue_keeps(evidence: Evidence) -> Verdict:
             first = owner.setdefault((stream, acked.seq), acked)
             if first.consumer != acked.consumer:
                 findings.append(
-                    f"sequence {acked.seq} was for {first.consumer} (at {seconds(first.at)}) and for {acked.consumer} "
+                    f"sequence {acked.seq} was processed by both {first.consumer} (at {seconds(first.at)}) and "
+                    f"{acked.consumer} "
                     f"(at {seconds(acked.at)})"
                 )
     return conclude("W1", W1, findings, examined=examined)
@@ -64,7 +65,7 @@ def _unwanted(evidence: Evidence) -> list[str]:
             if not any(since <= publish.completed and interest.matches(publish) for interest, since in interests)
         }
         findings += [
-            f"{node.server} holds {unwanted[value]}, which no consumer of {stream} wanted"
+            f"{node.server} holds {unwanted[value]}, although no consumer of {stream} was interested in it"
             for node in evidence.observed.get(stream, [])
             for seq, value in node.messages
             if value in unwanted and unwanted[value].seq == seq
@@ -102,7 +103,8 @@ def no_ghosts(evidence: Evidence) -> Verdict:
                 wanted = {each.name for each, _ in interests if publish is not None and each.covers(publish)}
                 if wanted and all(seq in acked.get(name, {}) for name in wanted | given.get((stream, seq), set())):
                     findings.append(
-                        f"{node.server} still holds {value} ({seq} of {stream}), which everybody acknowledged"
+                        f"{node.server} still holds {value} ({seq} of {stream}), although every consumer "
+                        "acknowledged it"
                     )
     return conclude("W3", W3, findings, examined=examined, kind=Kind.LIVENESS)
 
@@ -132,7 +134,8 @@ def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[str], int]
             held = dict(node.messages)
             excused = removals.excuses(node, {publish.value: publish.subject for publish in acked})
             findings += [
-                f"{node.server} lacks {publish}, which {owner or 'nobody'} has {'not ' if owner else ''}acknowledged"
+                f"{node.server} is missing {publish}, which {owner or 'no consumer'} has "
+                f"{'not ' if owner else ''}acknowledged"
                 for publish, owner in owed
                 if publish.seq <= node.last_seq and held.get(publish.seq) != publish.value and not excused(publish)
             ]

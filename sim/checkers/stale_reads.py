@@ -17,7 +17,7 @@ from sim.checkers.verdict import Verdict, conclude
 from sim.histories.records import Mark, Marked, Outcome
 from sim.world.world import NEVER
 
-P15: Final = "a read finds what was last, or what was last before its server was overtaken"
+P15: Final = "a read returns the latest message, or the latest as of when its server was replaced as leader"
 
 
 @final
@@ -104,7 +104,7 @@ def reads_recent(evidence: Evidence) -> Verdict:
             if last is not None and read.seq < last.seq:
                 last = _last(written[read.record.subject], _overtaken(evidence, stream, led, read))
             if last is not None and read.seq < last.seq:
-                findings.append(f"{read} came after {last}")
+                findings.append(f"{read} is stale: it should have seen {last}")
     return conclude("P15", P15, findings, examined=examined)
 
 

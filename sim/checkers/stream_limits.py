@@ -15,10 +15,10 @@ from sim.histories.records import Action, LeaksChecked, Observed, Outcome, Sized
 from sim.wording import counted
 from sim.world.world import NEVER
 
-P8: Final = "no limit of a stream is exceeded"
-P9: Final = "first and last sequence never move back, and the counts of a stream add up"
-P11: Final = "what a purge or delete removed is not there any more"
-P16: Final = "a server gives back the disk and the memory that it needs no more"
+P8: Final = "no stream exceeds its limits"
+P9: Final = "a stream's first and last sequences never decrease, and its counts are consistent"
+P11: Final = "purged and deleted messages stay removed"
+P16: Final = "a server releases the disk space and memory that it no longer needs"
 
 
 def limits_hold(evidence: Evidence) -> Verdict:
@@ -43,7 +43,7 @@ def limits_hold(evidence: Evidence) -> Verdict:
                 counts[subjects.get(value, "")] = counts.get(subjects.get(value, ""), 0) + 1
             examined += len(counts)
             findings += [
-                f"{node.server} holds {counted(count, 'message')} of {subject} in {stream}, which allows {most}"
+                f"{node.server} holds {counted(count, 'message')} on {subject} in {stream}, but the limit is {most}"
                 for subject, count in counts.items()
                 if count > most
             ]
@@ -56,14 +56,19 @@ def limits_hold(evidence: Evidence) -> Verdict:
 def _admitted(info: StreamInfoSeen, terms: StreamTerms) -> list[str]:
     """Return what a server told of a stream at once that does not go together: its counts, and its limits."""
     findings: list[str] = []
-    who = f"{info.server or 'a server'} told {info.client} at {seconds(info.at)} of {counted(info.messages, 'message')}"
+    who = (
+        f"{info.server or 'a server'} reported to {info.client} at {seconds(info.at)} a count of "
+        f"{counted(info.messages, 'message')}"
+    )
     if 0 < terms.max_msgs_per_subject * info.subjects < info.messages:
         subjects = counted(info.subjects, "subject")
-        findings.append(f"{who} on {subjects} of {info.stream}, which allows {terms.max_msgs_per_subject} on each")
+        findings.append(
+            f"{who} on {subjects} of {info.stream}, but the limit is {terms.max_msgs_per_subject} per subject"
+        )
     if terms.discard == "old" and 0 < terms.max_msgs < info.messages:
-        findings.append(f"{who} in {info.stream}, which allows {terms.max_msgs}")
+        findings.append(f"{who} in {info.stream}, but the limit is {terms.max_msgs}")
     if terms.discard == "old" and 0 < terms.max_bytes < info.size:
-        findings.append(f"{who} with {info.size} bytes in {info.stream}, which allows {terms.max_bytes}")
+        findings.append(f"{who} with {info.size} bytes in {info.stream}, but the limit is {terms.max_bytes} bytes")
     return findings
 
 
@@ -83,7 +88,9 @@ def _too_old(evidence: Evidence) -> list[str]:
             old = [publish for publish in old if publish.completed + max(ages) + late < node.at]
             if old:
                 limit = seconds(max(ages))
-                findings.append(f"{node.server} still holds {old[0]} at {seconds(node.at)}; {stream} keeps it {limit}")
+                findings.append(
+                    f"{node.server} still holds {old[0]} at {seconds(node.at)}, but the max_age of {stream} is {limit}"
+                )
     return findings
 
 
@@ -98,10 +105,10 @@ def _reported_too_old(evidence: Evidence) -> list[str]:
             ages[info.stream] = max(asked) if asked and min(asked) > 0 else NEVER
         age = info.since - info.first_stored
         if info.messages and info.since >= acked + late and age > ages[info.stream] + late:
-            who = f"{info.server or 'a server'} told {info.client} at {seconds(info.at)}"
+            who = f"{info.server or 'a server'} reported to {info.client} at {seconds(info.at)}"
             findings.append(
-                f"{who} of a first message in {info.stream} from {seconds(info.first_stored)}, which keeps it "
-                f"{seconds(ages[info.stream])}"
+                f"{who} that the first message in {info.stream} was stored at {seconds(info.first_stored)}, "
+                f"but max_age is {seconds(ages[info.stream])}"
             )
     return findings
 
@@ -119,17 +126,20 @@ def counts_add_up(evidence: Evidence) -> Verdict:
             earlier = sized  # a server that starts again has its log to apply
         if sized.first_seq < earlier.first_seq or sized.last_seq < earlier.last_seq:
             findings.append(
-                f"{_who(sized)} from {sized.first_seq} to {sized.last_seq}, "
-                f"after {earlier.first_seq} to {earlier.last_seq}"
+                f"{_who(sized)}: the sequence range is {sized.first_seq} to {sized.last_seq}, "
+                f"but was previously {earlier.first_seq} to {earlier.last_seq}"
             )
         span = sized.last_seq - sized.first_seq + 1
         if sized.messages + sized.deleted != span and sized.last_seq:
             findings.append(
-                f"{_who(sized)}: {counted(sized.messages, 'message')} and {counted(sized.deleted, 'gap')} are not "
+                f"{_who(sized)}: {counted(sized.messages, 'message')} and {counted(sized.deleted, 'gap')} do not "
+                "add up to "
                 f"{counted(span, 'sequence')}"
             )
         if (sized.messages == 0) != (sized.size == 0):
-            findings.append(f"{_who(sized)}: {counted(sized.messages, 'message')} of {counted(sized.size, 'byte')}")
+            findings.append(
+                f"{_who(sized)}: {counted(sized.messages, 'message')} cannot occupy {counted(sized.size, 'byte')}"
+            )
     return conclude("P9", P9, findings + _sizes_differ(counts), examined=len(counts))
 
 
@@ -141,12 +151,12 @@ def _sizes_differ(counts: list[Sized]) -> list[str]:
         other = first.setdefault((sized.at, sized.stream, sized.first_seq, sized.last_seq, sized.messages), sized)
         if other.size != sized.size:
             messages = f"the same {counted(sized.messages, 'message')}"
-            findings.append(f"{_who(sized)}: {messages} have {sized.size} bytes, and {other.size} on {other.server}")
+            findings.append(f"{_who(sized)}: {messages} occupy {sized.size} bytes, but {other.size} on {other.server}")
     return findings
 
 
 def _who(sized: Sized) -> str:
-    return f"{sized.server} counted {sized.stream} at {seconds(sized.at)}"
+    return f"{sized.stream} on {sized.server} at {seconds(sized.at)}"
 
 
 def removals_persist(evidence: Evidence) -> Verdict:
@@ -164,7 +174,7 @@ def removals_persist(evidence: Evidence) -> Verdict:
                 publish = acked.get(value)
                 removal = None if publish is None or publish.seq != seq else removals.of(publish)
                 if removal is not None:
-                    findings.append(f"{node.server} still holds {publish}, which {removal} had removed")
+                    findings.append(f"{node.server} still holds {publish}, which {removal} should have removed")
     for stream, nodes in evidence.observed.items():
         keeping = [each for each in evidence.removals(stream) if each.record.keep and each.outcome is Outcome.OK]
         findings += [problem for node in nodes for each in keeping for problem in _kept_more(evidence, node, each)]
@@ -183,7 +193,12 @@ def _kept_more(evidence: Evidence, node: Observed, purge: Request) -> list[str]:
     left = [value for seq, value in node.messages if seq in before]
     if len(left) <= purge.record.keep:
         return []
-    return [f"{node.server} still holds {left[0]} and {len(left) - 1} more of which {purge} kept {purge.record.keep}"]
+    return [
+        (
+            f"{node.server} still holds {left[0]} and {len(left) - 1} more, but {purge} should have kept only "
+            f"{purge.record.keep}"
+        )
+    ]
 
 
 @final
@@ -245,7 +260,7 @@ def _excesses(sized: Sized, limits: StreamTerms) -> list[str]:
 
 
 def _excess(sized: Sized, held: str, allowed: int) -> str:
-    return f"{sized.server} held {held} of {sized.stream} at {seconds(sized.at)}, which allows {allowed}"
+    return f"{sized.server} held {held} of {sized.stream} at {seconds(sized.at)}, but the limit is {allowed}"
 
 
 def _subjects(evidence: Evidence) -> dict[str, str]:
@@ -256,5 +271,5 @@ def _subjects(evidence: Evidence) -> dict[str, str]:
 def space_given_back(evidence: Evidence) -> Verdict:
     """P16: at the end no server has much more than its streams need, and nothing of those that are gone."""
     stocks = list(evidence.of(LeaksChecked))
-    findings = [f"{stock.server} keeps {what}" for stock in stocks for what in stock.needless]
+    findings = [f"{stock.server} has not released {what}" for stock in stocks for what in stock.needless]
     return conclude("P16", P16, findings, examined=len(stocks), kind=Kind.LIVENESS)

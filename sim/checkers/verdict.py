@@ -59,7 +59,7 @@ class Verdict:
     @property
     def word(self) -> str:
         """The verdict in a word; a history without evidence says nothing about a property."""
-        return self.kind.value if self.examined or not self.ok else "not judged"
+        return self.kind.value if self.examined or not self.ok else "not checked"
 
 
 @final

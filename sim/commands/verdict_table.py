@@ -50,7 +50,7 @@ def _table(result: CheckResult) -> Table:
     present = {verdict.property_id for verdict in result.verdicts}
     for name, reason in not_checked(result).items():
         if name not in present:
-            table.add_row(name, Text("not judged", style="dim"), "0", f"({reason})")
+            table.add_row(name, Text("not checked", style="dim"), "0", f"({reason})")
     return table
 
 

@@ -25,7 +25,7 @@ def test_a_consumer_gives_nothing_new_while_it_awaits_all_the_answers_that_it_ma
 
     assert verdict("C4", *slow, again, END).ok
     assert verdict("C4", *slow[:-1], again, END).ok
-    assert breaks(verdict("C4", *slow, again, answered(2, 14), END), Kind.LIVENESS, "v3", "never reached")
+    assert breaks(verdict("C4", *slow, again, answered(2, 14), END), Kind.LIVENESS, "v3", "never delivered")
     limited = created("S", terms=StreamTerms(max_msgs=1))
     assert breaks(verdict("C4", *limited, *slow, again, holds("n1", (3, "v3")), END), Kind.LIVENESS, "v3")
 
@@ -36,7 +36,7 @@ def test_a_consumer_that_has_given_up_awaits_no_answer() -> None:
     begun = *created(CONSUMER, terms=terms), *THREE, got(1, 11), answered(1, 12), got(2, 13)
 
     assert verdict("C4", *begun, got(2, 59 * SECOND, delivery=2), END).ok
-    assert breaks(verdict("C4", *begun, got(2, 2 * SECOND, delivery=2), END), Kind.LIVENESS, "v3", "never reached")
+    assert breaks(verdict("C4", *begun, got(2, 2 * SECOND, delivery=2), END), Kind.LIVENESS, "v3", "never delivered")
 
 
 def test_a_last_delivery_may_be_lost() -> None:
@@ -56,7 +56,7 @@ def test_what_was_given_up_unseen_is_pending_no_more() -> None:
     begun = *created(CONSUMER, terms=terms), *THREE, got(1, 11, number=1), answered(2, 30)
 
     assert verdict("C5", *begun, got(2, 20, number=3), END).ok
-    assert breaks(verdict("C5", *begun, got(2, 20, number=2), END), Kind.SAFETY, "allows 1 pending")
+    assert breaks(verdict("C5", *begun, got(2, 20, number=2), END), Kind.SAFETY, "max_ack_pending of 1")
 
 
 def test_an_interest_stream_keeps_nothing_for_a_consumer_that_is_yet_to_come() -> None:
@@ -67,7 +67,7 @@ def test_an_interest_stream_keeps_nothing_for_a_consumer_that_is_yet_to_come() -
 
     assert verdict("C4", *there, early, late, got(2, 11), holds("n1")).ok
     assert breaks(verdict("C4", *there, early, late, got(2, 11), holds("n1", (1, "v1"))), Kind.LIVENESS, "v1")
-    assert breaks(verdict("C4", *there, early, late, holds("n1")), Kind.LIVENESS, "v2", "never reached")
+    assert breaks(verdict("C4", *there, early, late, holds("n1")), Kind.LIVENESS, "v2", "never delivered")
 
 
 def test_an_answer_to_all_before_stands_for_deliveries_that_were_lost() -> None:
@@ -75,4 +75,6 @@ def test_an_answer_to_all_before_stands_for_deliveries_that_were_lost() -> None:
     seen = *THREE, got(1, 11), got(3, 13), answered(3, 14), END
 
     assert verdict("C4", *created(CONSUMER, terms=ConsumerTerms(ack_policy="all")), *seen).ok
-    assert breaks(verdict("C4", *created(CONSUMER, terms=ConsumerTerms()), *seen), Kind.LIVENESS, "v2", "never reached")
+    assert breaks(
+        verdict("C4", *created(CONSUMER, terms=ConsumerTerms()), *seen), Kind.LIVENESS, "v2", "never delivered"
+    )

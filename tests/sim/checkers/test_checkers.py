@@ -106,7 +106,7 @@ class TestLinearizableAppends:
         """An acknowledgement as a duplicate that nothing can have preceded breaks P1."""
         alone = acked(1, 1, 0, 10, message_id="a", duplicate=True)
 
-        assert breaks(verdict("P1", alone), Kind.SAFETY, "duplicate before anybody")
+        assert breaks(verdict("P1", alone), Kind.SAFETY, "duplicate before any original")
         assert verdict("P1", unknown(2, 0, message_id="a"), alone).ok
 
 
@@ -124,7 +124,9 @@ class TestSequences:
     def test_a_log_out_of_order_is_found(self) -> None:
         """Sequences that do not grow along a server's log break P2."""
         stored = holds("n1", (2, "v2"), (1, "v1"))
-        assert breaks(verdict("P2", acked(1, 1, 0, 1), acked(2, 2, 0, 1), stored), Kind.SAFETY, "1 after 2")
+        assert breaks(
+            verdict("P2", acked(1, 1, 0, 1), acked(2, 2, 0, 1), stored), Kind.SAFETY, "1 out of order, after sequence 2"
+        )
 
     def test_sequence_zero_is_found(self) -> None:
         """An acknowledgement without a sequence breaks P2."""
@@ -167,7 +169,7 @@ class TestNothingLost:
 
     def test_what_nobody_looked_at_is_not_judged(self) -> None:
         """Where it was not recorded what servers hold, acknowledged publishes are neither lost nor kept."""
-        assert verdict("P3", acked(1, 1, 0, 1)).word == "not judged"
+        assert verdict("P3", acked(1, 1, 0, 1)).word == "not checked"
 
     def test_an_unacknowledged_publish_may_be_lost(self) -> None:
         """Nothing is promised of a publish with an unknown outcome."""
@@ -181,7 +183,7 @@ class TestNoPhantoms:
         """A publish of unknown outcome may be stored."""
         found = verdict("P4", unknown(1, 0), holds("n1", (1, "v1")))
 
-        assert (found.ok, found.note) == (True, "1 unanswered publish stored")
+        assert (found.ok, found.note) == (True, "1 unacknowledged publish stored")
 
     def test_a_message_that_nobody_published_is_found(self) -> None:
         """A stored value without an invocation breaks P4."""
@@ -220,7 +222,7 @@ class TestDeduplicated:
     def test_a_message_stored_twice_is_found(self) -> None:
         """One ID stored twice breaks P6, whatever the acknowledgements said."""
         stored = holds("n1", (4, "a"), (5, "a"))
-        assert breaks(verdict("P6", acked(1, 4, 0, 1, message_id="a"), stored), Kind.SAFETY, "n1", "2 times")
+        assert breaks(verdict("P6", acked(1, 4, 0, 1, message_id="a"), stored), Kind.SAFETY, "n1", "2 copies")
 
     def test_after_the_window_the_id_is_new(self) -> None:
         """An ID that comes again after the window may be stored again."""
@@ -255,7 +257,9 @@ class TestConsumers:
 
     def test_a_floor_that_moves_back_is_found(self) -> None:
         """An ack floor below an earlier one of the same server breaks C3."""
-        assert breaks(verdict("C3", delivered(1, 1), floor(2, 1), floor(3, 0)), Kind.SAFETY, "ack floor 0", "after 1")
+        assert breaks(
+            verdict("C3", delivered(1, 1), floor(2, 1), floor(3, 0)), Kind.SAFETY, "ack floor 0", "already reported 1"
+        )
 
     def test_a_floor_over_an_undelivered_message_is_found(self) -> None:
         """An ack floor that covers a stored message before its delivery breaks C3."""
@@ -288,7 +292,7 @@ class TestConsumers:
 
         assert verdict("C5", old, new, pull, over, late).ok
         assert breaks(
-            verdict("C5", new, pull, over, late), Kind.SAFETY, "pull 1 of c1 was over", "Leadership Change", "v1"
+            verdict("C5", new, pull, over, late), Kind.SAFETY, "pull 1 of c1 ended", "Leadership Change", "v1"
         )
         assert not verdict("C5", old, Marked(3, Mark.DEPOSED, "n1", "$G/S-Wxh6ve17", 1), new, pull, over, late).ok
         assert not verdict("C5", old, new, pull, PullEnded(7, "c1", 1, "408 Request Timeout"), late).ok
@@ -321,9 +325,11 @@ class TestReplicas:
     def test_a_replica_behind_is_a_matter_of_liveness(self) -> None:
         """A replica that lags, or holds nothing, breaks L2 and not R11."""
         assert verdict("R11", holds("n1", (1, "a")), holds("n2")).ok
-        assert breaks(verdict("L2", holds("n1", (1, "a")), holds("n2")), Kind.LIVENESS, "n2 is at 0 of S", "n1 at 1")
+        assert breaks(
+            verdict("L2", holds("n1", (1, "a")), holds("n2")), Kind.LIVENESS, "n2 is at sequence 0 of S", "n1 is at 1"
+        )
         both = Placed(100, "S", ("n1", "n2"))
-        assert breaks(verdict("L2", holds("n1", (1, "a")), both), Kind.LIVENESS, "n2 is at 0 of S")
+        assert breaks(verdict("L2", holds("n1", (1, "a")), both), Kind.LIVENESS, "n2 is at sequence 0 of S")
 
     def test_a_server_that_is_down_is_not_asked(self) -> None:
         """A server that was killed and did not start again is left out."""
@@ -360,7 +366,7 @@ class TestLeaders:
         assert verdict("L1", *late).ok
         assert verdict("L4", *late).ok
         assert breaks(verdict("L1", *late[:2], led(34 * SECOND, "n2", 2)), Kind.LIVENESS, "g has no leader at 33.0")
-        assert breaks(verdict("L4", *late[:2], led(34 * SECOND, "n2", 2)), Kind.LIVENESS, "n2 came to lead g")
+        assert breaks(verdict("L4", *late[:2], led(34 * SECOND, "n2", 2)), Kind.LIVENESS, "n2 became leader of g")
         assert breaks(verdict("L1", late[0], led(20 * SECOND, "n1", 2, group=META)), Kind.LIVENESS, f"{META} has no")
 
     def test_a_deposed_leader_is_none(self) -> None:
@@ -376,7 +382,7 @@ class TestLeaders:
         """Where publishes are acknowledged and nobody is said to lead, L1 is not judged, however long the run was."""
         short = verdict("L1", acked(1, 1, 0, 1), quiet(10, SECOND))
 
-        assert (short.word, short.note) == ("not judged", "who leads was not recorded")
+        assert (short.word, short.note) == ("not checked", "leadership changes were not recorded")
 
     def test_an_unanswered_publish_after_the_heal_is_found(self) -> None:
         """A publish begun after heal and bound that is not acknowledged breaks L3."""
@@ -397,7 +403,7 @@ class TestLeaders:
     def test_a_publish_that_waits_for_ever_is_found(self) -> None:
         """A client that began before the heal, and still waits long after it, breaks L3; one that went on does not."""
         waiting = Invoked(5, "p1", 1, "S", "v1")
-        assert breaks(verdict("L3", waiting, quiet(10, 60 * SECOND)), Kind.LIVENESS, "v1", "never answered")
+        assert breaks(verdict("L3", waiting, quiet(10, 60 * SECOND)), Kind.LIVENESS, "v1", "never got a response")
         assert verdict("L3", waiting, acked(2, 1, 6, 7), quiet(10, 60 * SECOND)).ok
         assert verdict("L3", unknown(1, 5), quiet(10, 60 * SECOND)).ok
         assert verdict("L3", waiting, quiet(10, 20 * SECOND)).ok, "it had no time to find the new leader"
@@ -420,7 +426,7 @@ class TestCommits:
         counted = Logged(late, "n1", "g", 9, 1, 7, committed=True, voters=servers, durable=("n1",))
 
         assert verdict("R8", lost, counted).ok
-        assert breaks(verdict("R8", lost, back, counted), Kind.SAFETY, "the disks of n1 alone, of 3")
+        assert breaks(verdict("R8", lost, back, counted), Kind.SAFETY, "3 voters (durable on: n1)")
 
     def test_who_left_a_group_has_forgotten_its_vote_there(self) -> None:
         """It joins anew with an empty log; in its other groups it stays bound."""
@@ -428,7 +434,9 @@ class TestCommits:
 
         assert verdict("R6", votes[0], Marked(5, Mark.LEFT, "n5", "g"), votes[1]).ok
         assert breaks(
-            verdict("R6", votes[0], Marked(5, Mark.LEFT, "n5", "h"), votes[1]), Kind.SAFETY, "in term 3, after n4"
+            verdict("R6", votes[0], Marked(5, Mark.LEFT, "n5", "h"), votes[1]),
+            Kind.SAFETY,
+            "in term 3, but had already voted for n4",
         )
 
     def test_a_server_may_leave_in_the_moment_in_which_it_learns_much(self) -> None:
@@ -439,7 +447,9 @@ class TestCommits:
         before, after = (Logged(at, "n1", "g", index, 1, 7, committed=True) for at, index in ((5, 338), (9, 256)))
 
         assert verdict("R7", before, Marked(5, Mark.LEFT, "n1", "g"), after).ok
-        assert breaks(verdict("R7", Marked(5, Mark.STARTED, "n1"), before, after), Kind.SAFETY, "g up to 256", "back")
+        assert breaks(
+            verdict("R7", Marked(5, Mark.STARTED, "n1"), before, after), Kind.SAFETY, "index 256", "decreased"
+        )
 
 
 class TestMembers:
@@ -457,7 +467,7 @@ class TestMembers:
         ]
 
         assert verdict("R9", counted).ok
-        assert breaks(verdict("R9", counted[0], counted[2]), Kind.SAFETY, "g counted n1, n2, n3 at", "both may decide")
+        assert breaks(verdict("R9", counted[0], counted[2]), Kind.SAFETY, "to n1, n2, n3 at", "two disjoint majorities")
 
     def test_members_that_are_gone_decide_nothing(self) -> None:
         """Where most of them are, the operator lets the rest go on with others."""
@@ -483,7 +493,7 @@ class TestPlacement:
 
         assert verdict("M3", early, last, placed).ok
         answered = Completed(6, "admin", 901, Outcome.OK)
-        assert breaks(verdict("M3", early, answered, last, placed), Kind.SAFETY, "S is kept by n1", "3 replicas")
+        assert breaks(verdict("M3", early, answered, last, placed), Kind.SAFETY, "S is assigned to n1", "3 replicas")
         assert verdict("M3", early, replace(answered, attempts=2), last, placed).ok
 
 
@@ -512,9 +522,11 @@ class TestCopies:
     def test_what_is_lost_doubled_or_moved_is_named(self) -> None:
         """Each difference breaks P12, with its place."""
         good = [(1, "v1"), (4, "v2")]
-        assert breaks(self.judged([(1, "v1"), (2, "v2")], good), Kind.SAFETY, "M on n1", "v2 at 2", "v2 at 4")
-        assert breaks(self.judged(good, [(1, "v1"), (2, "v1"), (3, "v2")]), Kind.SAFETY, "C on n1", "v1 at 2")
-        assert breaks(self.judged(good, [(1, "v1")]), Kind.SAFETY, "1 of the 2 messages")
+        assert breaks(
+            self.judged([(1, "v1"), (2, "v2")], good), Kind.SAFETY, "M on n1", "v2 at sequence 2", "v2 at sequence 4"
+        )
+        assert breaks(self.judged(good, [(1, "v1"), (2, "v1"), (3, "v2")]), Kind.SAFETY, "C on n1", "v1 at sequence 2")
+        assert breaks(self.judged(good, [(1, "v1")]), Kind.SAFETY, "has 1 message, but S has 2")
 
 
 def test_what_went_to_two_leaders_may_be_stored_by_both() -> None:

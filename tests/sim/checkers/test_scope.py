@@ -15,7 +15,7 @@ def test_each_property_says_what_it_lacked() -> None:
     result = check_history(history(Ended(1, 1, 1)))
 
     assert WITHOUT_EVIDENCE.keys() == PROPERTY_IDS.keys()
-    assert (not_checked(result).keys(), summary(result)) == (PROPERTY_IDS.keys(), "no property was judged")
+    assert (not_checked(result).keys(), summary(result)) == (PROPERTY_IDS.keys(), "no property was checked")
 
 
 def test_only_what_was_judged_is_said_to_hold() -> None:
@@ -24,17 +24,17 @@ def test_only_what_was_judged_is_said_to_hold() -> None:
         history(acked(1, 1, 1, 2), holds("n1", (1, "v1")), Ended(5, 1, 1)), properties=["P3", "P4", "P10"]
     )
 
-    assert summary(result) == f"all 2 properties that were judged hold; {len(PROPERTY_IDS) - 2} were not judged"
+    assert summary(result) == f"all 2 checked properties hold; {len(PROPERTY_IDS) - 2} were not checked"
     assert not_checked(result)["P10"] == "no atomic batch was published"
-    assert not_checked(result)["P1"] == "not promised in this run"
+    assert not_checked(result)["P1"] == "not guaranteed in this run"
 
 
 def test_a_run_that_broke_off_judges_nothing_else() -> None:
     """Of a run that broke off only that is judged."""
     result = CheckResult((conclude("time", "time goes on", ["it stood still"], examined=1, kind=Kind.STUCK),))
 
-    assert summary(result) == f"1 of 1 judged property does not hold; {len(PROPERTY_IDS)} were not judged"
-    assert set(not_checked(result).values()) == {"the run broke off"}
+    assert summary(result) == f"1 of 1 checked property is violated; {len(PROPERTY_IDS)} were not checked"
+    assert set(not_checked(result).values()) == {"the run was aborted"}
 
 
 def test_numbers_agree_with_their_nouns() -> None:

@@ -51,7 +51,7 @@ def test_a_crash_is_told_with_its_consequences() -> None:
         ),
         "20.0 s: all faults are healed.",
         "3 publishes: 2 acknowledged and stored; 1 unanswered. The slowest acknowledgement took 4.0 s.",
-        f"The one property that was judged holds; {len(PROPERTY_IDS) - 1} were not judged.",
+        f"The only checked property holds; {len(PROPERTY_IDS) - 1} were not checked.",
     ]
 
 
@@ -90,7 +90,7 @@ def test_what_was_not_recorded_is_not_claimed() -> None:
             "1 publish: 1 acknowledged (the stored messages were not recorded). "
             "The slowest acknowledgement took less than 1 ms."
         ),
-        "No property was judged.",
+        "No property was checked.",
     ]
 
 
