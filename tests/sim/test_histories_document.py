@@ -52,7 +52,7 @@ def test_what_is_not_recorded_is_not_judged(tmp_path: Path) -> None:
     result = check_history(load(tmp_path / "history.jsonl"))
 
     assert result.kind is Kind.OK
-    assert next(verdict.word for verdict in result.verdicts if verdict.property_id == "P3") == "not judged"
+    assert next(verdict.word for verdict in result.verdicts if verdict.property_id == "P3") == "not checked"
 
 
 BEGAN = '{"type":"began","scenario":"x","seed":0,"servers":["n1"],"clients":["p1"]}'
