@@ -1,4 +1,4 @@
-"""What a history says besides verdicts: fates of publishes, times of failovers, lanes of what servers did."""
+"""Analyses of a history other than verdicts: publish outcomes, failover times and per-server timelines."""
 
 from sim.analysis.failover import failovers
 from sim.analysis.lanes import Role, groups, lanes

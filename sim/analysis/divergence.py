@@ -1,6 +1,6 @@
-"""Where two histories part: the first record that differs, and what led up to it.
+"""Finds the first record at which two histories differ, along with the records that precede it.
 
-That plans or seeds differ is told apart, for it is usually why one compares.
+Differences in the plan or the seed are handled separately, because they are usually the reason for the comparison.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ CONTEXT: Final = 5
 @final
 @dataclass(frozen=True, slots=True)
 class Divergence:
-    """The first records that differ, None for a history that has ended, and those before, which are the same."""
+    """The first pair of records that differ, and the common records before them. None marks the end of a history."""
 
     line: int
-    """The line of the history's file, from 1 on."""
+    """The line number in the history file, starting at 1."""
     one: Record | None
     other: Record | None
     before: tuple[Record, ...]
 
     def fields(self) -> dict[str, tuple[object, object]]:
-        """Return what differs, by the name of the field, where both are records of one kind."""
+        """Return both values of each field that differs, or an empty dict if the records have different types."""
         if self.one is None or self.other is None or type(self.one) is not type(self.other):
             return {}
         one, other = msgspec.structs.asdict(self.one), msgspec.structs.asdict(self.other)
@@ -37,7 +37,7 @@ class Divergence:
 
 
 def first_divergence(one: History, other: History, context: int = CONTEXT) -> Divergence | None:
-    """Return where two histories part for the first time, plans and seeds aside; None where they do not."""
+    """Return the first difference between two histories, ignoring plans and seeds, or None if there is none."""
     for number, (left, right) in enumerate(zip_longest(one.records, other.records)):
         if _event(left) != _event(right):
             return Divergence(number + 1, left, right, tuple(one.records[max(0, number - context) : number]))
@@ -45,7 +45,7 @@ def first_divergence(one: History, other: History, context: int = CONTEXT) -> Di
 
 
 def plan_differences(one: dict[str, object], other: dict[str, object]) -> list[str]:
-    """Return, in words, what two plans as data say differently; a list's elements are compared one by one."""
+    """Return a description of each difference between two plans. Lists are compared element by element."""
     found: list[str] = []
     for name in dict.fromkeys([*one, *other]):
         mine, theirs = one.get(name), other.get(name)

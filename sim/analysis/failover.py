@@ -1,4 +1,4 @@
-"""How long a group is without a leader once its leader is gone: read from the marks of a history."""
+"""Measures from a history how long a Raft group has no leader after its leader crashes."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ _ENDS: Final = (Mark.KILLED, Mark.POWER_FAILED)
 
 
 def failovers(history: History, group: str = "") -> list[Nanos]:
-    """Return, for each time that the group's leader ended, how long it took until another server led.
+    """Return the time from each crash of the group's leader until the next leader was elected.
 
-    ``group`` is the stream's where none is named.  An election that the end of the run cut short is left out.
+    ``group`` defaults to the first stream's group. An election that is unfinished at the end of the run is omitted.
     """
     evidence = collect(history)
     chosen = group or next(iter(groups(evidence)), "")

@@ -1,6 +1,6 @@
-"""The faults of a run as stretches of time, read from the marks of its history.
+"""Converts the fault marks in a history into time intervals.
 
-What has a beginning and an end is a stretch; what befalls a server in an instant, as a jump of its clock, has none.
+An instantaneous fault, such as a clock jump, becomes an interval of zero length.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ _ENDS: Final = {
     Mark.HEALED: (Mark.CUT,),
     Mark.CLEARED: (Mark.WEATHER,),
 }
-"""Which mark ends which."""
+"""Maps each mark that ends a fault to the marks that start such a fault."""
 _HAS_DURATION: Final = {begin for begins in _ENDS.values() for begin in begins}
 _NO_FAULTS: Final = {Mark.LED, Mark.DEPOSED, Mark.TERM, Mark.LEFT, Mark.MENDED}
 
 
 _ONE: Final = re.compile(r"\b1 (\w{3,})s\b")
-"""What histories say of one thing as they do of many, such as ``1 files``."""
+"""Matches an incorrect plural in a history record, such as ``1 files``."""
 
 
 @final
 @dataclass(slots=True)
 class FaultInterval:
-    """One fault that befell ``server``, or with none named the network."""
+    """One fault on ``server``, or on the network if ``server`` is empty."""
 
     begin: Nanos
     end: Nanos
@@ -41,7 +41,7 @@ class FaultInterval:
 
     @property
     def what(self) -> str:
-        """What befell, in a few words."""
+        """A short description of the fault."""
         words = {
             Mark.CUT: "partitioned",
             Mark.POWER_FAILED: "without power",
@@ -58,12 +58,12 @@ class FaultInterval:
 
 
 def fault_intervals(evidence: Evidence) -> list[FaultInterval]:
-    """Return every fault, in the order in which they began; what was never mended lasts until the end."""
+    """Return all faults in order of start time. A fault that was never healed lasts until the end of the run."""
     found: list[FaultInterval] = []
     running: dict[tuple[Mark, str], list[FaultInterval]] = {}
     struck: list[FaultInterval] = []
     for mark in evidence.marks:
-        if mark.mark is Mark.GONE:  # it is not down any more, but no server of the cluster
+        if mark.mark is Mark.GONE:  # a permanently lost server no longer counts as down
             _end(Marked(mark.at, Mark.STARTED, mark.server), running)
         if mark.mark in _ENDS:
             _end(mark, running)
@@ -83,7 +83,10 @@ def fault_intervals(evidence: Evidence) -> list[FaultInterval]:
 
 
 def _end(mark: Marked, running: dict[tuple[Mark, str], list[FaultInterval]]) -> None:
-    """End the oldest fault that ``mark`` can end; a start ends all that kept the server down, and may follow none."""
+    """End the oldest active fault that ``mark`` can end.
+
+    A server start ends all faults that kept the server down, and can also occur when no such fault is active.
+    """
     begun = [running[kind, mark.server] for kind in _ENDS[mark.mark] if running.get((kind, mark.server))]
     if mark.mark is Mark.STARTED:
         for interval in (each for faults in begun for each in faults):
@@ -95,7 +98,7 @@ def _end(mark: Marked, running: dict[tuple[Mark, str], list[FaultInterval]]) -> 
 
 
 def _end_fault(mark: Marked, struck: list[FaultInterval]) -> None:
-    """End what ``mark`` names, as a whole or by its first word ("clock set by 3 ms" ends with "clock")."""
+    """End the fault that ``mark`` names in full or by its first word. For example, "clock" ends "clock set by 3 ms"."""
     same = [interval for interval in struck if interval.server == mark.server]
     kind = mark.detail.partition(" ")[0]
     exact = [interval for interval in same if interval.detail == mark.detail]
@@ -105,7 +108,7 @@ def _end_fault(mark: Marked, struck: list[FaultInterval]) -> None:
 
 
 def stretches(found: list[FaultInterval]) -> list[tuple[Nanos, Nanos]]:
-    """Return when at least one of the troubles lasted, without overlaps."""
+    """Return the non-overlapping intervals in which at least one fault was active."""
     joined: list[tuple[Nanos, Nanos]] = []
     for interval in found:
         if joined and interval.begin <= joined[-1][1]:

@@ -1,4 +1,4 @@
-"""What each server did throughout a run, as stretches of time: who led, who was down, whose links were cut."""
+"""Builds a timeline for each server that shows when it was leader, down, paused or partitioned."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from sim.histories.records import Mark, Marked
 
 @unique
 class Role(StrEnum):
-    """What a lane shows."""
+    """The state of a server during one span of its timeline."""
 
     FOLLOWER = "up"
     LEADER = "leader"
@@ -25,7 +25,7 @@ class Role(StrEnum):
 @final
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A stretch of one server's lane."""
+    """An interval of a server's timeline in which its role and term did not change."""
 
     begin: Nanos
     end: Nanos
@@ -36,7 +36,7 @@ class Span:
 @final
 @dataclass(frozen=True, slots=True)
 class Lane:
-    """One server's whole run; ``cuts`` are when its links were cut."""
+    """One server's timeline for a whole run. ``cuts`` lists the intervals in which the server was partitioned."""
 
     server: str
     spans: tuple[Span, ...]
@@ -44,13 +44,13 @@ class Lane:
 
 
 def groups(evidence: Evidence) -> list[str]:
-    """Return the groups that ever had a leader, the streams' before the one that keeps the metadata."""
+    """Return the Raft groups that ever had a leader, with the stream groups before the metadata group."""
     led = dict.fromkeys(mark.group for mark in evidence.marks if mark.mark is Mark.LED)
     return sorted(led, key=lambda group: group == META)
 
 
 def lanes(evidence: Evidence, group: str) -> list[Lane]:
-    """Return what each server did throughout the run, as the marks tell; ``group`` is whose leadership is shown."""
+    """Return the timeline of each server, showing leadership of the Raft group ``group``."""
     marks: dict[str, list[Marked]] = {server: [] for server in evidence.servers}
     for mark in evidence.marks:
         if mark.server in marks and mark.group in {"", group}:
@@ -73,9 +73,9 @@ def _lane(server: str, marks: list[Marked], ended_at: Nanos) -> Lane:
 
 
 def _after(mark: Marked, life: Role, term: int) -> tuple[Role, int]:
-    """Return whether a server is up, paused or down after a mark, and the term that it leads, 0 for none.
+    """Return whether a server is up, paused or down after a mark, and the term in which it leads (0 if it does not).
 
-    A paused leader wakes as a leader, until it learns better.
+    A paused leader still acts as leader when it resumes, until it learns of a higher term.
     """
     match mark.mark:
         case Mark.LED:
@@ -93,7 +93,7 @@ def _after(mark: Marked, life: Role, term: int) -> tuple[Role, int]:
 
 
 def _cuts(marks: list[Marked], ended_at: Nanos) -> tuple[tuple[Nanos, Nanos], ...]:
-    """Return when at least one cut separated the server."""
+    """Return the intervals in which at least one partition affected the server."""
     cuts: list[tuple[Nanos, Nanos]] = []
     depth, since = 0, 0
     for mark in marks:

@@ -1,7 +1,7 @@
-"""What became of each publish: what its client was told, held against what the servers hold at the end.
+"""Classifies each publish by comparing the client's result with the servers' final contents.
 
-These are words for pictures, not verdicts: where a stream may let go of messages, what is gone counts as removed, and
-the judges say whether it had to be kept.
+These outcomes are labels for figures, not verdicts. If a stream is allowed to remove messages, a missing message is
+labelled as removed. The checkers decide whether the stream should have kept the message.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from sim.histories.records import Listed, Observed, Outcome
 @final
 @unique
 class PublishOutcome(StrEnum):
-    """What became of a publish, in the order of legends."""
+    """The outcome of a publish. Figure legends list the outcomes in this order."""
 
     ACKNOWLEDGED = "acknowledged"
     RETRIED = "acknowledged after a retry"
@@ -32,12 +32,12 @@ class PublishOutcome(StrEnum):
 
 
 def is_content_known(evidence: Evidence) -> bool:
-    """Tell whether anything says what servers hold."""
+    """Return whether the history records which messages or streams the servers hold."""
     return bool(evidence.observed) or bool(evidence.of(Listed))
 
 
 def publish_outcomes(evidence: Evidence, stream: str) -> list[PublishOutcome]:
-    """Return the fate of each publish to ``stream``, in their order."""
+    """Return the outcome of each publish to ``stream``, in invocation order."""
     nodes = evidence.observed.get(stream, [])
     publishes, removals = evidence.publishes.get(stream, []), Removals(evidence, stream)
     lost, twice = _lost(publishes, nodes) if is_content_known(evidence) else set(), _twice(nodes)
@@ -63,7 +63,7 @@ def _outcome_of(publish: Publish, lost: set[str], twice: set[str], held: set[str
 
 
 def _lost(publishes: list[Publish], nodes: list[Observed]) -> set[str]:
-    """Return the acknowledged values that a server lacks that has come further, or that no server holds."""
+    """Return the acknowledged values that are missing from all servers or from a server that is past them."""
     acked = {publish.value: publish.seq for publish in publishes if publish.outcome is Outcome.OK}
     lost: set[str] = set()
     missing_everywhere = set(acked)
@@ -75,12 +75,12 @@ def _lost(publishes: list[Publish], nodes: list[Observed]) -> set[str]:
 
 
 def _twice(nodes: list[Observed]) -> set[str]:
-    """Return the values that some server holds more than once."""
+    """Return the values that any server holds more than once."""
     return {
         value for node in nodes for value, times in Counter(value for _, value in node.messages).items() if times > 1
     }
 
 
-# The names up to version 0.2.0.
+# Aliases for the names used up to version 0.2.0.
 Became = PublishOutcome
 fates = publish_outcomes

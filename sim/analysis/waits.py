@@ -1,4 +1,4 @@
-"""How long a run kept its clients waiting, and was without a leader: two numbers, for the rows of campaigns."""
+"""Measures a run's longest client wait and longest period without a leader, for campaign results."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ _DOWN: Final = (Mark.KILLED, Mark.POWER_FAILED)
 
 
 class Waits(NamedTuple):
-    """The longest waits of a run."""
+    """The longest client wait and the longest leaderless period in a run."""
 
     client_ns: Nanos
-    """From a publish to its answer, to when its client gave up, or to the end."""
+    """The longest time from a publish until its response, the client giving up, or the end of the run."""
     leaderless_ns: Nanos | None
-    """From when a group lost its leader to its next one, or to the end; None where no leader was recorded."""
+    """The longest time that any group had no leader, or None if no leader was recorded."""
 
 
 @final
 class _Leaders:
-    """Who leads each group, as the marks tell; a paused leader counts as none."""
+    """Tracks the leaders of each group from a history's marks. A paused leader does not count as a leader."""
 
     def __init__(self) -> None:
         self.leading: dict[str, set[str]] = {}
         self.paused: set[str] = set()
         self.since: dict[str, Nanos] = {}
-        """Since when groups have had no leader."""
+        """For each leaderless group, the time at which it lost its leader."""
         self.longest: Nanos = 0
 
     def note(self, mark: Marked) -> None:
-        """Follow a mark."""
+        """Update the tracked leaders from one mark."""
         if mark.mark is Mark.LED:
             self.leading.setdefault(mark.group, set()).add(mark.server)
         elif mark.mark is Mark.DEPOSED:
@@ -55,7 +55,7 @@ class _Leaders:
 
 
 def waits(history: History) -> Waits:
-    """Return the longest waits of a run, in one pass; a stream that was deleted needs no leader at the end."""
+    """Return the longest waits of a run, computed in one pass. A deleted stream does not count as leaderless."""
     begun: dict[int, Nanos] = {}
     deleted: list[str] = []
     leaders, client_ns, ended_at = _Leaders(), 0, 0

@@ -1,1 +1,1 @@
-"""The judges of a history: one linear-time checker per property, each shown to fail by a test."""
+"""History checkers: one linear-time checker per property, each with a test that shows it can fail."""

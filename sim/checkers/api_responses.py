@@ -1,4 +1,4 @@
-"""Judges of what servers answer: M5 (as the rules say, whatever has befallen them before), M7 (once)."""
+"""Checkers for API responses: M5 (responses follow the rules even after faults) and M7 (one response per request)."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ M7: Final = "each request gets only one response"
 
 
 def answered_as_written(evidence: Evidence) -> Verdict:
-    """M5: once every group must have its leader again, servers answer as the conformance corpus has it.
+    """M5: check that servers pass the conformance vectors after the deadline for electing leaders.
 
-    Where clocks were set or ran wrong nothing can be said: messages go by their age, and are found by their time.
+    The check is skipped if any server clock was skewed, because message expiry and lookups by time depend on the clock.
     """
     if evidence.had_wrong_clocks():
         return conclude("M5", M5, [], examined=0)
@@ -34,7 +34,7 @@ def answered_as_written(evidence: Evidence) -> Verdict:
 
 
 def answered_once(evidence: Evidence) -> Verdict:
-    """M7: before anything befalls the servers, no request is answered again."""
+    """M7: check that no request gets a second response before the first fault occurs."""
     findings = [
         f"{each.client} got a second response to one request at {seconds(each.at)}: {each.answer}"
         for each in evidence.of(Reanswered)

@@ -1,4 +1,4 @@
-"""The table of properties and their checkers, and the judgement of a whole history."""
+"""The table of properties and their checkers, and the function that checks a whole history."""
 
 from __future__ import annotations
 
@@ -105,16 +105,16 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "L4": elections_end,
     "L5": recovered,
 }
-"""Every property that a history is judged by, in the order of reports."""
+"""Maps each property ID to its checker, in the order in which reports list the properties."""
 
 
 def check_history(
     history: History, *, properties: Iterable[str] = PROPERTY_IDS, bounds: Bounds | None = None
 ) -> CheckResult:
-    """Judge a history by the named properties, in one pass each."""
+    """Check a history against the named properties, using one pass per property."""
     evidence = collect(history, bounds, without_deleted=True)
     return CheckResult(tuple(PROPERTY_IDS[name](evidence) for name in properties))
 
 
 judge: Final = check_history
-"""The name of ``check_history`` up to version 0.2.0."""
+"""An alias for ``check_history``, which had this name up to version 0.2.0."""

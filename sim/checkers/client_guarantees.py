@@ -1,4 +1,4 @@
-"""Judges of promises to clients: C11 and C13 (a message comes neither too early nor too late), M4 (terms stand)."""
+"""Checkers for delivery timing (C11: not too early, C13: not too late) and for reported configurations (M4)."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ M4: Final = "servers report the most recently requested configuration of each st
 
 
 _RAN_OUT: Final = "408"
-"""With this a server ends a pull whose time is over."""
+"""The status code that a server sends when a pull request expires."""
 
 
 def ack_wait_respected(evidence: Evidence) -> Verdict:
-    """C11: between two deliveries lies the ack wait, begun anew by each sign of work, or the delay that was asked for.
+    """C11: check that a message is redelivered only after its ack wait or its NAK delay has elapsed.
 
-    By clocks that are set or run wrong, nothing can be said.
+    Each in-progress ack restarts the ack wait. The check is skipped if any server clock was skewed.
     """
     findings: list[str] = []
     examined = 0
@@ -76,9 +76,9 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
 
 
 def delivered_in_time(evidence: Evidence) -> Verdict:
-    """C13: a pull that ends for want of messages was waiting for none that was there, or due again, for long.
+    """C13: check that no pull request expires while a new or overdue message has long been available.
 
-    That holds where nothing befell the servers yet, and when all leaders are there again.
+    The property applies before the first fault and after the deadline for electing leaders.
     """
     pulled = {(pull.client, pull.pull): pull for pull in evidence.of(Pulled)}
     in_vain: dict[str, list[tuple[Nanos, Nanos]]] = {}
@@ -93,7 +93,7 @@ def delivered_in_time(evidence: Evidence) -> Verdict:
     for consumer, waits in in_vain.items():
         terms = evidence.consumer_terms().get(consumer)
         if terms is None or terms.priority_policy or consumer in paused or evidence.may_be_gone(consumer):
-            continue  # messages wait for those who come first
+            continue  # A priority policy can reserve messages for other clients.
         for what, since, until in _waited(evidence, consumer):
             late = [end for begin, end in waits if min(end, until) - max(begin, since) > evidence.bounds.clock_ns]
             if late:
@@ -102,9 +102,10 @@ def delivered_in_time(evidence: Evidence) -> Verdict:
 
 
 def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nanos]]:
-    """Yield which messages were to be had through a consumer, each with since when, and when one came or was not due.
+    """Yield a description, a start time and an end time for each period in which a message awaited delivery.
 
-    Only what began in calm counts: deliveries may have been lost on the way before.
+    A period ends when the message is delivered or is no longer due. Only periods that begin in a fault-free phase
+    count, because deliveries can be lost during faults.
     """
     stream = consumer.partition("/")[0]
     interest, removals = Interest(evidence, consumer), Removals(evidence, stream)
@@ -115,7 +116,8 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
     given: dict[Seq, list[Delivered]] = {}
     for delivered in by_consumer(evidence).get(consumer, []):
         given.setdefault(delivered.seq, []).append(delivered)
-    is_full = 0 < terms.max_ack_pending <= _most_unanswered(given, answered)  # then new messages may have to wait
+    # a full consumer may hold back new messages
+    is_full = 0 < terms.max_ack_pending <= _most_unanswered(given, answered)
     for publish in [] if is_full else evidence.publishes.get(stream, []):
         actual = given[publish.seq][0].at if publish.seq in given else NEVER
         if (
@@ -143,14 +145,14 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
 
 
 def _most_unanswered(given: dict[Seq, list[Delivered]], answered: dict[Seq, Nanos]) -> int:
-    """Return how many messages at most clients had at one time that they had not answered."""
+    """Return the largest number of unacknowledged messages that clients held at the same time."""
     changes = [(deliveries[0].at, 1) for deliveries in given.values()]
     changes += [(at, -1) for seq, at in answered.items() if seq in given]
     return max(accumulate(change for _, change in sorted(changes)), default=0)
 
 
 def _heard(evidence: Evidence) -> dict[tuple[str, Seq], list[Heard | Acked]]:
-    """Return by message what clients said but that they are done, as far as servers may have heard it."""
+    """Return the NAKs and in-progress acks that servers may have received, by consumer and sequence."""
     confirmed = {(each.client, each.consumer, each.seq, each.since) for each in evidence.of(Heard)}
     answers: dict[tuple[str, Seq], list[Heard | Acked]] = {}
     for heard in evidence.of(Heard):
@@ -164,11 +166,11 @@ def _heard(evidence: Evidence) -> dict[tuple[str, Seq], list[Heard | Acked]]:
 
 
 def _due(sent: Nanos, wait: Nanos, answers: list[Heard | Acked]) -> Nanos:
-    """Return until when a message was to be left alone; an answer that came too late to count changes nothing."""
+    """Return the earliest time at which a message may be redelivered, ignoring acks that arrived too late."""
     due = sent + wait
     for answer in answers:
         if isinstance(answer, Acked):
-            return 0  # perhaps it was heard
+            return 0  # The server may have received this unconfirmed NAK.
         if answer.at >= due:
             break
         due = answer.since + (wait if answer.kind == "progress" else answer.delay)
@@ -182,7 +184,7 @@ def _since(answer: Heard | Acked) -> Nanos:
 
 
 def configs_converge(evidence: Evidence) -> Verdict:
-    """M4: once all changes are known everywhere, servers tell clients the configuration that was asked for last."""
+    """M4: check that servers report the most recently requested configuration after changes have propagated."""
     findings: list[str] = []
     examined = 0
     changes = (Action.CREATE_STREAM, Action.UPDATE_STREAM, Action.CREATE_CONSUMER, Action.PAUSE, Action.RESUME)
@@ -210,7 +212,7 @@ def configs_converge(evidence: Evidence) -> Verdict:
 
 
 def _unlike(reports: ConsumerInfoSeen, terms: ConsumerTerms, paused: list[tuple[Nanos, Nanos]]) -> list[str]:
-    """Return what is not as it was asked for."""
+    """Return a violation for each way in which a consumer info response differs from the requested state."""
     who = f"{reports.server or 'a server'} reported to {reports.client} at {seconds(reports.at)}"
     findings: list[str] = []
     if reports.terms is not None and reports.terms != terms:
@@ -221,5 +223,5 @@ def _unlike(reports: ConsumerInfoSeen, terms: ConsumerTerms, paused: list[tuple[
 
 
 def _compared(terms: StreamTerms) -> StreamTerms:
-    """Return the terms without what servers fill in or spell otherwise."""
+    """Return a stream configuration without the fields that servers default or normalise."""
     return replace(terms, subjects=(), tags=(), duplicate_window=0)

@@ -1,4 +1,4 @@
-"""Judges of what consumers settled: C3 (the ack floor), C4 (at least once), C6 (double acks are final)."""
+"""Checkers for consumer acks: C3 (ack floor), C4 (at-least-once delivery) and C6 (confirmed acks are final)."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ C4: Final = "every acknowledged publish is eventually delivered, and is redelive
 C6: Final = "a message whose acknowledgement was confirmed is never redelivered"
 
 STILL_AT_WORK_NS: Final[Nanos] = 3 * SECOND
-"""A consumer that was given something new so long ago, and an ack wait, has no other work left."""
+"""A consumer counts as idle if it has delivered no new message for this duration plus its ack wait."""
 
 
 class _Given(NamedTuple):
-    """A message that a client has been given, and not answered."""
+    """A message that a client has received but not acknowledged."""
 
     last: Delivered
     heard_at: Nanos
-    """When it was last delivered, or a client last told that it is at work on it."""
+    """The time of the message's latest delivery or latest in-progress ack."""
 
 
 def floors_monotone(evidence: Evidence) -> Verdict:
-    """C3: as each server reports it, a consumer's ack floor only grows, and never past an unsettled message."""
+    """C3: check that the ack floor reported by each server never decreases or passes an unacknowledged message."""
     findings: list[str] = []
     delivered, acked = _first_deliveries(evidence), _done_with(evidence)
     stored = {consumer: _due(evidence, consumer) for consumer in {floor.consumer: None for floor in evidence.floors}}
@@ -55,7 +55,7 @@ def floors_monotone(evidence: Evidence) -> Verdict:
 
 
 def at_least_once(evidence: Evidence) -> Verdict:
-    """C4: each consumer has received every message that it must be given, and no redelivery is awaited."""
+    """C4: check that each consumer delivered every required message and that no redelivery is overdue."""
     findings: list[str] = []
     examined = 0
     first = _first_deliveries(evidence)
@@ -74,11 +74,11 @@ def at_least_once(evidence: Evidence) -> Verdict:
 
 
 def double_acks_final(evidence: Evidence) -> Verdict:
-    """C6: after the server confirmed an acknowledgement, the message does not come again on that consumer."""
+    """C6: check that a consumer never redelivers a message after the server has confirmed its ack."""
     findings: list[str] = []
     acked = {
         (record.consumer, record.seq): record for record in reversed(evidence.confirmed_acks)
-    }  # the first one counts
+    }  # the earliest confirmation wins
     sent = sent_after(evidence) if acked else {}
     for delivered in evidence.delivered:
         record = acked.get((delivered.consumer, delivered.seq))
@@ -91,13 +91,13 @@ def double_acks_final(evidence: Evidence) -> Verdict:
         f"the ack of sequence {each.seq} on {each.consumer} was confirmed at {seconds(each.confirmed)}, "
         "but is missing from the stream's Raft log"
         for each in evidence.of(Unlogged)
-        if not evidence.may_be_gone(each.consumer)  # nothing is kept of one that is being deleted
+        if not evidence.may_be_gone(each.consumer)  # a consumer that is being deleted need not persist acks
     ]
     return conclude("C6", C6, findings, examined=len(acked))
 
 
 def first_answers(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
-    """Return when a client first was done with each sequence of each consumer, as far as answers were recorded."""
+    """Return the time of the first recorded ack or terminate for each sequence of each consumer."""
     first: dict[str, dict[Seq, Nanos]] = {}
     for record in evidence.of(Acked):
         if record.kind in {"ack", "term"}:
@@ -109,7 +109,7 @@ def first_answers(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
 
 
 def _done_with(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
-    """Return when each consumer was done with each sequence: it was answered, or delivered as often as it may be."""
+    """Return the time at which each sequence of each consumer was acknowledged or reached ``max_deliver``."""
     done = first_answers(evidence)
     limits = {consumer: terms.max_deliver for consumer, terms in evidence.consumer_terms().items()}
     for delivered in evidence.delivered:
@@ -120,7 +120,7 @@ def _done_with(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
 
 
 def _answered_below(answers: dict[Seq, Nanos]) -> dict[Seq, Nanos]:
-    """Return the answers with those that they imply, where each is one to all messages before, too."""
+    """Return the ack times including implied acks: under ack policy ``all``, an ack covers all earlier messages."""
     implied: dict[Seq, Nanos] = {}
     earliest = NEVER
     for seq in range(max(answers), 0, -1):
@@ -130,10 +130,10 @@ def _answered_below(answers: dict[Seq, Nanos]) -> dict[Seq, Nanos]:
 
 
 def _owed(evidence: Evidence, interest: Interest) -> list[Publish]:
-    """Return the publishes that a consumer must be given.
+    """Return the publishes that a consumer must deliver.
 
-    What is gone because of a limit or a request is not, nor what an interest stream need not have kept for a consumer
-    that was yet to be created.
+    Messages removed by a limit or a request are excluded. On an interest stream, messages published before the consumer
+    was created are also excluded.
     """
     stream = _stream(interest.name)
     removals, held, since = Removals(evidence, stream), _held(evidence, stream), 0
@@ -141,7 +141,8 @@ def _owed(evidence: Evidence, interest: Interest) -> list[Publish]:
         created = [r for r in evidence.asked(Action.CREATE_CONSUMER) if r.record.target == interest.name]
         since = min((request.completed for request in created), default=0)
     publishes = evidence.publishes.get(stream, [])
-    early = {publish.value for publish in publishes if publish.invoked < since}  # a duplicate names what came before it
+    # A duplicate refers to an earlier publish of the same value.
+    early = {publish.value for publish in publishes if publish.invoked < since}
     return [
         publish
         for publish in publishes
@@ -151,7 +152,7 @@ def _owed(evidence: Evidence, interest: Interest) -> list[Publish]:
 
 
 def _unanswered(evidence: Evidence, interest: Interest) -> dict[Seq, _Given]:
-    """Return what clients were given and have not answered, as far as answers were recorded."""
+    """Return the messages that clients received but did not acknowledge, according to the recorded acks."""
     answers = first_answers(evidence).get(interest.name)
     if answers is None or interest.terms.ack_policy != "explicit":
         return {}
@@ -161,7 +162,7 @@ def _unanswered(evidence: Evidence, interest: Interest) -> dict[Seq, _Given]:
 
 
 def _abandoned(evidence: Evidence, interest: Interest, due: list[Publish]) -> list[str]:
-    """Return what was delivered, never acknowledged, and not delivered again though its ack wait is long over."""
+    """Return a violation for each unacknowledged message that was not redelivered long after its ack wait expired."""
     given, led = _unanswered(evidence, interest), leader_due(evidence)
     limit, bound = evidence.ended_at - interest.terms.longest_wait(), evidence.bounds.leader_ns
     overdue = {seq: each.last for seq, each in given.items() if max(each.heard_at + bound, led) < limit}
@@ -175,7 +176,7 @@ def _abandoned(evidence: Evidence, interest: Interest, due: list[Publish]) -> li
 
 
 def _in_line(evidence: Evidence, interest: Interest, overdue: dict[Seq, Delivered]) -> set[Seq]:
-    """Return what has not had its turn: until the end, slow clients were given again what had been due before it."""
+    """Return the overdue sequences that were still queued behind earlier redeliveries when the run ended."""
     previous: dict[Seq, Delivered] = {}
     turn = NEVER
     for each in evidence.delivered:
@@ -187,7 +188,7 @@ def _in_line(evidence: Evidence, interest: Interest, overdue: dict[Seq, Delivere
 
 
 def given_up(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered]) -> set[Seq]:
-    """Return what may have been delivered as often as it may be, if deliveries that no client has seen were of it."""
+    """Return the sequences that may have reached ``max_deliver`` through deliveries that no client received."""
     most = interest.terms.max_deliver
     if most <= 0:
         return set()
@@ -203,9 +204,10 @@ def given_up(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered])
 
 
 def _may_be_given_up(evidence: Evidence, consumer: str, missing: list[Seq]) -> bool:
-    """Tell whether a consumer may have given up what no client has seen: each of its deliveries was lost on the way.
+    """Return whether the missing messages may have reached ``max_deliver`` with every delivery lost in transit.
 
-    Such deliveries leave gaps in the consumer's sequence; what is behind the last that was seen leaves none.
+    Lost deliveries leave gaps in the consumer sequence, unless they come after the last delivery that a client
+    received.
     """
     terms = evidence.consumer_terms().get(consumer)
     if terms is None or terms.max_deliver <= 0:
@@ -216,9 +218,10 @@ def _may_be_given_up(evidence: Evidence, consumer: str, missing: list[Seq]) -> b
 
 
 def _is_asked(evidence: Evidence, consumer: str) -> bool:
-    """Tell whether a client may still wait for messages: one whose last pull was filled is at work on that.
+    """Return whether a client may still be waiting for messages from the consumer.
 
-    Those who help out in an overflow group wait only for more than a few.
+    A client whose last pull was filled is still processing that batch. In an overflow priority group, the backup
+    clients receive messages only if the backlog exceeds their threshold.
     """
     pulls = {pull.client: pull for pull in evidence.of(Pulled) if pull.consumer == consumer}
     counts = Counter([(each.client, each.pull) for each in evidence.delivered if each.consumer == consumer])
@@ -228,7 +231,10 @@ def _is_asked(evidence: Evidence, consumer: str) -> bool:
 
 
 def _expected_progress(evidence: Evidence, interest: Interest) -> Seq:
-    """Return up to where a consumer must have come: of one that is slow and still at work, that is where it is."""
+    """Return the highest sequence that a consumer must have delivered.
+
+    A consumer that is still busy, or is at ``max_ack_pending``, only has to have reached its current position.
+    """
     given = [delivered for delivered in evidence.delivered if delivered.consumer == interest.name]
     since = evidence.ended_at - interest.terms.longest_wait() - STILL_AT_WORK_NS
     is_slow = max((delivered.at for delivered in given if delivered.delivery == 1), default=-1) >= max(0, since)
@@ -236,7 +242,7 @@ def _expected_progress(evidence: Evidence, interest: Interest) -> Seq:
 
 
 def _is_full(evidence: Evidence, interest: Interest) -> bool:
-    """Tell whether a consumer awaits as many answers as it may, and gives nothing new until clients have caught up."""
+    """Return whether a consumer has reached ``max_ack_pending`` and therefore cannot deliver new messages."""
     terms, held = interest.terms, _held(evidence, _stream(interest.name))
     over = evidence.ended_at - terms.longest_wait() - STILL_AT_WORK_NS
     awaited = [
@@ -248,17 +254,17 @@ def _is_full(evidence: Evidence, interest: Interest) -> bool:
 
 
 def _held(evidence: Evidence, stream: str) -> set[Seq]:
-    """Return what any server holds of a stream at the end."""
+    """Return the sequences of a stream that at least one server holds at the end of the run."""
     return {seq for node in evidence.observed.get(stream, []) for seq, _ in node.messages}
 
 
 def _stream(consumer: str) -> str:
-    """Return the stream of ``stream/consumer``."""
+    """Return the stream name from a name of the form ``stream/consumer``."""
     return consumer.partition("/")[0]
 
 
 def _due(evidence: Evidence, consumer: str) -> list[Seq]:
-    """Return, sorted, the sequences that any server holds and that the consumer must be given."""
+    """Return the sorted sequences that the consumer must deliver and that at least one server holds."""
     stream, interest = _stream(consumer), Interest(evidence, consumer)
     held = _held(evidence, stream)
     if interest.terms.filter_subject or interest.terms.deliver_policy != "all":
@@ -268,7 +274,10 @@ def _due(evidence: Evidence, consumer: str) -> list[Seq]:
 
 
 def _first_deliveries(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
-    """Return when each consumer first received each sequence, or answered a later one, which stands for it."""
+    """Return the time at which each consumer first delivered each sequence.
+
+    Under ack policy ``all``, the ack of a later message counts as evidence of delivery.
+    """
     first: dict[str, dict[Seq, Nanos]] = {}
     for record in evidence.delivered:
         first.setdefault(record.consumer, {}).setdefault(record.seq, record.at)

@@ -1,4 +1,4 @@
-"""Judges of what a consumer must not exceed: C5 (pending, waiting, batches) and C9 (a pause)."""
+"""Checkers for consumer limits: C5 (pending acks, waiting pulls and batch sizes) and C9 (pausing)."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ C5: Final = "consumers respect max_deliver, max_ack_pending, max_waiting, and ea
 C9: Final = "a paused consumer delivers nothing"
 
 DEPOSED: Final = "409 Leadership Change"
-"""What a server says that leads a consumer no more (CLU-CON-002)."""
+"""The status that a server sends after it stops being the consumer's leader (CLU-CON-002)."""
 
 
 def bounds_kept(evidence: Evidence) -> Verdict:
-    """C5: as servers report it and as clients see it, nothing is exceeded."""
+    """C5: check that no consumer exceeds its limits, using both server reports and client observations."""
     terms = evidence.consumer_terms()
     findings: list[str] = []
     for floor in evidence.floors:
@@ -49,9 +49,9 @@ def bounds_kept(evidence: Evidence) -> Verdict:
 
 
 def silent_while_paused(evidence: Evidence) -> Verdict:
-    """C9: nothing is delivered that was sent between the confirmed pause and the next request to resume.
+    """C9: check that a consumer sends no messages between a confirmed pause and the next resume request.
 
-    A pause ends by the server's clock: where that was set, nothing can be said.
+    The check is skipped if any server clock was skewed, because the server's clock determines when a pause ends.
     """
     findings: list[str] = []
     pauses = {} if evidence.had_wrong_clocks() else pauses_of(evidence)
@@ -68,9 +68,9 @@ def silent_while_paused(evidence: Evidence) -> Verdict:
 
 
 def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) -> list[str]:
-    """Return the first moment at which clients held more unanswered messages than may be pending.
+    """Return a violation for the first time that clients held more than ``max_ack_pending`` unacknowledged messages.
 
-    What clients have answered may still be pending at the server, so this never asks too much.
+    The check is conservative, because a message that a client has acknowledged may still be pending on the server.
     """
     if consumer not in (answers := first_answers(evidence)):
         return []
@@ -86,7 +86,7 @@ def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) 
     changes: list[tuple[Nanos, int, Seq]] = []
     held: set[Seq] = set()
     for delivered in evidence.delivered:
-        # What a limit or a purge removed is pending no more.
+        # A message that a limit or a purge removed is no longer pending.
         counts = not removals.any or removals.stayed(delivered.seq)
         if delivered.consumer == consumer and delivered.seq not in held and counts:
             held.add(delivered.seq)
@@ -107,9 +107,9 @@ def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) 
 
 
 def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
-    """Return the deliveries that a pull did not ask for, or that came after it was over.
+    """Return a violation for each delivery that exceeded its pull's batch size or arrived after the pull ended.
 
-    Where a leader that was overtaken says that it leads no more, the other one may still answer.
+    If a deposed leader ends a pull with a leadership change status, the new leader may still serve that pull.
     """
     findings: list[str] = []
     asked = {(pull.client, pull.pull): pull for pull in pulls}
@@ -134,9 +134,10 @@ def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
 
 
 def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
-    """Return where a server told of fewer pulls that wait than there were, with all leaders there again.
+    """Return a violation for each report of too few waiting pulls after the deadline for electing leaders.
 
-    One counts that had waited for a while, and waited on for as long: neither it nor its end was on its way.
+    A pull counts only if it was open for some time before and after the report. This margin ensures that neither the
+    pull request nor its final response was in transit.
     """
     slack, acked = evidence.bounds.clock_ns // 2, leader_due(evidence)
     over: dict[tuple[str, int], Nanos] = {(end.client, end.pull): end.at for end in evidence.of(PullEnded)}
@@ -160,16 +161,17 @@ def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
 
 
 def _speaks_for_itself(evidence: Evidence, pull: Pulled, end: PullEnded) -> bool:
-    """Tell whether another server may answer a pull that a former leader has ended.
+    """Return whether another server may still serve a pull that a former leader has ended.
 
-    Two took themselves for the leader; or a link was cut, and what was held back there reaches the leader of that time.
+    Another server can serve the pull if two servers both believed that they were the leader. It can also happen if a
+    partition delayed the request, which then reaches the current leader.
     """
     stream = pull.consumer.partition("/")[0]
     return end.reason == DEPOSED and (led_by_two(evidence, stream, pull.at, end.at) or _is_cut(evidence, pull.at))
 
 
 def _is_cut(evidence: Evidence, when: Nanos) -> bool:
-    """Tell whether any server is cut off from another one at ``when``."""
+    """Return whether any two servers are partitioned from each other at time ``when``."""
     links = {
         mark.server: mark.mark for mark in evidence.marks if mark.mark in {Mark.CUT, Mark.HEALED} and mark.at <= when
     }
@@ -177,7 +179,7 @@ def _is_cut(evidence: Evidence, when: Nanos) -> bool:
 
 
 def pauses_of(evidence: Evidence) -> dict[str, list[tuple[Nanos, Nanos]]]:
-    """Return when each consumer was paused for certain, whatever the servers' clocks say."""
+    """Return the intervals in which each consumer was certainly paused, allowing for clock differences."""
     pauses: dict[str, list[tuple[Nanos, Nanos]]] = {}
     for request in evidence.requests:
         windows = pauses.setdefault(request.record.target, [])

@@ -1,8 +1,8 @@
-"""The judge of what servers tell of a consumer's deliveries: C12.
+"""The checker for the delivery state that servers report for a consumer (C12).
 
-Each delivery carries its number, so that clients know together how many were made, and of how many they have not seen
-anything.  Where that is none, and every answer was confirmed, what a consumer waits for is one number, and its floor
-one place.
+Each delivery carries a consumer sequence number, so the checker can count the deliveries that no client received. If no
+delivery was lost and every ack was confirmed, the number of pending acks and the ack floor each have exactly one
+correct value.
 """
 
 from __future__ import annotations
@@ -21,11 +21,14 @@ from sim.world.world import NEVER
 C12: Final = "a consumer's reported deliveries and acks match those that clients observed"
 
 LOOKS: Final = 12
-"""So many answers are looked at for each consumer, the last among them: what is wrong stays so."""
+"""The approximate number of info responses to check per consumer.
+
+Sampling is enough because a wrong state persists, and the last response is always checked.
+"""
 
 
 def deliveries_accounted_for(evidence: Evidence) -> Verdict:
-    """C12: a consumer waits for as many acknowledgements as are due; its floor and last delivery are where they are."""
+    """C12: check the pending ack count, ack floor and last delivered sequence that servers report for a consumer."""
     findings: list[str] = []
     examined = 0
     info: dict[str, list[ConsumerInfoSeen]] = {}
@@ -47,14 +50,14 @@ def deliveries_accounted_for(evidence: Evidence) -> Verdict:
 
 
 def _created(evidence: Evidence, consumer: str) -> Nanos:
-    """Return since when a consumer is the one that it is now."""
+    """Return the time at which the current consumer with this name was created."""
     created = [r.completed for r in evidence.asked(Action.CREATE_CONSUMER) if r.record.target == consumer]
     return min(created, default=NEVER)
 
 
 @final
 class _Waiting(NamedTuple):
-    """What a consumer waits for: at least so many acknowledgements, at most so many, and how many come again."""
+    """The lower and upper bounds on a consumer's pending acks, and the number of redelivered messages."""
 
     least: int
     most: int
@@ -63,7 +66,7 @@ class _Waiting(NamedTuple):
 
 @final
 class _Known:
-    """What clients know of one consumer's deliveries."""
+    """The deliveries and acks of one consumer, as observed by its clients."""
 
     def __init__(self, evidence: Evidence, name: str, terms: ConsumerTerms, deliveries: list[Delivered]) -> None:
         self.stream = name.partition("/")[0]
@@ -80,10 +83,13 @@ class _Known:
                 self._answered.setdefault(acked.seq, acked.at)
         given_up = _may_be_given_up(evidence, name, terms, self._deliveries) if terms.max_deliver > 0 else {}
         self._in_time = {seq: at for seq, at in self._acked.items() if at < given_up.get(seq, NEVER)}
-        """When each message was settled of which a consumer still waited for the answer: only these move its floor."""
+        """The ack time of each message that was acknowledged while still pending.
+
+        Only such acks advance the ack floor.
+        """
 
     def problems(self, info: ConsumerInfoSeen) -> list[str]:
-        """Return what is not as clients know it."""
+        """Return the differences between a consumer info response and the clients' observations."""
         seen = [each for each in self._deliveries if each.consumer_seq <= info.consumer_seq]
         lost = info.consumer_seq - len(seen)
         waiting = self._waiting(seen, lost, info)
@@ -99,7 +105,8 @@ class _Known:
         if info.delivered != last and not self._removals.any:
             findings.append(f"last delivered sequence {info.delivered}; expected {last}")
         open_from = min((each.seq for each in seen if self._in_time.get(each.seq, NEVER) >= info.since), default=NEVER)
-        lowest = max((each.seq for each in seen if each.seq < open_from), default=0)  # what it skips moves no floor
+        # Sequences that the consumer skips do not advance the ack floor.
+        lowest = max((each.seq for each in seen if each.seq < open_from), default=0)
         if info.floor < lowest:
             findings.append(f"ack floor {info.floor}, although all acks up to sequence {lowest} were confirmed")
         return findings
@@ -125,7 +132,10 @@ class _Known:
 def _may_be_given_up(
     evidence: Evidence, name: str, terms: ConsumerTerms, deliveries: list[Delivered]
 ) -> dict[Seq, Nanos]:
-    """Return from when on each message may be given up: the wait for its last delivery is over, or was not wanted."""
+    """Return the earliest time at which the consumer may stop tracking each message that reached ``max_deliver``.
+
+    The consumer stops tracking such a message when its last ack wait expires or a client sends a NAK.
+    """
     sent = sent_after(evidence)
     refused = {each.seq for each in evidence.of(Acked) if each.consumer == name and each.kind == "nak"}
     exact = not evidence.had_wrong_clocks()

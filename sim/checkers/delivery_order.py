@@ -1,7 +1,7 @@
-"""Judges of the order of deliveries: C1 (stream order), C2 (counts), C7 (ordered consumers), C8 (where they start).
+"""Checkers for delivery order: C1 (stream order), C2 (counts), C7 (ordered consumers) and C8 (start position).
 
-A delivery carries its place among the consumer's deliveries, so that several workers' views make one; where that was
-not recorded, the order of time has to do.
+The checkers merge the deliveries seen by several workers by sorting on the consumer sequence. If consumer sequences
+were not recorded, the deliveries stay in time order.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ C8: Final = "each consumer starts at the message that its deliver policy specifi
 
 
 def in_stream_order(evidence: Evidence) -> Verdict:
-    """C1: in the order of a consumer's deliveries, what is delivered for the first time has ever higher sequences.
+    """C1: check that a consumer's first deliveries have increasing stream sequences.
 
-    Nor does it skip what is there to the end, where two first deliveries have consumer sequences side by side.
+    Two first deliveries with adjacent consumer sequences must not skip a matching message that is still stored at the
+    end of the run.
     """
     findings: list[str] = []
     examined = 0
@@ -50,9 +51,10 @@ def in_stream_order(evidence: Evidence) -> Verdict:
 
 
 def counted_exactly(evidence: Evidence) -> Verdict:
-    """C2: no consumer sequence is given twice, and a message's count grows by its deliveries.
+    """C2: check that no consumer sequence is reused and that each delivery increments the message's delivery count.
 
-    A delivery that reached no client leaves its consumer sequence unseen, so a count may skip no more than those.
+    A lost delivery leaves a gap in the consumer sequences. A delivery count may therefore skip at most as many values
+    as there are gaps.
     """
     findings: list[str] = []
     examined = 0
@@ -78,7 +80,7 @@ def counted_exactly(evidence: Evidence) -> Verdict:
 
 
 def exact_order(evidence: Evidence) -> Verdict:
-    """C7: an ordered consumer sees each message that is there once, in order, from its first on."""
+    """C7: check that an ordered consumer receives each stored message exactly once and in order, from its start."""
     findings: list[str] = []
     examined = 0
     terms = evidence.consumer_terms()
@@ -103,9 +105,9 @@ def exact_order(evidence: Evidence) -> Verdict:
 
 
 def start_as_asked(evidence: Evidence) -> Verdict:
-    """C8: a consumer's very first delivery is the first message that its policy covers.
+    """C8: check that a consumer starts with the first message that its deliver policy selects.
 
-    What was published while the consumer was created may be on either side.
+    A message published while the consumer was being created may be either included or excluded.
     """
     findings: list[str] = []
     examined = 0
@@ -133,7 +135,7 @@ def start_as_asked(evidence: Evidence) -> Verdict:
 
 
 def by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:
-    """Return each consumer's deliveries in its own order."""
+    """Return the deliveries of each consumer, sorted by consumer sequence."""
     found: dict[str, list[Delivered]] = {}
     for delivered in evidence.delivered:
         found.setdefault(delivered.consumer, []).append(delivered)
@@ -143,10 +145,11 @@ def by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:
 
 
 def sent_after(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
-    """Return, by consumer and consumer sequence, a time after which the delivery was certainly sent.
+    """Return a lower bound on the send time of each delivery, keyed by consumer and consumer sequence.
 
-    A delivery may arrive late.  But it was sent after the deliveries before it, and those after their messages had been
-    published; and what comes again because it was not acknowledged does so after the ack wait, if the clocks are right.
+    The arrival time can be much later than the send time. A delivery is sent after all earlier deliveries and after its
+    message was published. If the clocks are correct, a redelivery of an unacknowledged message is also sent after the
+    ack wait.
     """
     terms, naks = evidence.consumer_terms(), {acked.consumer for acked in evidence.of(Acked) if acked.kind == "nak"}
     exact = not evidence.had_wrong_clocks()
@@ -168,7 +171,7 @@ def sent_after(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
 
 
 def _there(evidence: Evidence, consumer: str) -> list[Seq]:
-    """Return the sequences that a consumer must be given and that some server holds at the end."""
+    """Return the sequences that a consumer must deliver and that at least one server holds at the end of the run."""
     interest, stream = Interest(evidence, consumer), consumer.partition("/")[0]
     matching = {p.value for p in evidence.publishes.get(stream, []) if interest.covers(p)}
     return sorted({s for node in evidence.observed.get(stream, []) for s, v in node.messages if v in matching})
@@ -181,18 +184,19 @@ def _between(there: list[Seq], one: Delivered, other: Delivered) -> list[Seq]:
 def _range(
     interest: Interest, created: Request, matching: list[Publish], kept: set[Seq], lasting: set[Seq]
 ) -> tuple[Seq, Seq]:
-    """Return between which sequences the first delivery must lie.
+    """Return the lowest and highest stream sequence that a consumer's first delivery may have.
 
-    What is ``kept`` to the end was there all along, and ``lasting`` is what was there when the consumer came to it.
+    ``kept`` holds the sequences that are still stored at the end of the run. ``lasting`` holds the sequences that were
+    certainly stored when the consumer reached them.
     """
     before = max((p.seq for p in matching if p.completed < created.invoked), default=0)
     after = min((p.seq for p in matching if p.invoked > created.completed and p.seq in lasting), default=NEVER)
     match interest.terms.deliver_policy:
         case "new":
             return before + 1, after
-        case "last":  # which may have been removed by then
+        case "last":  # the last message may have been removed before the consumer started
             return max((p.seq for p in matching if p.completed < created.invoked and p.seq in kept), default=0), after
-        case "by_start_time" | "last_per_subject":  # what these begin with, the history does not say
+        case "by_start_time" | "last_per_subject":  # the history does not determine the start position
             return 0, NEVER
         case "by_start_sequence":
             start = interest.terms.opt_start_seq

@@ -1,4 +1,4 @@
-"""The judge of the simulator itself: D1, one seed gives one history."""
+"""The checker for the simulator's own determinism (D1): the same seed produces the same history."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ D1: Final = "the same seed produces the same history"
 
 
 def one_history(first: History, second: History) -> Verdict:
-    """D1: two runs of one seed have the same records; where not, the first that differ are shown."""
+    """D1: check that two runs with the same seed have the same records, and report the first difference."""
     findings: list[str] = []
     for number, (one, other) in enumerate(zip_longest(first.lines(), second.lines(), fillvalue=b"nothing"), start=1):
         if one != other:
@@ -23,4 +23,4 @@ def one_history(first: History, second: History) -> Verdict:
 
 
 PROPERTY_IDS: Final[Mapping[str, Callable[[History, History], Verdict]]] = {"D1": one_history}
-"""What needs two histories."""
+"""The checkers that compare two histories, by property ID."""

@@ -1,6 +1,7 @@
-"""A history laid out for its judges: operations paired with their ends, everything else by its class.
+"""An index of a history for the checkers: operations are paired with their results, and other records grouped by type.
 
-Records that only one or two judges look at stand in ``others``, in the order of time; a judge asks for them by ``of``.
+Records that only one or two checkers need are stored in time order in ``Evidence.others``. Checkers retrieve these
+records with ``Evidence.of``.
 """
 
 from __future__ import annotations
@@ -50,8 +51,8 @@ R = TypeVar("R", bound=Record)
 
 
 @final
-class Publish:  # no dataclass: there are many, and what makes one is not compiled
-    """One publish, from its invocation to what its client learnt of it."""
+class Publish:  # Not a dataclass: runs create many instances, and a generated ``__init__`` is not compiled.
+    """One publish operation, with its invocation and the result that the client saw."""
 
     __slots__ = (
         "attempts",
@@ -90,13 +91,16 @@ class Publish:  # no dataclass: there are many, and what makes one is not compil
         self.attempts = 1
         self.error = ""
         self.ended = NEVER
-        """When its client ceased to wait, even where it learnt nothing."""
+        """The time at which the client stopped waiting, even if it received no response."""
         self.outlives_stream = False
-        """Whether its stream was deleted while it was under way: it may be in that one, or in the next of that name."""
+        """Whether the stream was deleted while this publish was in flight.
+
+        If so, the message may be in the deleted stream or in a later stream with the same name.
+        """
 
     @property
     def key(self) -> str:
-        """What makes two publishes the same message: the message ID, or without one the value itself."""
+        """The deduplication key: the message ID, or the value if the publish has no message ID."""
         return self.message_id or self.value
 
     def __str__(self) -> str:
@@ -107,7 +111,7 @@ class Publish:  # no dataclass: there are many, and what makes one is not compil
 @final
 @dataclass(slots=True)
 class Read:
-    """One read: what was asked for, and what it found (sequence 0 for nothing)."""
+    """One read operation, with its request and its result. A sequence of 0 means that no message was found."""
 
     record: Reading
     outcome: Outcome = Outcome.UNKNOWN
@@ -117,7 +121,7 @@ class Read:
 
     @property
     def invoked(self) -> Nanos:
-        """When the client asked."""
+        """The time at which the client sent the read request."""
         return self.record.at
 
     def __str__(self) -> str:
@@ -128,7 +132,7 @@ class Read:
 @final
 @dataclass(slots=True)
 class Request:
-    """One request to the API, and what became of it."""
+    """One JetStream API request and its outcome."""
 
     record: Requested
     outcome: Outcome = Outcome.UNKNOWN
@@ -138,7 +142,7 @@ class Request:
 
     @property
     def invoked(self) -> Nanos:
-        """When the client asked."""
+        """The time at which the client sent the request."""
         return self.record.at
 
     def __str__(self) -> str:
@@ -150,25 +154,28 @@ class Request:
 @final
 @dataclass(slots=True)
 class Bounds:
-    """What the judges allow: how long an election may take after the heal, and how long an ID is remembered."""
+    """The time limits that the checkers apply, such as the election deadline and the duplicate window."""
 
     leader_ns: Nanos = 19 * SECOND
-    """Twice the longest election timeout and a round trip (CLU-MET-004)."""
+    """The time allowed for an election: twice the longest election timeout plus a round trip (CLU-MET-004)."""
     dedup_window_ns: Nanos = 2 * MINUTE
     answer_ns: Nanos = 10 * SECOND
-    """How long a client may still wait that began to wait before there was a leader: it has to find that one."""
+    """The extra time that a client gets to find a new leader if it sent its request before the election."""
     pull_ns: Nanos = 0
-    """After what time a client that pulls anew has waited for the last pull in vain; 0 where that says nothing."""
+    """The time after which a client gives up on a pull and sends a new pull.
+
+    A value of 0 disables the check for unanswered pulls.
+    """
     floor_ns: Nanos = 0
-    """How long after one answer a client asks again where a consumer stands; 0 where none does."""
+    """The interval at which a client polls consumer info, or 0 if no client polls."""
     clock_ns: Nanos = SECOND
-    """How far the clocks of servers and clients may be apart, and how late an answer may be, in calm weather."""
+    """The tolerance for clock differences and for response latency when no faults are active."""
 
 
 @final
 @dataclass(slots=True)
 class Evidence:
-    """What the checkers look at; publishes are in the order of their invocation."""
+    """The indexed records of a history, as input for the checkers. Publishes are in invocation order."""
 
     publishes: dict[str, list[Publish]] = field(default_factory=dict)
     observed: dict[str, list[Observed]] = field(default_factory=dict)
@@ -177,11 +184,11 @@ class Evidence:
     floors: list[FloorSeen] = field(default_factory=list)
     marks: list[Marked] = field(default_factory=list)
     copies: dict[str, Copies] = field(default_factory=dict)
-    """Which streams are copies, by name."""
+    """The streams that mirror or source another stream, by name."""
     reads: dict[str, list[Read]] = field(default_factory=dict)
     requests: list[Request] = field(default_factory=list)
     placed: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """The servers that were last chosen to keep each stream, where that was recorded."""
+    """The most recently recorded placement of each stream, as a tuple of server names."""
     others: dict[str, list[Record]] = field(default_factory=dict)
     servers: tuple[str, ...] = ()
     tags: dict[str, tuple[str, ...]] = field(default_factory=dict)
@@ -191,11 +198,11 @@ class Evidence:
     bounds: Bounds = field(default_factory=Bounds)
 
     def of(self, kind: type[R]) -> list[R]:
-        """Return the rarer records of one kind, in order."""
+        """Return the records of the given type from ``others``, in time order."""
         return [record for record in self.others.get(kind.__name__, []) if isinstance(record, kind)]
 
     def removals(self, stream: str) -> list[Request]:
-        """Return what may have removed messages, in order: deletes, purges, and publishes that roll up as purges."""
+        """Return the requests that may have removed messages, in order. A rollup publish counts as a purge."""
         asked = [each for each in self.asked(Action.DELETE, Action.PURGE) if each.record.target == stream]
         for publish in self.publishes.get(stream, []):
             if publish.rolls_up and publish.outcome is not Outcome.FAIL:
@@ -205,55 +212,57 @@ class Evidence:
         return sorted(asked, key=_asked_at)
 
     def asked(self, *actions: Action) -> list[Request]:
-        """Return the requests for any of ``actions`` that may have been carried out, in order."""
+        """Return the requests for any of ``actions`` that may have been executed, in order."""
         return [r for r in self.requests if r.record.action in actions and r.outcome is not Outcome.FAIL]
 
     def stream_terms(self, stream: str) -> StreamTerms | None:
-        """Return what was last asked of the stream, or None where that was not recorded."""
+        """Return the most recently requested configuration of a stream, or None if no request was recorded."""
         changes = self.asked(Action.CREATE_STREAM, Action.UPDATE_STREAM)
         asked = [request.record.stream for request in changes if request.record.target == stream]
         return asked[-1] if asked else None
 
     def possible_terms(self, stream: str) -> list[StreamTerms]:
-        """Return what the stream may be like: as was asked last, or before, where that may have been heard later.
+        """Return the configurations that a stream may have at the end of the run.
 
-        Of several attempts at one request, one may still be on its way when another is answered.  What the servers
-        granted last stands until they grant something else.
+        An earlier request can arrive after the last request. A retried request can also have one attempt still in
+        flight after another attempt got a response. The last confirmed configuration remains valid until the servers
+        confirm a different configuration.
         """
         changes = [r for r in self.asked(Action.CREATE_STREAM, Action.UPDATE_STREAM) if r.record.target == stream]
         granted = [each for each in changes if each.outcome is Outcome.OK]
         late = [each for each in changes if each.completed > changes[-1].invoked or each.attempts > 1]
         terms = [each.record.stream for each in [*granted[-1:], *late] if each.record.stream is not None]
-        if any(each.record.target == stream for each in self.asked(Action.CANCEL_MOVE)):  # which takes these two back
+        # Cancelling a move restores the previous replica count and tags.
+        if any(each.record.target == stream for each in self.asked(Action.CANCEL_MOVE)):
             before = self.all_terms(stream)
             terms += [replace(each, num_replicas=old.num_replicas, tags=old.tags) for each in terms for old in before]
         return terms
 
     def all_terms(self, stream: str) -> list[StreamTerms]:
-        """Return everything that was ever asked of the stream: a server may follow old terms for a while."""
+        """Return every configuration ever requested for a stream. A server may briefly use an old configuration."""
         changes = self.asked(Action.CREATE_STREAM, Action.UPDATE_STREAM)
         asked = [request.record.stream for request in changes if request.record.target == stream]
         return [terms for terms in asked if terms is not None]
 
     def had_wrong_clocks(self) -> bool:
-        """Tell whether the clock of any server was set or ran wrong: then times say little."""
+        """Return whether any server's clock jumped or drifted, which makes recorded times unreliable."""
         return any(mark.detail.startswith("clock") for mark in self.marks)
 
     def sent_one_way(self, stream: str) -> list[Publish]:
-        """Return the publishes to a stream but for those that two of its leaders may have taken, one of them late."""
+        """Return the publishes to a stream, except those that two different leaders may both have accepted."""
         spans = overtaken_and_back(self.marks, stream, self.bounds.leader_ns)
         publishes = self.publishes.get(stream, [])
         return [each for each in publishes if not any(begin <= each.invoked <= end for begin, end in spans)]
 
     def may_be_gone(self, name: str) -> bool:
-        """Tell whether a stream or a consumer, or its stream, may have been deleted and not created anew since."""
+        """Return whether a stream, a consumer or the consumer's stream may have been deleted and not recreated."""
         names = {name, name.partition("/")[0]}
         deleted = [request.completed for request in self.asked(*DELETIONS) if request.record.target in names]
         created = [r.invoked for r in self.asked(*CREATIONS) if r.record.target == name and r.outcome is Outcome.OK]
         return bool(deleted) and max(created, default=0) <= max(deleted)
 
     def consumer_terms(self) -> dict[str, ConsumerTerms]:
-        """Return what each consumer was last created with, where that was recorded."""
+        """Return the configuration from the most recent recorded create request of each consumer."""
         return {
             r.record.target: r.record.consumer
             for r in self.asked(Action.CREATE_CONSUMER)
@@ -262,9 +271,10 @@ class Evidence:
 
 
 def collect(history: History, bounds: Bounds | None = None, *, without_deleted: bool = False) -> Evidence:
-    """Lay out a history; an operation without an end is of unknown outcome.
+    """Index a history for the checkers. An operation with no completion record has an unknown outcome.
 
-    Judges look at it ``without_deleted`` streams and consumers: others may have their names, and their sequences.
+    ``without_deleted`` drops the records of deleted streams and consumers. The checkers need this option because a new
+    stream or consumer can reuse the same name and sequence numbers.
     """
     evidence = Evidence(bounds=bounds or Bounds())
     running: dict[int, Publish | Read | Request] = {}
@@ -280,7 +290,8 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
             if without_deleted and isinstance(ended, Request) and ended.outcome is Outcome.OK:
                 _forget(evidence, ended.record)
                 _forget_late_deliveries(evidence, ended)
-        elif type(record).__name__ in evidence.others:  # as most that are neither
+        # Fast path for most records that are not invocations or completions.
+        elif type(record).__name__ in evidence.others:
             evidence.others[type(record).__name__].append(record)
         elif isinstance(record, Reading):
             read = running[record.operation] = Read(record)
@@ -294,7 +305,10 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
 
 
 def _may_have_met_itself(evidence: Evidence, request: Request) -> bool:
-    """Tell whether a deletion found nothing when leaders changed: it may have gone to two, and the first did it."""
+    """Return whether a "not found" error on a deletion may have been caused by the same request.
+
+    During a leader change, a delete request can reach two leaders, and the first leader may have executed it.
+    """
     if request.record.action not in DELETIONS or not request.error.endswith("not found"):
         return False
     return any(mark.mark is Mark.LED and mark.at >= request.invoked for mark in evidence.marks)
@@ -305,7 +319,7 @@ def _asked_at(request: Request) -> Nanos:
 
 
 def _forget(evidence: Evidence, request: Requested) -> None:
-    """Drop what was told of a stream or consumer, where that is what a request has deleted."""
+    """Drop the records of a stream or consumer if ``request`` deleted it."""
     if request.action not in DELETIONS:
         return
     gone = request.target
@@ -333,9 +347,10 @@ def _forget(evidence: Evidence, request: Requested) -> None:
 
 
 def _forget_late_deliveries(evidence: Evidence, created: Request) -> None:
-    """Drop what was on its way to clients when the stream or consumer was deleted that had the name before.
+    """Drop the deliveries that were still in flight from a deleted stream or consumer with the same name.
 
-    A new consumer may deliver before its creation is confirmed, and a new stream has none yet.
+    A new consumer can deliver messages before its creation is confirmed. A new stream cannot, because it has no
+    consumers yet.
     """
     name = created.record.target
     since = created.invoked if "/" in name else created.completed
@@ -346,7 +361,7 @@ def _forget_late_deliveries(evidence: Evidence, created: Request) -> None:
 
 
 def _is_of(consumer: str, gone: str) -> bool:
-    """Tell whether a consumer is ``gone``, or its stream is."""
+    """Return whether ``gone`` is the name of the consumer or of the consumer's stream."""
     return consumer == gone or consumer.partition("/")[0] == gone
 
 
@@ -358,7 +373,7 @@ def _publish(record: Invoked) -> Publish:
 
 
 def _note(evidence: Evidence, record: Record) -> None:
-    """Put aside what is no operation."""
+    """Store a record that is not part of an operation."""
     match record:
         case Delivered():
             evidence.delivered.append(record)
@@ -387,7 +402,8 @@ def _note(evidence: Evidence, record: Record) -> None:
 
 
 def _complete(operation: Publish | Read | Request, end: Completed) -> None:
-    if isinstance(operation, Publish):  # most are, and compiled code is quicker where it knows what it has
+    # Most operations are publishes, and compiled code is faster when it knows the exact type.
+    if isinstance(operation, Publish):
         _complete_publish(operation, end)
         return
     operation.outcome = end.outcome
@@ -403,7 +419,7 @@ def _complete_publish(publish: Publish, end: Completed) -> None:
     outcome = end.outcome
     publish.ended, publish.attempts, publish.duplicate = end.at, end.attempts, end.duplicate
     if publish.outlives_stream and outcome is Outcome.OK:
-        return  # it may be in the next stream of that name
+        return  # The message may be in a later stream with the same name.
     publish.outcome, publish.seq, publish.error = outcome, end.seq, end.error
     if outcome is not Outcome.UNKNOWN:
         publish.completed = end.at

@@ -1,7 +1,7 @@
-"""What may be gone from a stream, and what a consumer must be given: read from what was asked of them.
+"""Derives from the recorded requests which messages a stream may lose and which messages a consumer must deliver.
 
-Only removals that were asked for excuse a missing message: a delete, a purge, or a limit that can have been reached.
-Where no request was recorded, nothing is excused and every consumer wants everything.
+A message may be missing only because of a delete, a purge or a limit that could have been reached. If no requests were
+recorded, no message may be missing and every consumer must deliver every message.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from sim.world.world import NEVER
 Test: TypeAlias = Callable[[Publish], bool]
 
 MESSAGE_BYTES_MAX: Final = 64 * 2**20
-"""No message is larger, for that is the largest ``max_payload``."""
+"""The upper bound on the size of a message, which is the largest allowed ``max_payload``."""
 
 
 @final
 class _Purge:
-    """One purge: what it may have removed."""
+    """One purge request and the messages that it may have removed."""
 
     __slots__ = ("_completed", "_left_from", "_record", "_subject")
 
@@ -35,13 +35,13 @@ class _Purge:
         self._left_from = self._kept(publishes, held) if record.keep else NEVER
 
     def may_remove(self, publish: Publish) -> bool:
-        """Tell whether the purge may have removed the message."""
+        """Return whether the purge may have removed the message."""
         if publish.seq >= self._left_from or not _may_match(self._subject, publish):
             return False
         return publish.seq < self._record.seq if self._record.seq else publish.invoked < self._completed
 
     def _kept(self, publishes: list[Publish], held: dict[str, Seq]) -> Seq:
-        """Return from where on a purge has left everything: those that it was to keep, or any that came later."""
+        """Return the sequence from which a purge with the ``keep`` option certainly kept every message."""
         known: set[Seq] = set()
         elsewhere = 0
         for publish in publishes:
@@ -58,7 +58,7 @@ class _Purge:
 
 @final
 class Removals:
-    """The removals that were asked of one stream, and its limits."""
+    """The removals that were requested for one stream, together with the stream's limits."""
 
     __slots__ = (
         "_age_ns",
@@ -98,21 +98,28 @@ class Removals:
         ever = evidence.all_terms(stream)
         self._messages = _fewest(ever)
         self.per_subject: int = min((t.max_msgs_per_subject for t in ever if t.max_msgs_per_subject > 0), default=0)
-        """The fewest messages that a subject ever could have, 0 where there was no limit."""
+        """The lowest per-subject message limit that the stream ever had, or 0 if it had none."""
         self._by_subject = _by_subject(publishes) if self.per_subject else {}
         self._age_ns = _shortest(ever, evidence)
         self.any = bool(asked) or any(map(_is_limited, ever))
-        """Whether anything may be gone at all."""
+        """Whether a request or a limit may have removed any message."""
         self.any_or_used = self.any or self.terms.retention != "limits"
-        """Whether anything may be gone, also because consumers have done with it."""
+        """Whether a request, a limit or a consumer's ack may have removed any message."""
         self._held = {seq for node in nodes for seq, _ in node.messages} if self.any_or_used else None
 
     def stayed(self, seq: Seq) -> bool:
-        """Tell whether a message was certainly there all along: nothing may go, or a server holds it at the end."""
+        """Return whether a message was certainly never removed.
+
+        A message was never removed if the stream cannot remove messages, or if a server holds the message at the end of
+        the run.
+        """
         return self._held is None or seq in self._held
 
     def asked_for(self, publish: Publish) -> bool:
-        """Tell whether a delete or purge may have removed the message; what a duplicate names is older than that."""
+        """Return whether a delete or purge may have removed the message.
+
+        A duplicate refers to an older message, which any earlier removal may have covered.
+        """
         if self.any and publish.duplicate and publish.attempts == 1:
             return True
         if publish.seq in self._deleted or publish.seq < self._kept_from or publish.invoked < self._purged_before:
@@ -120,7 +127,10 @@ class Removals:
         return any(purge.may_remove(publish) for purge in self._purges)
 
     def excuses(self, node: Observed, subjects: dict[str, str]) -> Test:
-        """Return what tells whether a server may lack a message; ``subjects`` are those of the values it holds."""
+        """Return a predicate for whether a message may be missing from a server.
+
+        ``subjects`` maps the values that the server holds to their subjects.
+        """
         first = node.messages[0][0] if node.messages else node.last_seq + 1
         first_within, old = node.last_seq + 1 - self._messages, node.at - self._age_ns
         oldest: dict[str, Seq] = {}
@@ -136,7 +146,7 @@ class Removals:
         return excused
 
     def _is_pushed_out(self, publish: Publish) -> bool:
-        """Tell whether so many messages of its subject came after a message that the limit may have removed it."""
+        """Return whether the per-subject limit may have removed a message to make room for later messages."""
         if not self.per_subject:
             return False
         seqs = self._by_subject.get(publish.subject, [])
@@ -145,7 +155,7 @@ class Removals:
 
 @final
 class Interest:
-    """What one consumer must be given of its stream."""
+    """Describes which messages of its stream a consumer must deliver."""
 
     __slots__ = ("_filter", "_from_seq", "_since", "_unspecified", "name", "terms")
 
@@ -154,7 +164,7 @@ class Interest:
         self.terms = evidence.consumer_terms().get(name) or ConsumerTerms()
         self._filter = self.terms.filter_subject.encode()
         self._unspecified = f"{name.partition('/')[0].lower()}.unsaid".encode()
-        """Where a message was published of which that is not recorded: a wildcard lets it through."""
+        """The subject assumed for a publish whose subject was not recorded. A wildcard filter matches this subject."""
         self._from_seq = self.terms.opt_start_seq
         self._since: Nanos = 0
         created = [r for r in evidence.asked(Action.CREATE_CONSUMER) if r.record.target == name]
@@ -162,23 +172,23 @@ class Interest:
             self._since = created[0].completed
 
     def covers(self, publish: Publish) -> bool:
-        """Tell whether the consumer must be given the message."""
+        """Return whether the consumer must deliver the message."""
         return publish.seq >= self._from_seq and publish.invoked >= self._since and self.matches(publish)
 
     def matches(self, publish: Publish) -> bool:
-        """Tell whether the consumer's filter lets the message through."""
+        """Return whether the message matches the consumer's filter."""
         return not self._filter or matches(self._filter, publish.subject.encode() or self._unspecified)
 
 
 def _may_match(pattern: bytes, publish: Publish) -> bool:
-    """Tell whether a message may be on a subject; of some it was not recorded on which they are."""
+    """Return whether a message may match a subject pattern. A message with no recorded subject always may."""
     return not pattern or not publish.subject or matches(pattern, publish.subject.encode())
 
 
 def _by_subject(publishes: list[Publish]) -> dict[str, list[Seq]]:
-    """Return, sorted, the sequences that each subject may have had, the last of all where that is not known.
+    """Return the sorted sequences that each subject may have had, using ``NEVER`` for an unknown sequence.
 
-    Each attempt at a publish may have been stored: the stream may have forgotten the one before.
+    Every attempt of a publish may have been stored, because the duplicate window can expire between attempts.
     """
     found: dict[str, list[Seq]] = {}
     known: dict[str, set[Seq]] = {}
@@ -192,7 +202,7 @@ def _by_subject(publishes: list[Publish]) -> dict[str, list[Seq]]:
 
 
 def _fewest(ever: list[StreamTerms]) -> int:
-    """Return how many messages at least must follow one that went because there were too many, or too large ones."""
+    """Return the minimum number of messages that must follow a message removed by ``max_msgs`` or ``max_bytes``."""
     limits = [terms for terms in ever if terms.discard == "old"]
     counts = [terms.max_msgs for terms in limits if terms.max_msgs > 0]
     counts += [terms.max_bytes // MESSAGE_BYTES_MAX for terms in limits if terms.max_bytes > 0]
@@ -200,7 +210,7 @@ def _fewest(ever: list[StreamTerms]) -> int:
 
 
 def _shortest(ever: list[StreamTerms], evidence: Evidence) -> Nanos:
-    """Return how old a message must at least be that went for its age, by clocks that may be wrong."""
+    """Return the minimum age of a message that ``max_age`` removed, allowing for clock errors."""
     ages = [terms.max_age for terms in ever if terms.max_age > 0]
     if ages and evidence.had_wrong_clocks():
         return 0

@@ -1,4 +1,4 @@
-"""Judges of leadership: R1 (one leader a term), and after the heal L1 (a leader), L3 (answers), L4 (no elections)."""
+"""Checkers for leadership: R1 (one leader per term) and the liveness properties L1, L3 and L4."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ENDS_LEAD: Final = frozenset({Mark.DEPOSED, Mark.KILLED, Mark.POWER_FAILED})
 
 
 def one_leader_a_term(evidence: Evidence) -> Verdict:
-    """R1: no two servers ever led the same group in the same term, and none without a quorum's votes in it."""
+    """R1: check that each group has at most one leader per term, and that every leader had a quorum of votes."""
     findings: list[str] = []
     leaders: dict[tuple[str, int], Marked] = {}
     led = [mark for mark in evidence.marks if mark.mark is Mark.LED]
@@ -43,9 +43,10 @@ def one_leader_a_term(evidence: Evidence) -> Verdict:
 
 
 def leader_in_time(evidence: Evidence) -> Verdict:
-    """L1: when the bound after the heal has passed, each group that ever had a leader has one.
+    """L1: check that every group that ever had a leader has a leader by its deadline after faults are healed.
 
-    A group whose bound begins late, with the metadata's leader, may have more time than the run.
+    A stream group's time limit starts only when the metadata group has a leader. The group is skipped if its deadline
+    falls after the end of the run.
     """
     has_led = any(mark.mark is Mark.LED for mark in evidence.marks)
     if evidence.quiet_at is None:
@@ -69,7 +70,7 @@ def leader_in_time(evidence: Evidence) -> Verdict:
 
 
 def _needed(evidence: Evidence) -> list[str]:
-    """Return the groups that had a leader, but for those of streams that were deleted since."""
+    """Return the groups that had a leader, except the groups of streams that were later deleted."""
     first: dict[str, Nanos] = {}
     for mark in evidence.marks:
         if mark.mark is Mark.LED:
@@ -83,10 +84,10 @@ def _needed(evidence: Evidence) -> list[str]:
 
 
 def answered_after_heal(evidence: Evidence) -> Verdict:
-    """L3: once a leader is due again, no publish fails, times out or stays open; a condition may still not hold.
+    """L3: check that no publish fails, times out or hangs after the deadline for electing leaders.
 
-    Nor does a client wait in vain with what it began before.  Of a stream that was deleted nothing is asked, nor of one
-    that may refuse messages for want of room.
+    Publishes sent before the deadline must also get a response. A conditional publish may still be rejected. The
+    checker skips deleted streams and streams that may reject messages when full.
     """
     if evidence.quiet_at is None:
         return conclude("L3", L3, [], examined=0, note="the run has no fault-free final phase")
@@ -107,7 +108,7 @@ def answered_after_heal(evidence: Evidence) -> Verdict:
 
 
 def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
-    """Return the pulls that were neither filled nor ended, until their clients ceased to wait."""
+    """Return a violation for each pull that was neither filled nor ended before its client gave up."""
     timeout = evidence.bounds.pull_ns
     if not timeout:
         return []
@@ -130,14 +131,15 @@ def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
 
 
 def _ends(evidence: Evidence) -> list[Nanos]:
-    """Return when servers ended."""
+    """Return the times at which servers were killed or lost power."""
     return [mark.at for mark in evidence.marks if mark.mark in (Mark.KILLED, Mark.POWER_FAILED)]
 
 
 def _met_an_end(evidence: Evidence, publish: Publish) -> bool:
-    """Tell whether a server ended while this publish was under way, or a little before: conversations end servers.
+    """Return whether a publish failed because a server stopped during or shortly before the publish.
 
-    The first one on the connection to a server that lost its power is sent in vain, however long ago that was.
+    Conformance vectors can stop servers even after faults are healed. If a server lost power, the first publish on a
+    connection to that server fails no matter how much later it is sent.
     """
     if _is_answered(publish):
         return False
@@ -150,10 +152,11 @@ def _met_an_end(evidence: Evidence, publish: Publish) -> bool:
 
 
 def _silent(evidence: Evidence, since: Nanos) -> list[str]:
-    """Return the consumers of which a client that asks on and on was told nothing for long.
+    """Return a violation for each long period in which a client's consumer info requests got no response.
 
-    An answer comes soon where nothing befalls the servers; else there is more time, from when leaders are there again.
-    One question may go unasked: the client changes its server when another one has had no answer.
+    A response must arrive promptly if no fault occurs. After a fault, a longer limit applies, measured from the
+    deadline for electing leaders. One poll may be skipped, because the client switches servers after a request gets no
+    response.
     """
     pause = evidence.bounds.floor_ns
     if not pause:
@@ -183,13 +186,13 @@ def _silent(evidence: Evidence, since: Nanos) -> list[str]:
 
 
 def _may_refuse(evidence: Evidence, stream: str) -> bool:
-    """Tell whether a stream ever had limits at which new messages yield."""
+    """Return whether a stream ever had a limit with the discard policy ``new``."""
     limited = [terms for terms in evidence.all_terms(stream) if terms.max_msgs > 0 or terms.max_bytes > 0]
     return any(terms.discard == "new" for terms in limited)
 
 
 def _still_waiting(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Publish]:
-    """Return the last publish of each client that has begun nothing since, and still waits."""
+    """Return each client's last publish if it was sent before ``since`` and is still waiting for a response."""
     if evidence.ended_at < since + evidence.bounds.answer_ns:
         return []
     latest = {publish.client: publish for publish in asked}
@@ -197,7 +200,10 @@ def _still_waiting(evidence: Evidence, asked: list[Publish], since: Nanos) -> li
 
 
 def _given_up(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Publish]:
-    """Return what clients gave up long after ``since``; any time after, where no client was answered since the heal."""
+    """Return the publishes that were sent before ``since`` and that clients abandoned long after that time.
+
+    If no publish succeeded after faults were healed, the grace period after ``since`` does not apply.
+    """
     healed = evidence.quiet_at or 0
     is_served = any(publish.outcome is Outcome.OK and publish.completed > healed for publish in asked)
     limit = since + evidence.bounds.answer_ns * is_served
@@ -205,12 +211,12 @@ def _given_up(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Pu
 
 
 def _is_answered(publish: Publish) -> bool:
-    """Tell whether a client got what a healthy cluster gives it: others may have been faster at a key."""
+    """Return whether a publish got a normal response. A conditional publish may lose a race and be rejected."""
     return publish.outcome is Outcome.OK or (publish.outcome is Outcome.FAIL and publish.expects is not None)
 
 
 def elections_end(evidence: Evidence) -> Verdict:
-    """L4: once a leader is due again, leadership does not change any more."""
+    """L4: check that leadership does not change after the deadline for electing leaders."""
     if evidence.quiet_at is None:
         return conclude("L4", L4, [], examined=0, note="the run has no fault-free final phase")
     after = [mark for mark in evidence.marks if mark.mark is Mark.LED and mark.at >= evidence.quiet_at]
@@ -226,9 +232,10 @@ def elections_end(evidence: Evidence) -> Verdict:
 
 
 def leader_due(evidence: Evidence, group: str = "") -> Nanos:
-    """Return when a group must have its leader again, or without a name when all must; never in a run without a heal.
+    """Return the deadline by which a group must have a leader, or by which all groups must if ``group`` is empty.
 
-    The metadata comes first: only when it has a leader do servers that started again know their other groups.
+    The deadline is ``NEVER`` if the run never heals its faults. The metadata group must elect its leader first, because
+    restarted servers learn about their other groups only after that election.
     """
     if evidence.quiet_at is None:
         return NEVER
@@ -238,18 +245,19 @@ def leader_due(evidence: Evidence, group: str = "") -> Nanos:
 
 
 def had_time_to_recover(evidence: Evidence) -> bool:
-    """Tell whether there was time after the heal to take servers in, to remove others, and to move their streams.
+    """Return whether the run continued long enough after healing to add servers, remove servers and move streams.
 
-    That begins anew with a rescue, for which the operator must wait until the old leader has given up.
+    A rescue restarts this period, because the operator must wait until the old leader has stepped down.
     """
     rescues = [mark.at + evidence.bounds.leader_ns for mark in evidence.marks if mark.detail.startswith("rescued")]
     return max([leader_due(evidence, META), *rescues]) + evidence.bounds.answer_ns <= evidence.ended_at
 
 
 def led_by_two(evidence: Evidence, stream: str, since: Nanos, until: Nanos) -> bool:
-    """Tell whether two servers took themselves for the leader of a stream at one time between two.
+    """Return whether a stale leader of the stream was active at any time between ``since`` and ``until``.
 
-    The one that was overtaken has not heard of it yet, and is asked as well as the other, or alone where that is down.
+    A stale leader has been replaced but has not noticed yet. It receives requests alongside the new leader, or alone if
+    the new leader is down.
     """
     moments = [since, *(mark.at for mark in evidence.marks if mark.mark is Mark.LED and since < mark.at <= until)]
     return any(
@@ -261,12 +269,12 @@ def led_by_two(evidence: Evidence, stream: str, since: Nanos, until: Nanos) -> b
 
 
 def _latest_term(marks: list[Marked], group: str, when: Nanos) -> int:
-    """Return the latest term in which a server had come to lead a group by then."""
+    """Return the highest term in which a group had elected a leader by time ``when``."""
     return max([mark.term for mark in marks if mark.mark is Mark.LED and mark.group == group and mark.at <= when])
 
 
 def _leaders_at(marks: list[Marked], when: Nanos) -> dict[str, dict[str, int]]:
-    """Return the servers that lead each group at ``when``, with their terms."""
+    """Return the servers that act as leader of each group at time ``when``, with their terms."""
     leaders: dict[str, dict[str, int]] = {}
     for mark in marks:
         if mark.at > when:

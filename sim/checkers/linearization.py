@@ -1,10 +1,12 @@
-"""A search for a linearization, after Wing and Gong, and Lowe: the second opinion on small histories.
+"""A linearizability search based on Wing and Gong and on Lowe, used to cross-check small histories.
 
-It knows nothing of sequences given in advance: it asks whether *some* order of the operations, each at an instant
-between its beginning and its end, has a sequential object answer as was answered.  What was tried before, the same
-operations done and the same state reached, is not tried again.  Operations on different keys are searched apart, since
-linearizability is a matter of each object alone.  The time may still grow exponentially with what overlaps: whole runs
-are for the checkers that read the order off the acknowledgements.
+The search does not take the order from sequence numbers. It looks for any order in which each operation takes effect
+between its invocation and its completion, and a sequential object gives the recorded responses. Each combination of
+completed operations and state is explored only once. Operations on different keys are searched separately, because
+linearizability is a local property of each object.
+
+The search time can still grow exponentially with the number of concurrent operations. Whole runs therefore use the
+checkers that derive the order from publish acknowledgements.
 """
 
 from __future__ import annotations
@@ -19,15 +21,16 @@ from sim.world.world import NEVER
 S = TypeVar("S", bound=Hashable)
 
 ABSENT: Final[Seq] = 0
-"""The sequence of a key, or of a stream, that has no message."""
+"""The sequence number of a key or stream that has no message."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Operation(Generic[S]):
-    """An operation in ``[invoked, completed]``; ``step`` returns every state after it in which its answer is right.
+    """An operation that takes effect within ``[invoked, completed]``.
 
-    One whose end was not seen (``NEVER``) may have happened at any time since, or not at all.
+    ``step`` takes a state and returns every successor state that is consistent with the operation's response. An
+    operation whose completion time is ``NEVER`` may have taken effect at any time after its invocation, or not at all.
     """
 
     name: str
@@ -37,7 +40,7 @@ class Operation(Generic[S]):
 
 
 def linearization(operations: Sequence[Operation[S]], state: S) -> list[str] | None:
-    """Return the names of the operations in an order that explains all answers, or None where there is none."""
+    """Return the operation names in an order that explains all responses, or None if no such order exists."""
     everything = (1 << len(operations)) - 1
     needed = sum(1 << at for at, operation in enumerate(operations) if operation.completed < NEVER)
     tried: set[tuple[int, S]] = set()
@@ -63,13 +66,13 @@ def linearization(operations: Sequence[Operation[S]], state: S) -> list[str] | N
 
 
 Register: TypeAlias = tuple[Seq, str]
-"""What a key of a bucket holds: the revision of its last value, and the value."""
+"""The state of a key in a key-value bucket: its latest revision and its value."""
 
 
 def write(
     name: str, value: str, span: tuple[Nanos, Nanos], seq: Seq, expects: Seq | None = None
 ) -> Operation[Register]:
-    """Return a put that was acknowledged as revision ``seq``, on the condition that the last one was ``expects``."""
+    """Return a put that was acknowledged as revision ``seq``, optionally conditional on revision ``expects``."""
 
     def step(state: Register) -> list[Register]:
         fits = seq > state[0] and expects in {None, state[0]}
@@ -79,19 +82,19 @@ def write(
 
 
 def read(name: str, span: tuple[Nanos, Nanos], found: Register) -> Operation[Register]:
-    """Return a get that found a revision with its value, or (``ABSENT``, "")."""
+    """Return a get operation whose result is a revision and a value, or ``(ABSENT, "")`` for a missing key."""
     return Operation(name, *span, lambda state: [state] if state == found else [])
 
 
 Log: TypeAlias = tuple[tuple[Seq, str], ...]
-"""A stream: its messages, with their sequences."""
+"""The state of a stream: its messages as (sequence, value) pairs."""
 
 
 def append(name: str, value: str, span: tuple[Nanos, Nanos], seq: Seq) -> Operation[Log]:
-    """Return a publish that was acknowledged as ``seq``."""
+    """Return a publish operation that was acknowledged with sequence ``seq``."""
     return Operation(name, *span, lambda log: [(*log, (seq, value))] if not log or log[-1][0] < seq else [])
 
 
 def fetch(name: str, span: tuple[Nanos, Nanos], seq: Seq, value: str) -> Operation[Log]:
-    """Return a read of the message ``seq`` that found ``value``, or nothing where that is empty."""
+    """Return a read of sequence ``seq`` that found ``value``. An empty ``value`` means that no message was found."""
     return Operation(name, *span, lambda log: [log] if dict(log).get(seq, "") == value else [])

@@ -1,8 +1,8 @@
-"""Judges of what servers hold at the end: P3 (losses), P4 (phantoms), P12 (copies), R11, R12, L2, L5 (convergence).
+"""Checkers for the final state: P3 (losses), P4 (phantoms), P12 (mirrors), and R11, R12, L2 and L5 (convergence).
 
-Losses are counted as Jepsen counts them, per publishing client: a lost *prefix* lies before everything of that client
-that was found, a lost *postfix* after it, the rest in the *middle*; and per server, because a server that alone lacks a
-message is a diverged replica even where the others still have it.
+Losses are classified per publishing client, as in Jepsen. A lost *prefix* precedes all of the client's surviving
+messages, a lost *postfix* follows them, and other losses are in the *middle*. Losses are also reported per server,
+because a replica that lacks a message has diverged even if other replicas still hold the message.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcom
 from sim.wording import counted
 
 ELSEWHERE: Final = "it was published to"
-"""What a finding of P4 says of another stream's message."""
+"""The phrase that a P4 violation contains if the stored message belongs to another stream."""
 P3: Final = "no acknowledged publish is lost or altered, on any server"
 P4: Final = "every stored message was published by a client and was not rejected"
 P12: Final = "a mirror or sourcing stream has each message of its origin exactly once, in order"
@@ -31,10 +31,11 @@ L5: Final = "a server with an empty disk recovers from its peers, and a permanen
 
 
 def nothing_lost(evidence: Evidence) -> Verdict:
-    """P3: every acknowledged message stands at its sequence on every live server, unless its removal was asked for.
+    """P3: check that every live server holds each acknowledged message at its sequence.
 
-    What acknowledgements remove is a matter of W1 and W2.  Where it was not recorded what any server holds, nor which
-    streams it knows, no stream can be called gone, and nothing is judged.
+    A message may be missing only because of a removal request or a stream limit. W1 and W2 cover the streams in which
+    consumer acks remove messages. The check is skipped if the history records neither the servers' messages nor their
+    stream lists.
     """
     findings: list[str] = []
     examined = 0
@@ -62,9 +63,10 @@ def nothing_lost(evidence: Evidence) -> Verdict:
 
 
 def no_phantoms(evidence: Evidence) -> Verdict:
-    """P4: nothing is stored that no client tried to publish, or what was acknowledged more often than it was sent.
+    """P4: check that every stored message was published by a client and is not stored more often than it was sent.
 
-    An unacknowledged publish may be stored ("recovered").  What conversations publish is theirs alone to judge.
+    An unacknowledged publish may be stored, and is then counted as "recovered". Messages published by conformance
+    vectors are checked by those vectors instead.
     """
     findings: list[str] = []
     examined = 0
@@ -73,7 +75,7 @@ def no_phantoms(evidence: Evidence) -> Verdict:
     has_conversations = bool(evidence.of(VectorPlayed))
     for stream, nodes in evidence.observed.items():
         if stream in evidence.copies or (has_conversations and stream not in reported):
-            continue  # P12 holds copies to what they copy
+            continue  # P12 compares mirrors and sourcing streams with their origins.
         publishes = evidence.publishes.get(stream, [])
         attempted = {p.value for p in publishes if p.outcome is not Outcome.FAIL}
         unacked = attempted - {p.value for p in publishes if p.outcome is Outcome.OK}
@@ -93,13 +95,17 @@ def no_phantoms(evidence: Evidence) -> Verdict:
 
 
 def _origin(evidence: Evidence, stream: str, value: str) -> str:
-    """Return where a value belongs that a stream should not hold."""
+    """Describe the origin of a value that a stream should not hold."""
     others = [name for name, all_of in evidence.publishes.items() if any(each.value == value for each in all_of)]
     return next((f"{ELSEWHERE} {name}" for name in others if name != stream), "no client published it successfully")
 
 
 def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[str]:
-    """Return which values a server holds more often than they were sent, each of them ``one_way``."""
+    """Return a violation for each value that a server holds more often than it was sent.
+
+    A value is checked only if all of its publishes are in ``one_way``, which means that only one leader could have
+    accepted them.
+    """
     sent, reports = _sent(publishes), _sent(one_way)
     return [
         f"{node.server} holds {value} {times} times in {node.stream}, and it was sent {counted(sent[value], 'time')}"
@@ -109,7 +115,7 @@ def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publ
 
 
 def _sent(publishes: list[Publish]) -> Counter[str]:
-    """Return how often each value was sent, but for those of which a client does not know what became of them."""
+    """Return the number of send attempts for each value, omitting values with an unknown outcome."""
     sent: Counter[str] = Counter()
     for publish in publishes:
         sent[publish.value] += publish.attempts
@@ -120,7 +126,7 @@ def _sent(publishes: list[Publish]) -> Counter[str]:
 
 
 def copied(evidence: Evidence) -> Verdict:
-    """P12: whatever befell the leaders, at the end each server's copy is the origin, message by message."""
+    """P12: check that every replica of a mirror or sourcing stream matches its origin at the end of the run."""
     findings: list[str] = []
     examined = 0
     for name, copy in evidence.copies.items():
@@ -137,7 +143,7 @@ def copied(evidence: Evidence) -> Verdict:
 
 
 def _copied_otherwise(copy: Observed, origin: Observed, *, is_mirror: bool) -> str:
-    """Say where a copy and its origin part; empty where they do not."""
+    """Describe the first difference between a copy and its origin, or return an empty string if they match."""
     for (seq, mine), (origin_seq, theirs) in zip(copy.messages, origin.messages, strict=False):
         if mine != theirs or (is_mirror and seq != origin_seq):
             return f"has {mine} at sequence {seq}, but {origin.stream} has {theirs} at sequence {origin_seq}"
@@ -147,7 +153,10 @@ def _copied_otherwise(copy: Observed, origin: Observed, *, is_mirror: bool) -> s
 
 
 def converged(evidence: Evidence) -> Verdict:
-    """R11: servers that have come equally far hold equal state; that they come equally far is L2."""
+    """R11: check that replicas at the same position have the same state.
+
+    L2 checks that they reach the same position.
+    """
     findings: list[str] = []
     for nodes in evidence.observed.values():
         first: dict[tuple[Seq, int], Observed] = {}
@@ -155,22 +164,23 @@ def converged(evidence: Evidence) -> Verdict:
             other = first.setdefault((node.last_seq, node.applied), node)
             if node.digest != other.digest:
                 findings.append(_difference(other, node))
-    examined = sum(len(nodes) for nodes in evidence.observed.values() if len(nodes) > 1)  # one alone equals itself
+    # A single replica has nothing to be compared with.
+    examined = sum(len(nodes) for nodes in evidence.observed.values() if len(nodes) > 1)
     return conclude("R11", R11, findings, examined=examined)
 
 
 def caught_up(evidence: Evidence) -> Verdict:
-    """L2: at the end every server that is up, and keeps the stream, has it to the same last sequence."""
+    """L2: check that all live replicas of a stream have the same last sequence at the end of the run."""
     findings = [server_last_seq for _, server_last_seq in _lagging_servers(evidence)]
     up = len(up_at_the_end(evidence.servers, evidence.marks))
-    examined = up * len(evidence.observed) if up > 1 else 0  # nothing is ahead of a server that is alone
+    examined = up * len(evidence.observed) if up > 1 else 0  # a single server cannot lag
     return conclude("L2", L2, findings, examined=examined, kind=Kind.LIVENESS)
 
 
 def recovered(evidence: Evidence) -> Verdict:
-    """L5: a server that lost its disk is up again, and as far as the others, by the end; so is one that has joined.
+    """L5: check that every server that joined or lost its disk is running and has caught up by the end of the run.
 
-    One that is gone for good is removed, and no stream counts on it.
+    A permanently lost server must be removed from the cluster and from every stream's placement.
     """
     wiped = {mark.server: mark for mark in evidence.marks if mark.mark is Mark.WIPED}
     findings = [
@@ -192,7 +202,7 @@ def recovered(evidence: Evidence) -> Verdict:
 
 
 def _not_filled(evidence: Evidence, joined: Marked) -> list[str]:
-    """Return in which of its streams a new server lags."""
+    """Return a violation for each stream in which a newly joined server lags."""
     since = f"after it joined at {seconds(joined.at)}"
     return [
         f"{server_last_seq}, {since}"
@@ -202,7 +212,10 @@ def _not_filled(evidence: Evidence, joined: Marked) -> list[str]:
 
 
 def _not_replaced(evidence: Evidence, gone: Marked) -> list[str]:
-    """Return what still counts on a server that is gone; a stream that has no other one is lost, and stays there."""
+    """Return a violation for each remaining dependency on a permanently lost server.
+
+    A stream with no other live replica is lost, so it may stay assigned to the lost server.
+    """
     since = f"{gone.server}, which was permanently lost at {seconds(gone.at)}"
     if not any(mark.mark is Mark.REMOVED and mark.server == gone.server for mark in evidence.marks):
         return [f"the cluster never confirmed the removal of {since}"]
@@ -215,9 +228,10 @@ def _not_replaced(evidence: Evidence, gone: Marked) -> list[str]:
 
 
 def consumers_within_streams(evidence: Evidence) -> Verdict:
-    """R12: at the end no server's consumer has delivered, or counts as acknowledged, what its stream never had.
+    """R12: check that no consumer has delivered or acknowledged a sequence beyond the end of its stream.
 
-    A consumer that is to begin behind its stream's last message stands before its start from the first.
+    If a consumer's start sequence is beyond the end of the stream, the consumer may be positioned just before that
+    start sequence.
     """
     positions = evidence.of(Position)
     findings = [
@@ -230,7 +244,7 @@ def consumers_within_streams(evidence: Evidence) -> Verdict:
 
 
 def _lagging_servers(evidence: Evidence) -> list[tuple[str, str]]:
-    """Return which servers that are up lag in which stream, each with the finding."""
+    """Return the server name and the violation text for each live replica that lags."""
     up = up_at_the_end(evidence.servers, evidence.marks)
     found: list[tuple[str, str]] = []
     for stream, nodes in evidence.observed.items():
@@ -238,7 +252,8 @@ def _lagging_servers(evidence: Evidence) -> list[tuple[str, str]]:
         if furthest.busy:
             continue
         held = {node.server: node.last_seq for node in nodes}
-        keepers = evidence.placed.get(stream, held.keys())  # a server that holds nothing of it may have no part in it
+        # Without a recorded placement, a server that holds no data may not be a replica.
+        keepers = evidence.placed.get(stream, held.keys())
         found += [
             (
                 server,
@@ -254,7 +269,7 @@ def _lagging_servers(evidence: Evidence) -> list[tuple[str, str]]:
 
 
 def _missing(acked: list[Publish], held: dict[Seq, str], excused: Test | None) -> dict[str, Publish]:
-    """Return, by value, the acknowledged publishes that one server does not hold where it should."""
+    """Return the acknowledged publishes that a server does not hold at the expected sequence, keyed by value."""
     missing = {publish.value: publish for publish in acked if held.get(publish.seq) != publish.value}
     if excused is None:
         return missing
@@ -262,9 +277,9 @@ def _missing(acked: list[Publish], held: dict[Seq, str], excused: Test | None) -
 
 
 def _losses(acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_seq: dict[str, Seq]) -> list[str]:
-    """Return what is lost everywhere, by client and place, and what single servers lack before their last sequence.
+    """Return violations for messages lost on all servers and for messages missing from individual servers.
 
-    What lies behind a server's last sequence may still come: that is L2's.
+    A message beyond a server's last sequence may still arrive, so L2 checks that case instead.
     """
     findings: list[str] = []
     missing = list(lost_on.values())
@@ -287,7 +302,7 @@ def _losses(acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_s
 
 
 def _losses_by_position(client: str, publishes: list[Publish], lost: dict[str, Publish]) -> list[str]:
-    """Return one client's losses as prefix, middle and postfix of what it published."""
+    """Return one client's losses, classified as the prefix, middle or postfix of its publishes."""
     found = [index for index, publish in enumerate(publishes) if publish.value not in lost]
     first, last = (found[0], found[-1]) if found else (len(publishes), len(publishes))
     positions: dict[str, list[Publish]] = {}
@@ -307,7 +322,7 @@ def _counted(acked: list[Publish]) -> str:
 
 
 def _first(group: list[Publish]) -> str:
-    """Name the one publish, or the first of several."""
+    """Return a suffix for a violation text that names the first publish in ``group``."""
     return f": {group[0]}" if len(group) == 1 else f", starting with {group[0]}"
 
 
@@ -316,12 +331,12 @@ def _were(acked: list[Publish]) -> str:
 
 
 def _describe_unacked(recovered: set[str]) -> str:
-    """Say how many messages are stored of which their clients know nothing."""
+    """Return a note with the number of messages that were stored but never acknowledged."""
     return f"{counted(len(recovered), 'unacknowledged publish')} stored" if recovered else ""
 
 
 def _difference(one: Observed, other: Observed) -> str:
-    """Say where two logs of equal length part."""
+    """Describe the first difference between two replicas that have the same last sequence."""
     for (seq, mine), (_, theirs) in zip(one.messages, other.messages, strict=False):
         if mine != theirs:
             return (

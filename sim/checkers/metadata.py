@@ -1,4 +1,4 @@
-"""Judges of what exists: M1 (what was created stays), M2 (one creation wins), M3 (placement), M6 (deletions stand)."""
+"""Checkers for metadata: M1 (creations persist), M2 (conflicting creations), M3 (placement), M6 (deletions persist)."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ M3: Final = "each stream is placed with the requested replica count and tags"
 M6: Final = "a deleted stream or consumer does not reappear"
 
 _TAKEN: Final = "already"
-"""What the refusals of a name that is taken say, of streams and of consumers."""
+"""The word in the error for a stream or consumer name that is already in use."""
 
 
 def nothing_vanishes(evidence: Evidence) -> Verdict:
-    """M1: at the end each live server knows of everything that was created and that no client asked to delete.
+    """M1: check that every live server finally lists each created stream and consumer that no client deleted.
 
-    Of consumers it is enough that those know which keep the stream.
+    A consumer only has to be listed by the servers that hold its stream.
     """
     findings: list[str] = []
     created = {r.record.target: r for r in evidence.asked(*CREATIONS) if r.outcome is Outcome.OK and not _is_view(r)}
@@ -41,7 +41,7 @@ def nothing_vanishes(evidence: Evidence) -> Verdict:
 
 
 def deletions_persist(evidence: Evidence) -> Verdict:
-    """M6: at the end no live server knows a stream or consumer whose deletion was confirmed, and that is not new."""
+    """M6: check that no live server finally lists a stream or consumer that was deleted and not recreated."""
     findings: list[str] = []
     deleted = {r.record.target: r for r in evidence.asked(*DELETIONS) if r.outcome is Outcome.OK}
     created = [(request.record.target, request.completed) for request in evidence.asked(*CREATIONS)]
@@ -57,7 +57,11 @@ def deletions_persist(evidence: Evidence) -> Verdict:
 
 
 def one_creation_wins(evidence: Evidence) -> Verdict:
-    """M2: the acknowledged creations of a name that was not deleted are equal, and no equal one is refused as taken."""
+    """M2: check that all successful create requests for a name have the same configuration.
+
+    A request with that same configuration must not be rejected because the name is in use. The checker skips names that
+    were deleted during the run.
+    """
     findings: list[str] = []
     gone = _deleted(evidence)
     winners: dict[str, Request] = {}
@@ -78,7 +82,7 @@ def one_creation_wins(evidence: Evidence) -> Verdict:
 
 
 def placed_as_asked(evidence: Evidence) -> Verdict:
-    """M3: each stream is kept by as many servers as was asked, all different, known, and with all its tags."""
+    """M3: check that each stream has the requested number of replicas, on distinct servers with the required tags."""
     findings: list[str] = []
     for stream, servers in evidence.placed.items():
         possible = evidence.possible_terms(stream) or [StreamTerms(num_replicas=len(servers))]
@@ -89,7 +93,7 @@ def placed_as_asked(evidence: Evidence) -> Verdict:
 
 
 def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> list[str]:
-    """Return whether a server still keeps a stream that was taken from it last, and not changed since."""
+    """Return a violation if the last change removed a server from a stream but the server is still assigned."""
     asked = evidence.asked(Action.REMOVE_PEER, Action.UPDATE_STREAM, Action.MOVE, Action.CANCEL_MOVE)
     changes = [each for each in asked if each.record.target == stream]
     last = max(changes, key=_completed, default=None)
@@ -101,19 +105,20 @@ def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> lis
 
 
 def _may_overtake(one: Request, other: Request) -> bool:
-    """Tell whether two requests may be answered in another order than they are carried out: a move's answer waits."""
+    """Return whether two requests can get their responses out of execution order. A move's response is delayed."""
     return one.record.client != other.record.client or other.record.action is Action.MOVE
 
 
 def _was_rebuilt(evidence: Evidence) -> bool:
-    """Tell whether a server was emptied or lost: then streams go wherever they can, without being asked to."""
+    """Return whether a server was evacuated or lost, which lets the cluster move streams on its own."""
     return any(mark.mark is Mark.GONE or (mark.mark is Mark.JOINED and mark.detail != "") for mark in evidence.marks)
 
 
 def _may_lack_replicas(evidence: Evidence, stream: str) -> bool:
-    """Tell whether a stream may not have got back yet what it had on a server that has left, or was told not to.
+    """Return whether a stream may still lack a replacement for a replica on a departed server.
 
-    It does not go back to a server that it was moved from.
+    The cluster may not have had time to replace the replica. A stream also never returns to a server that it was moved
+    away from.
     """
     was_notified = any(each.record.target == stream for each in evidence.asked(Action.MOVE, Action.CANCEL_MOVE))
     return _was_rebuilt(evidence) and (was_notified or not had_time_to_recover(evidence))
@@ -124,7 +129,7 @@ def _completed(request: Request) -> Nanos:
 
 
 def _misplaced(evidence: Evidence, stream: str, servers: Sequence[str], terms: StreamTerms) -> list[str]:
-    """Return what is wrong with the ``servers`` that keep a stream, where it was to have these ``terms``."""
+    """Return the violations in placing a stream with the configuration ``terms`` on ``servers``."""
     findings: list[str] = []
     is_short = len(servers) < terms.num_replicas and not _may_lack_replicas(evidence, stream)
     if is_short or len(servers) > terms.num_replicas or len(set(servers)) != len(servers):
@@ -149,7 +154,7 @@ def _concerns(evidence: Evidence, server: str, name: str) -> bool:
 
 
 def _deleted(evidence: Evidence) -> set[str]:
-    """Return what clients asked to delete."""
+    """Return the names of the streams and consumers that clients tried to delete."""
     return {request.record.target for request in evidence.asked(*DELETIONS)}
 
 

@@ -1,8 +1,8 @@
-"""Judges of what publishers were told: P1 (linearizable appends), P2 (sequences), P6 (deduplication).
+"""Checkers for publish acknowledgements: P1 (linearizable appends), P2 (sequences) and P6 (deduplication).
 
-A JetStream acknowledgement carries the sequence, so the order in which the appends must have happened is given, and no
-search is needed: sort by sequence, walk from the last to the first with the earliest completion seen, and an append
-that was invoked after it cannot have come before.
+A JetStream publish acknowledgement includes the sequence, so the order of the appends is known and no search is needed.
+The checker sorts the appends by sequence and walks backwards, tracking the earliest completion time. An append that was
+invoked after that time cannot have a lower sequence.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ P2: Final = "sequences are unique, are never reused, and increase along each ser
 P6: Final = "within the duplicate window, a message ID is stored once and duplicates get the original sequence"
 
 _APART_NS: Final = 200 * MILLISECOND
-"""How far the clocks of two servers may be apart that led a stream one after the other."""
+"""The maximum clock difference allowed between two consecutive leaders of a stream."""
 _WRONG_NS: Final[Nanos] = 60 * SECOND
-"""How far a server's clock may be off where clocks were set: windows pass by it."""
+"""The maximum clock error assumed in a run with clock faults. Duplicate windows expire by the server's clock."""
 
 
 @final
-class _Append:  # no dataclass: there are many, and what makes one is not compiled
-    """One message's way into the stream: it happened in ``[earliest, latest]`` and got ``seq``."""
+class _Append:  # Not a dataclass: runs create many instances, and a generated ``__init__`` is not compiled.
+    """An append to a stream that took effect within ``[earliest, latest]`` and was assigned sequence ``seq``."""
 
     __slots__ = ("earliest", "latest", "publish", "seq")
 
@@ -42,7 +42,7 @@ class _Append:  # no dataclass: there are many, and what makes one is not compil
 
 
 def linearizable(evidence: Evidence) -> Verdict:
-    """P1: some order of the appends explains every acknowledgement and respects real time."""
+    """P1: check that the sequence order of the appends is consistent with their real-time order."""
     findings: list[str] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
@@ -53,7 +53,7 @@ def linearizable(evidence: Evidence) -> Verdict:
 
 
 def sequences(evidence: Evidence) -> Verdict:
-    """P2: no sequence ever stands for two messages, in any acknowledgement or on any server."""
+    """P2: check that no sequence refers to two different messages, in any acknowledgement or on any server."""
     findings: list[str] = []
     examined = 0
     delivered: dict[str, list[Delivered]] = {}
@@ -88,7 +88,7 @@ def sequences(evidence: Evidence) -> Verdict:
 
 
 def deduplicated(evidence: Evidence) -> Verdict:
-    """P6: at most one of the publishes with one message ID is stored, and every acknowledgement names that one."""
+    """P6: check that each message ID is stored at most once and is always acknowledged with the same sequence."""
     findings: list[str] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
@@ -105,7 +105,7 @@ def deduplicated(evidence: Evidence) -> Verdict:
 
 
 def _remembered_too_long(evidence: Evidence, stream: str, groups: list[list[Publish]]) -> list[str]:
-    """Return the publishes that were told to be duplicates of what was stored long before the window."""
+    """Return a violation for each publish that was treated as a duplicate long after the duplicate window expired."""
     windows = [terms.duplicate_window for terms in evidence.all_terms(stream)]
     if not windows or evidence.had_wrong_clocks():
         return []
@@ -122,7 +122,7 @@ def _remembered_too_long(evidence: Evidence, stream: str, groups: list[list[Publ
 
 
 def _window(evidence: Evidence, stream: str) -> Nanos:
-    """Return how long the stream has always remembered an ID: not longer than its messages."""
+    """Return the shortest time for which a stream remembered message IDs, which is capped by ``max_age``."""
     windows = [min(each.duplicate_window, each.max_age or each.duplicate_window) for each in evidence.all_terms(stream)]
     if not windows:
         return evidence.bounds.dedup_window_ns
@@ -131,9 +131,10 @@ def _window(evidence: Evidence, stream: str) -> Nanos:
 
 
 def _appends(publishes: list[Publish], observed: list[Observed]) -> list[_Append]:
-    """Return the appends that are known to have happened, by acknowledgement or by what servers hold."""
+    """Return the appends that certainly happened, because they were acknowledged or a server holds them."""
     by_key: dict[str, _Append] = {}
-    again: list[_Append] = []  # under an ID that the stream had forgotten; P6 says whether it might
+    # Appends that reuse an expired message ID. P6 checks whether the ID was allowed to expire.
+    again: list[_Append] = []
     sources: dict[str, Nanos] = {}
     unsure: list[Publish] = []
     acknowledged = Outcome.OK
@@ -165,7 +166,7 @@ def _appends(publishes: list[Publish], observed: list[Observed]) -> list[_Append
 
 
 def _out_of_order(appends: list[_Append]) -> list[str]:
-    """Return the appends that began after one with a higher sequence (or their own) had ended."""
+    """Return a violation for each append that started after an append with the same or a higher sequence completed."""
     findings: list[str] = []
     ended, later = NEVER, None
     for append in reversed(appends):
@@ -186,7 +187,7 @@ def _explain(append: _Append, later: _Append) -> str:
 
 
 def _misnumbered(observed: Observed, holder: dict[Seq, str]) -> list[str]:
-    """Return where one server's log is out of order or contradicts an acknowledgement or another server."""
+    """Return violations if a server's log is out of order or conflicts with an acknowledgement or another server."""
     findings: list[str] = []
     previous = 0
     for seq, value in observed.messages:
@@ -212,17 +213,17 @@ def _repeated(publishes: list[Publish]) -> list[list[Publish]]:
 
 
 def _spans(group: list[Publish]) -> Nanos:
-    """Return how long publishes with this message ID went on."""
+    """Return the time span covered by a group of publishes with the same message ID."""
     return max(p.completed if p.completed < NEVER else p.invoked for p in group) - group[0].invoked
 
 
 def _tried_for(publish: Publish) -> Nanos:
-    """Return how long the client may have gone on to send this one message, again and again."""
+    """Return how long the client may have kept retrying a publish."""
     return 0 if publish.attempts == 1 and publish.ended < NEVER else publish.ended - publish.invoked
 
 
 def _contradictions(group: list[Publish], window_ns: Nanos) -> list[str]:
-    """Return how the publishes with one message ID were told different things inside the window."""
+    """Return a violation if publishes with the same message ID got conflicting acks within the duplicate window."""
     acked = [publish for publish in group if publish.outcome is Outcome.OK]
     if len({publish.seq for publish in acked}) > 1 and _spans(group) <= window_ns:
         return [f"one message ID was acknowledged with several sequences: {'; '.join(map(str, acked))}"]
@@ -233,7 +234,7 @@ def _contradictions(group: list[Publish], window_ns: Nanos) -> list[str]:
 
 
 def _stored_twice(observed: Observed, once: set[str]) -> list[str]:
-    """Return which of the values that may stand there once a server holds more often."""
+    """Return a violation for each value in ``once`` that a server holds more than once."""
     if len({value for _, value in observed.messages}) == len(observed.messages):
         return []
     seen: set[str] = set()

@@ -1,4 +1,4 @@
-"""Judges of publishes that belong together: P5 (one connection), P7 (an expected sequence), P10 (atomic batches)."""
+"""Checkers for related publishes: P5 (order per connection), P7 (expected sequences) and P10 (atomic batches)."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ P10: Final = "an atomic batch is stored completely and contiguously, or not at a
 
 
 def ordered_by_connection(evidence: Evidence) -> Verdict:
-    """P5: of several publishes under way on one connection the later ones get the higher sequences.
+    """P5: check that concurrent publishes on one connection get sequences in the order in which they were sent.
 
-    Only what was sent once and stored by that attempt says anything about the order on the connection.
+    The checker considers only publishes that were sent once and stored by that attempt.
     """
     findings: list[str] = []
     examined = 0
@@ -39,7 +39,7 @@ def ordered_by_connection(evidence: Evidence) -> Verdict:
 
 
 def conditions_met(evidence: Evidence) -> Verdict:
-    """P7: what was stored on the condition that a sequence was its subject's last follows that sequence."""
+    """P7: check that a conditional publish directly follows the expected last sequence on its subject."""
     findings: list[str] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
@@ -51,7 +51,7 @@ def conditions_met(evidence: Evidence) -> Verdict:
         removals = Removals(evidence, stream)
         for publish in there:
             before = previous.get(publish.subject)
-            if removals.stayed(publish.seq):  # else it may have been gone when the next one came
+            if removals.stayed(publish.seq):  # a removed message may have been gone before the next publish
                 previous[publish.subject] = publish
             if publish.expects is None:
                 continue
@@ -64,7 +64,7 @@ def conditions_met(evidence: Evidence) -> Verdict:
 
 
 def batches_whole(evidence: Evidence) -> Verdict:
-    """P10: each server holds all messages of a batch, side by side, or none of them."""
+    """P10: check that each server holds either all messages of a batch, contiguously, or none of them."""
     findings: list[str] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
@@ -82,7 +82,10 @@ def batches_whole(evidence: Evidence) -> Verdict:
 
 
 def stored(publishes: list[Publish], observed: list[Observed]) -> list[Publish]:
-    """Return the publishes known to be stored, each once, by sequence; one without an answer is found on a server."""
+    """Return the publishes that were certainly stored, once each and sorted by sequence.
+
+    An unacknowledged publish is included if a server holds its message.
+    """
     known = {p.seq: p for p in publishes if p.outcome is Outcome.OK and not p.duplicate}
     open_ended = {p.value: p for p in publishes if p.outcome is Outcome.UNKNOWN}
     if open_ended:
@@ -97,7 +100,7 @@ def stored(publishes: list[Publish], observed: list[Observed]) -> list[Publish]:
 def _torn(
     name: str, members: list[Publish], positions: dict[str, Seq], node: Observed, removals: Removals
 ) -> list[str]:
-    """Say where a server holds only a part of a batch, or holds it with something in between."""
+    """Return a violation if a server holds only part of a batch or holds the batch non-contiguously."""
     held = [positions[member.value] for member in members if member.value in positions]
     absent = [member for member in members if member.value not in positions and not removals.any_or_used]
     if not held:

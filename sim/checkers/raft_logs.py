@@ -1,6 +1,6 @@
-"""Judges of Raft's logs, as a witness saw them: R2 to R10, and R13.
+"""Checkers for the Raft logs that the observer recorded: R2 to R10, and R13.
 
-A digest stands for everything up to an index, so that two logs are compared by one number.
+A digest covers all log entries up to an index, so comparing two logs only takes comparing two numbers.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summ
 from sim.wording import counted
 
 _LATE_NS: Final[Nanos] = 5 * SECOND
-"""How long a leader may still count on the answer of a server whose disk was lost since."""
+"""How long a leader may still count a follower's acknowledgement after that follower loses its disk."""
 
 R2: Final = "a leader only appends to its log"
 R3: Final = "logs that agree on one entry agree on all earlier entries"
@@ -38,7 +38,7 @@ _PROMISES: Final = {
 
 
 def leader_appends(evidence: Evidence) -> Verdict:
-    """R2: no server cut its log back in a term that it led."""
+    """R2: check that no server truncated its log while it was the leader."""
     findings = [
         f"{cut.server} led {cut.group} in term {cut.leading} but truncated its log to index {cut.index} at "
         f"{seconds(cut.at)}"
@@ -50,7 +50,7 @@ def leader_appends(evidence: Evidence) -> Verdict:
 
 
 def logs_match(evidence: Evidence) -> Verdict:
-    """R3: wherever two logs have an entry of the same index and term, they have the same digest up to it."""
+    """R3: check that two logs with an entry of the same index and term have the same digest up to that entry."""
     findings: list[str] = []
     first: dict[tuple[str, int, int], Logged] = {}
     logs = evidence.of(Logged)
@@ -64,7 +64,7 @@ def logs_match(evidence: Evidence) -> Verdict:
 
 
 def leaders_complete(evidence: Evidence) -> Verdict:
-    """R4: when a server comes to lead, its log holds what any server knew to be committed."""
+    """R4: check that a new leader's log contains every entry that any server knew to be committed."""
     elections = evidence.of(Elected)
     findings = [
         f"{won.server} became leader of {won.group} in term {won.term} at {seconds(won.at)} "
@@ -80,7 +80,7 @@ def leaders_complete(evidence: Evidence) -> Verdict:
 
 
 def commits_agree(evidence: Evidence) -> Verdict:
-    """R5: for every index, all servers that committed it had the same log up to there."""
+    """R5: check that all servers that committed an index had the same log up to that index."""
     findings: list[str] = []
     first: dict[tuple[str, int], Logged] = {}
     commits = [log for log in evidence.of(Logged) if log.committed]
@@ -92,9 +92,10 @@ def commits_agree(evidence: Evidence) -> Verdict:
 
 
 def votes_once(evidence: Evidence) -> Verdict:
-    """R6: through restarts a server's terms only grow, and each has one vote; without its disk it is another server.
+    """R6: check that a server's term never decreases and that the server votes once per term, even across restarts.
 
-    So it is to a group that it leaves and joins anew: the vote of its empty log counts only where all servers vote.
+    A server that loses its disk counts as a new server, as does a server that leaves a group and rejoins it. This is
+    safe because the vote of a server with an empty log counts only if all servers vote.
     """
     findings: list[str] = []
     latest: dict[tuple[str, str], Voted] = {}
@@ -122,7 +123,7 @@ def votes_once(evidence: Evidence) -> Verdict:
 
 
 def commits_persist(evidence: Evidence) -> Verdict:
-    """R7: a running server's commit index only grows, and no server ever cuts off what it knew to be committed."""
+    """R7: check that a running server's commit index never decreases and that no server truncates committed entries."""
     findings = [
         f"{cut.server} cut {cut.group} back to {cut.index} at {seconds(cut.at)}, of which {cut.committed} was committed"
         for cut in evidence.of(CutBack)
@@ -140,12 +141,14 @@ def commits_persist(evidence: Evidence) -> Verdict:
 
 
 def stored_by_majority(evidence: Evidence) -> Verdict:
-    """R8: when a leader commits, the disks of a majority of the voters have the log up to there.
+    """R8: check that a majority of the voters have an entry on disk when the leader commits it.
 
-    A disk that was lost counts until a moment after, and until its server is heard of in the group again: what it had
-    answered before may be long on its way, and no server knows better.  So does one that has left the group, as all
-    do one after the other when the stream is deleted.  Where so many voters are gone for good that no majority is left,
-    an operator lets the others go on, and most of those must have it.
+    A lost disk still counts for a short time, and until its server is next seen in the group. The server's earlier
+    acknowledgement may still be in flight, and the leader cannot know about the loss. The same rule applies to a server
+    that has left the group, as all servers do in turn when a stream is deleted.
+
+    If so many voters are permanently lost that no majority remains, an operator can let the survivors continue. A
+    majority of the survivors must then have the entry.
     """
     logs, examined = evidence.of(Logged), 0
     ends = [mark for mark in evidence.marks if mark.mark in (Mark.WIPED, Mark.LEFT)]
@@ -174,10 +177,10 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
 
 
 def majorities_meet(evidence: Evidence) -> Verdict:
-    """R9: from one membership by which a leader counts to the next, no two majorities are disjoint.
+    """R9: check that two consecutive memberships used by leaders cannot form disjoint majorities.
 
-    The next is that in the order of the log: a leader that was overtaken may count last what it was told long ago.
-    Members of which most are gone for good decide nothing any more; the operator lets the rest go on.
+    Memberships are compared in log order, because a stale leader may still use an old membership. A membership is
+    exempt if it has permanently lost its majority, because an operator then lets the survivors continue.
     """
     gone = {mark.server: mark.at for mark in evidence.marks if mark.mark is Mark.GONE}
     findings: list[str] = []
@@ -198,7 +201,7 @@ def majorities_meet(evidence: Evidence) -> Verdict:
 
 
 def snapshots_equal_logs(evidence: Evidence) -> Verdict:
-    """R10: servers that have applied a group's log up to one index have the same state, by log or by snapshot."""
+    """R10: check that servers at the same applied index have equal state, whether from the log or a snapshot."""
     findings: list[str] = []
     first: dict[tuple[str, int], Summed] = {}
     sums = evidence.of(Summed)
@@ -214,10 +217,10 @@ def snapshots_equal_logs(evidence: Evidence) -> Verdict:
 
 
 def promises_kept(evidence: Evidence) -> Verdict:
-    """R13: each vote and each accepted entry is on the disk before another server hears of it.
+    """R13: check that a server makes each vote and each accepted entry durable before it notifies another server.
 
-    So is the log of a server that has lost its disk, before it may vote again, and each message and acknowledgement
-    of a lone server that syncs always, before a client hears anything.
+    A server that lost its disk must also have a durable log before it votes again. A standalone server with
+    ``sync_interval: always`` must make each message and ack durable before it replies to a client.
     """
     findings = [
         f"{each.server} in {each.group} at {seconds(each.at)} "

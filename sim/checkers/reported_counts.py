@@ -1,7 +1,7 @@
-"""Judges of what clients are told: P13 (when messages were stored), P14 (a stream's counts), C10 (a consumer's counts).
+"""Checkers for values reported to clients: P13 (timestamps), P14 (stream counts) and C10 (consumer counts).
 
-A count is right where it lies between what must and what can have been there at some time while the client waited for
-the answer.  When nothing is under way, that is one number.
+A count is correct if it lies between the minimum and maximum possible values during the client's request. If no
+operations are in flight, the minimum equals the maximum.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ P14: Final = "the message counts that servers report for a stream are correct"
 C10: Final = "the pending message counts that servers report for a consumer are correct"
 
 _FULL: Final = "maximum messages exceeded"
-"""What a stream says that refuses a message because it has as many as it may."""
+"""The error text for a publish that is rejected because the stream has reached ``max_msgs``."""
 
 Range: TypeAlias = tuple[int, int]
-"""The least and the most that a count may be."""
+"""The lower and upper bounds on a count."""
 
 
 def times_rise(evidence: Evidence) -> Verdict:
-    """P13: in the order of a stream, no message is older than the one before it, whichever consumer delivers it."""
+    """P13: check that message timestamps never decrease in stream order, across the deliveries of all consumers."""
     findings: list[str] = []
     stored: dict[str, dict[Seq, Delivered]] = {}
     for delivered in evidence.delivered:
@@ -58,7 +58,7 @@ def times_rise(evidence: Evidence) -> Verdict:
 
 
 def stream_counts_true(evidence: Evidence) -> Verdict:
-    """P14: a stream's counts add up, and there are as many messages as there can be at that time."""
+    """P14: check that a stream's reported counts are consistent and match the recorded publishes and removals."""
     findings: list[str] = []
     all_reports = evidence.of(StreamInfoSeen)
     contents: dict[str, _Content] = {}
@@ -98,7 +98,7 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
 
 
 def consumer_counts_true(evidence: Evidence) -> Verdict:
-    """C10: with each delivery, and whenever a client asks, as many messages are yet to come, or to be answered."""
+    """C10: check the pending message count in each delivery and in each consumer info response."""
     findings: list[str] = []
     examined = 0
     terms = evidence.consumer_terms()
@@ -110,7 +110,7 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
     for consumer in dict.fromkeys([*deliveries, *asked]):
         counted = [each for each in deliveries.get(consumer, []) if each.pending is not None]
         if terms.get(consumer, ConsumerTerms()).deliver_policy == "last_per_subject" or evidence.may_be_gone(consumer):
-            continue  # what is on its way when the stream is deleted counts messages that are forgotten here
+            continue  # Deliveries in flight during a stream deletion count messages whose records were dropped.
         examined += len(counted) + len(asked.get(consumer, []))
         if not counted and consumer not in asked:
             continue
@@ -128,7 +128,7 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
 
 
 def _wrong(evidence: Evidence, content: _Content, reports: ConsumerInfoSeen) -> list[str]:
-    """Return what is not true of what a client was told of a consumer."""
+    """Return a violation for each incorrect value in a consumer info response."""
     stream = reports.consumer.partition("/")[0]
     since = _since(evidence, stream, reports.server, reports.since, reports.at)
     least, most = content.count(reports.delivered, reports.delivered, since, reports.at)
@@ -146,19 +146,19 @@ def _wrong(evidence: Evidence, content: _Content, reports: ConsumerInfoSeen) -> 
 
 @final
 class _Stored(NamedTuple):
-    """A message, between which times it came, and when it was certainly gone."""
+    """A stored message, with the interval in which it was appended and the time by which it was certainly removed."""
 
     seq: Seq
     invoked: Nanos
     completed: Nanos
     gone: Nanos
     stays: bool
-    """Whether nothing can have removed it before it was certainly gone."""
+    """Whether the message was certainly still stored until the time ``gone``."""
 
 
 @final
 class _Content:
-    """The messages of a stream, or those that a consumer must be given, by sequence."""
+    """The messages of a stream, or only the messages that match a consumer, sorted by sequence."""
 
     def __init__(self, evidence: Evidence, stream: str, interest: Interest | None = None) -> None:
         removals, confirmed = Removals(evidence, stream), Confirmed()
@@ -192,12 +192,12 @@ class _Content:
             stays = stays and not (forgets and seq in answered)
             completed = publish.completed if publish.outcome is Outcome.OK else NEVER
             known.add(publish.value)
-            if seq not in found:  # else it is a duplicate; what comes again after the window has a sequence of its own
+            if seq not in found:  # Skip duplicates. A message resent after the duplicate window gets a new sequence.
                 found[seq] = _Stored(seq, publish.invoked, completed, gone, stays)
         self._stored = sorted(found.values())
         self._seqs = [each.seq for each in self._stored]
         self._earliest = [NEVER] * (len(self._stored) + 1)
-        """When the first of all messages from here on was published."""
+        """For each index, the earliest publish time among the messages at or after that index."""
         for index in range(len(self._stored) - 1, -1, -1):
             self._earliest[index] = min(self._earliest[index + 1], self._stored[index].invoked)
         self._unknown = [
@@ -205,8 +205,8 @@ class _Content:
             for publish in evidence.publishes.get(stream, [])
             if publish.outcome is Outcome.UNKNOWN and (sent[publish.value] > 1 or publish.value not in known)
         ]
-        """Publishes that may have been stored, and removed since."""
-        self._unknown += [  # what is tried again after the window may have been stored by each attempt
+        """The invocation times of publishes that may have been stored and later removed."""
+        self._unknown += [  # if retries outlast the duplicate window, every attempt may be stored
             publish.invoked
             for publish in evidence.publishes.get(stream, [])
             if publish.outcome is Outcome.OK and not publish.duplicate
@@ -214,7 +214,10 @@ class _Content:
         ]
 
     def count(self, low: Seq, high: Seq, since: Nanos, until: Nanos) -> Range:
-        """Return how many messages were there, at some time between two, behind a sequence between two."""
+        """Return bounds on the number of messages after a sequence, at some time from ``since`` to ``until``.
+
+        The sequence is only known to lie between ``low`` and ``high``.
+        """
         least = most = 0
         index = bisect_right(self._seqs, low)
         while self._earliest[index] <= until:
@@ -226,7 +229,7 @@ class _Content:
 
 
 def _positions(deliveries: list[Delivered]) -> list[tuple[Delivered, Seq, Seq]]:
-    """Return each delivery with between which sequences its consumer had come to when it was made."""
+    """Return each delivery with lower and upper bounds on the consumer's stream position at that delivery."""
     following: list[Seq] = []
     first = NEVER
     for delivered in reversed(deliveries):
@@ -237,13 +240,14 @@ def _positions(deliveries: list[Delivered]) -> list[tuple[Delivered, Seq, Seq]]:
     for delivered, after in zip(deliveries, reversed(following), strict=True):
         if delivered.delivery == 1:
             highest = delivered.seq
-        ends = highest, highest if delivered.delivery == 1 else after - 1  # whether it may go back is for C1 to say
+        # C1, not this checker, reports a position that moves backwards.
+        ends = highest, highest if delivered.delivery == 1 else after - 1
         positions.append((delivered, min(ends), max(ends)))
     return positions
 
 
 def _since(evidence: Evidence, stream: str, server: str, since: Nanos, until: Nanos) -> Nanos:
-    """Return since when an answer must be up to date: never where the server may have been cut off (CLU-RD-002)."""
+    """Return the time as of which a response must be current, or 0 if the server may have been stale (CLU-RD-002)."""
     return since if server and not led_by_two(evidence, stream, since, until) else 0
 
 

@@ -1,4 +1,4 @@
-"""Judges of streams that forget what was acknowledged: W1 (work queues), W2 (interest), W3 (no ghosts)."""
+"""Checkers for ack-based retention: W1 (work queues), W2 (interest streams) and W3 (acked messages are removed)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ W3: Final = "a message is removed from every replica after its last required ack
 
 
 def queue_keeps(evidence: Evidence) -> Verdict:
-    """W1: no server lacks what was not acknowledged, and no message was another consumer's too."""
+    """W1: check that a work queue keeps every unacknowledged message and gives each message to only one consumer."""
     findings, examined = _gone_too_early(evidence, "workqueue")
     queues = {stream for stream in evidence.publishes if _retention(evidence, stream) == "workqueue"}
     owner: dict[tuple[str, Seq], Acked] = {}
@@ -37,16 +37,16 @@ def queue_keeps(evidence: Evidence) -> Verdict:
 
 
 def interest_keeps(evidence: Evidence) -> Verdict:
-    """W2: no server lacks what a consumer that was there before the message has yet to acknowledge.
+    """W2: check that an interest stream keeps a message until every consumer that predates it has acknowledged it.
 
-    Nor does any hold what was published when no consumer wanted it.
+    No server may hold a message that no consumer was interested in when it was published.
     """
     findings, examined = _gone_too_early(evidence, "interest")
     return conclude("W2", W2, findings + _unwanted(evidence), examined=examined)
 
 
 def _unwanted(evidence: Evidence) -> list[str]:
-    """Return what servers hold of interest streams though no consumer was there for it, or was just being created."""
+    """Return a violation for each message in an interest stream that no existing or pending consumer matched."""
     findings: list[str] = []
     deleted = {request.record.target.partition("/")[0] for request in evidence.asked(Action.DELETE_CONSUMER)}
     for stream, publishes in evidence.publishes.items():
@@ -74,9 +74,9 @@ def _unwanted(evidence: Evidence) -> list[str]:
 
 
 def no_ghosts(evidence: Evidence) -> Verdict:
-    """W3: at the end no server holds a message whose acknowledgement was confirmed to every interested consumer.
+    """W3: check that no server finally holds a message whose acks were confirmed to every interested consumer.
 
-    Followers hear a moment later of what was acknowledged last.
+    The checker ignores the most recent acks, because followers apply them slightly later than the leader.
     """
     findings: list[str] = []
     examined = 0
@@ -94,7 +94,8 @@ def no_ghosts(evidence: Evidence) -> Verdict:
             continue
         interests = _interests(evidence, stream)
         if any(each.terms.ack_policy == "all" and each.terms.max_deliver > 0 for each, _ in interests):
-            continue  # what such a consumer has given up stays, whatever is answered later (CON-ACK-016)
+            # With ack policy ``all``, a message that reached ``max_deliver`` stays despite later acks (CON-ACK-016).
+            continue
         known = {publish.seq: publish for publish in publishes if publish.outcome is Outcome.OK}
         for node in evidence.observed.get(stream, []):
             examined += len(known)
@@ -110,7 +111,7 @@ def no_ghosts(evidence: Evidence) -> Verdict:
 
 
 def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[str], int]:
-    """Return what servers lack though a consumer that must be given it is not done with it, and how much was judged."""
+    """Return violations for messages removed while a consumer needed them, and the number of publishes checked."""
     findings: list[str] = []
     examined = 0
     answers = first_answers(evidence)
@@ -126,7 +127,8 @@ def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[str], int]
         if retention == "workqueue":
             deletions = evidence.asked(Action.DELETE_CONSUMER)
             since = max((r.completed for r in deletions if r.record.target.partition("/")[0] == stream), default=-1)
-            new = [p for p in acked if p.invoked > since and not (p.duplicate and since >= 0)]  # others were forgotten
+            # The acks of earlier publishes were dropped with the deleted consumer.
+            new = [p for p in acked if p.invoked > since and not (p.duplicate and since >= 0)]
             owed = [(p, "") for p in new if p.seq not in taken]
         else:
             owed = [(p, owner) for p in acked if (owner := _owed(p, interests, answers)) is not None]
@@ -143,7 +145,7 @@ def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[str], int]
 
 
 def _newest(acked: list[Publish], publishes: list[Publish], most: int) -> list[Publish]:
-    """Return those that are among the ``most`` newest of their subject, whatever has become of the others."""
+    """Return the acknowledged publishes that are certainly among the ``most`` newest on their subject."""
     later: Counter[str] = Counter(publish.subject for publish in publishes if publish.outcome is Outcome.UNKNOWN)
     newest: list[Publish] = []
     for publish in sorted(acked, key=_seq, reverse=True):
@@ -160,7 +162,10 @@ def _seq(publish: Publish) -> Seq:
 def _owed(
     publish: Publish, interests: list[tuple[Interest, Nanos]], answers: dict[str, dict[Seq, Nanos]]
 ) -> str | None:
-    """Return a consumer that was there before the message and still needs it, or None; a view acknowledges nothing."""
+    """Return the name of a consumer that predates the message and still needs it, or None.
+
+    Ordered consumers are ignored because they do not acknowledge messages.
+    """
     return next(
         (
             interest.name
@@ -175,7 +180,7 @@ def _owed(
 
 
 def _interests(evidence: Evidence, stream: str) -> list[tuple[Interest, Nanos]]:
-    """Return the consumers of a stream that were never deleted, with the time since when each was there."""
+    """Return the consumers of a stream that were never deleted, each with its creation time."""
     deleted = {r.record.target for r in evidence.asked(Action.DELETE_CONSUMER)}
     since: dict[str, Nanos] = {}
     for request in evidence.asked(Action.CREATE_CONSUMER):

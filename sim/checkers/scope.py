@@ -1,4 +1,4 @@
-"""What a judgement is about: how many properties were judged, which were not, and why not."""
+"""The coverage of a check: how many properties were checked, which were not, and why."""
 
 from __future__ import annotations
 
@@ -75,25 +75,25 @@ WITHOUT_EVIDENCE: Final[Mapping[str, str]] = {
     "L4": _NO_LEADER,
     "L5": "no server lost its disk, and no server joined or left early enough for the cluster to recover",
 }
-"""Why a property was not judged of which a history had nothing to examine."""
+"""For each property, the reason to display if the history contained no evidence for that property."""
 _BROKE_OFF: Final = "the run was aborted"
 _LEFT_OUT: Final = "not guaranteed in this run"
 
 
 def is_checked(verdict: Verdict) -> bool:
-    """Tell whether there was anything to judge; a property that does not hold was judged, whatever was counted."""
+    """Return whether a property was checked. A violated property counts as checked even if ``examined`` is 0."""
     return verdict.examined > 0 or not verdict.ok
 
 
 def why_not(verdict: Verdict) -> str:
-    """Return why a property was not judged, empty where it was."""
+    """Return the reason why a property was not checked, or an empty string if it was checked."""
     if is_checked(verdict):
         return ""
     return verdict.note or WITHOUT_EVIDENCE.get(verdict.property_id, "the history contains no relevant records")
 
 
 def not_checked(result: CheckResult) -> dict[str, str]:
-    """Return the properties of the catalogue that a judgement says nothing about, each with the reason."""
+    """Return the catalogue properties that ``result`` did not check, each with the reason."""
     verdicts = {verdict.property_id: verdict for verdict in result.verdicts}
     absent = _LEFT_OUT if verdicts.keys() & PROPERTY_IDS.keys() else _BROKE_OFF
     reasons = {name: why_not(verdicts[name]) if name in verdicts else absent for name in PROPERTY_IDS}
@@ -101,7 +101,7 @@ def not_checked(result: CheckResult) -> dict[str, str]:
 
 
 def summary(result: CheckResult) -> str:
-    """Return in a clause how many properties hold of those that were judged, and how many were not judged."""
+    """Return a clause that states how many checked properties hold and how many properties were not checked."""
     checked = [verdict for verdict in result.verdicts if is_checked(verdict)]
     broken = sum(not verdict.ok for verdict in checked)
     without = len(not_checked(result))

@@ -1,8 +1,8 @@
-"""Reads: how many were stale, told from the order of sequences in one pass, and P15: whether they may be so stale.
+"""Counts stale reads in one pass using sequence order, and checks the bound on staleness (P15).
 
-JetStream promises no linearizable reads: a replica, or a leader that has been replaced, may answer from the past.  So
-staleness is a measurement first, and stands in the note of P2.  ``sim.checkers.linearization`` is the
-second opinion on both functions.
+JetStream does not guarantee linearizable reads: a follower or a deposed leader may return old data. The number of stale
+reads is therefore only a measurement, and is reported in the note of the P2 verdict. The search in
+``sim.checkers.linearization`` cross-checks ``disorder_of_key`` and ``disorder_of_log``.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ P15: Final = "a read returns the latest message, or the latest as of when its se
 
 @final
 class _RegisterOperation(NamedTuple):
-    """An operation on a register: at each version the write stands first, then the reads that found it."""
+    """An operation on a register. Within each version, the write sorts before the reads that returned it."""
 
     seq: Seq
     is_read: bool
@@ -31,7 +31,7 @@ class _RegisterOperation(NamedTuple):
 
 
 def stale_reads(evidence: Evidence) -> tuple[int, int]:
-    """Return how many reads are out of order with what others were told, and how many reads there are."""
+    """Return the number of reads that conflict with real-time order, and the total number of reads."""
     stale = total = 0
     for stream, reads in evidence.reads.items():
         answered = [each for each in reads if each.outcome is Outcome.OK]
@@ -45,15 +45,17 @@ def stale_reads(evidence: Evidence) -> tuple[int, int]:
 
 
 def disorder_of_key(writes: list[Publish], reads: list[Read]) -> int:
-    """Return how many operations on one subject's last message cannot stand where their versions put them.
+    """Return the number of operations on a subject's last message whose version order conflicts with real time.
 
-    Whatever explains the answers has the versions in turn, so an operation that began after one at a higher version had
-    ended is out of order, and so is a write that began after a client had read it.
+    Any valid linearization has the versions in increasing order. An operation is therefore out of order if it started
+    after an operation on a higher version completed. A write is also out of order if it started after a client had read
+    its value.
     """
     positions = [_RegisterOperation(publish.seq, False, publish.invoked, publish.completed) for publish in writes]  # noqa: FBT003
     positions += [_RegisterOperation(each.seq, True, each.invoked, each.completed) for each in reads]  # noqa: FBT003
     late = 0
-    above, here, version = NEVER, NEVER, -1  # the earliest end at higher versions, and at this one
+    # The earliest completion times at higher versions and at the current version.
+    above, here, version = NEVER, NEVER, -1
     for position in sorted(positions, reverse=True):
         if position.seq != version:
             above, here, version = min(above, here), NEVER, position.seq
@@ -63,9 +65,10 @@ def disorder_of_key(writes: list[Publish], reads: list[Read]) -> int:
 
 
 def disorder_of_log(writes: list[Publish], reads: list[Read]) -> int:
-    """Return how many appends cannot stand in the order of their sequences, given what reads of single messages found.
+    """Return the number of appends whose sequence order conflicts with real time, given reads of single messages.
 
-    A read that found a message proves that it was there by then, and one that did not, that it was not there before.
+    A successful read proves that the message was stored before the read completed. A read that finds no message proves
+    that the message was not stored before the read started.
     """
     begins = {publish.seq: publish.invoked for publish in writes}
     ends = {publish.seq: publish.completed for publish in writes}
@@ -83,9 +86,10 @@ def disorder_of_log(writes: list[Publish], reads: list[Read]) -> int:
 
 
 def reads_recent(evidence: Evidence) -> Verdict:
-    """P15: the leader answers with what was acknowledged last; one that was overtaken, with what was so until then.
+    """P15: check that a leader's response to a read includes the most recently acknowledged message.
 
-    Nothing is said where it is not known which server led.
+    A stale leader may instead return the message that was the latest when it was replaced. The check is skipped if
+    leadership changes were not recorded.
     """
     findings: list[str] = []
     examined = 0
@@ -109,7 +113,7 @@ def reads_recent(evidence: Evidence) -> Verdict:
 
 
 def _last(written: list[Publish], until: Nanos) -> Publish | None:
-    """Return the last message that was acknowledged by then."""
+    """Return the publish with the highest sequence that was acknowledged before ``until``."""
     return max((publish for publish in written if publish.completed < until), key=_seq, default=None)
 
 
@@ -118,7 +122,7 @@ def _seq(publish: Publish) -> Seq:
 
 
 def _overtaken(evidence: Evidence, stream: str, led: list[Marked], read: Read) -> Nanos:
-    """Return until when the server that answered was the only leader, as far as can be said."""
+    """Return the latest time at which the server that served a read was certainly the only leader."""
     if not led_by_two(evidence, stream, read.invoked, read.completed):
         return read.invoked
     leading = [mark for mark in led if mark.at <= read.completed and _still_leads(evidence, mark, read.invoked)]
@@ -126,12 +130,12 @@ def _overtaken(evidence: Evidence, stream: str, led: list[Marked], read: Read) -
 
 
 def _following(led: list[Marked], mark: Marked) -> Nanos:
-    """Return when another server came to lead."""
+    """Return the time at which a leader was first elected in a later term than ``mark``."""
     return min((other.at for other in led if other.term > mark.term), default=NEVER)
 
 
 def _still_leads(evidence: Evidence, led: Marked, when: Nanos) -> bool:
-    """Tell whether a server still took itself for the leader."""
+    """Return whether a server still believed that it was the leader at time ``when``."""
     ends = (
         mark.at
         for mark in evidence.marks

@@ -1,4 +1,4 @@
-"""Judges of what a stream keeps: P8 (its limits), P9 (its counts), P11 and P16 (what was removed is gone)."""
+"""Checkers for stream contents: P8 (limits), P9 (counts), P11 (removals persist) and P16 (space is released)."""
 
 from __future__ import annotations
 
@@ -22,9 +22,10 @@ P16: Final = "a server releases the disk space and memory that it no longer need
 
 
 def limits_hold(evidence: Evidence) -> Verdict:
-    """P8: whenever a server counted, its copy of a stream was within limits that the stream ever had.
+    """P8: check that every recorded size of a replica is within the limits of some configuration of its stream.
 
-    A replica may hear of other limits later than the client that changed them.
+    Any past configuration is accepted, because a replica may apply new limits after the client has seen the update
+    succeed.
     """
     findings: list[str] = []
     examined = 0
@@ -54,7 +55,7 @@ def limits_hold(evidence: Evidence) -> Verdict:
 
 
 def _admitted(info: StreamInfoSeen, terms: StreamTerms) -> list[str]:
-    """Return what a server told of a stream at once that does not go together: its counts, and its limits."""
+    """Return a violation for each count in a stream info response that exceeds the limit in the same response."""
     findings: list[str] = []
     who = (
         f"{info.server or 'a server'} reported to {info.client} at {seconds(info.at)} a count of "
@@ -73,7 +74,7 @@ def _admitted(info: StreamInfoSeen, terms: StreamTerms) -> list[str]:
 
 
 def _too_old(evidence: Evidence) -> list[str]:
-    """Return what servers hold at the end that was to go for its age, since there was a leader to see to that."""
+    """Return violations for messages that servers finally hold although a leader had time to expire them."""
     findings: list[str] = []
     late = 2 * evidence.bounds.clock_ns
     if evidence.had_wrong_clocks():
@@ -95,7 +96,7 @@ def _too_old(evidence: Evidence) -> list[str]:
 
 
 def _reported_too_old(evidence: Evidence) -> list[str]:
-    """Return where a server told of a first message that was to have gone for its age, with leaders there again."""
+    """Return a violation for each stream info response that shows an expired first message after recovery."""
     acked, late = leader_due(evidence), 2 * evidence.bounds.clock_ns
     ages: dict[str, Nanos] = {}
     findings: list[str] = []
@@ -114,7 +115,7 @@ def _reported_too_old(evidence: Evidence) -> list[str]:
 
 
 def counts_add_up(evidence: Evidence) -> Verdict:
-    """P9: as each server counts, a stream's ends only move forward, and every sequence is a message or a gap."""
+    """P9: check that a replica's first and last sequences never decrease and that its counts are consistent."""
     findings: list[str] = []
     before: dict[tuple[str, str], Sized] = {}
     counts = evidence.of(Sized)
@@ -123,7 +124,7 @@ def counts_add_up(evidence: Evidence) -> Verdict:
         earlier = before.get((sized.server, sized.stream), sized)
         before[sized.server, sized.stream] = sized
         if lives.began(sized.server, sized.at) > earlier.at:
-            earlier = sized  # a server that starts again has its log to apply
+            earlier = sized  # a restarted server must replay its log first
         if sized.first_seq < earlier.first_seq or sized.last_seq < earlier.last_seq:
             findings.append(
                 f"{_who(sized)}: the sequence range is {sized.first_seq} to {sized.last_seq}, "
@@ -144,7 +145,7 @@ def counts_add_up(evidence: Evidence) -> Verdict:
 
 
 def _sizes_differ(counts: list[Sized]) -> list[str]:
-    """Return where two servers that count the same messages at one time have not the same bytes."""
+    """Return a violation if two servers report different byte counts for the same messages at the same time."""
     findings: list[str] = []
     first: dict[tuple[Nanos, str, Seq, Seq, int], Sized] = {}
     for sized in counts:
@@ -160,7 +161,7 @@ def _who(sized: Sized) -> str:
 
 
 def removals_persist(evidence: Evidence) -> Verdict:
-    """P11: at the end no server holds a message that was acknowledged before its confirmed removal began."""
+    """P11: check that no server finally holds a message that was acknowledged before its confirmed removal started."""
     findings: list[str] = []
     confirmed: dict[str, Confirmed] = {}
     for stream in dict.fromkeys([*evidence.publishes, *evidence.observed]):
@@ -182,7 +183,7 @@ def removals_persist(evidence: Evidence) -> Verdict:
 
 
 def _kept_more(evidence: Evidence, node: Observed, purge: Request) -> list[str]:
-    """Return whether a server holds more that was there before a purge than this was to keep."""
+    """Return a violation if more messages survived a purge on a server than the ``keep`` option allows."""
     subject = purge.record.subject.encode()
     before = {
         publish.seq
@@ -203,19 +204,22 @@ def _kept_more(evidence: Evidence, node: Observed, purge: Request) -> list[str]:
 
 @final
 class Confirmed:
-    """The confirmed removals of one stream, laid out so that each message asks once.
+    """The confirmed removals of one stream, indexed so that each message needs only one lookup.
 
-    Of a purge that keeps the last messages it is not said which those were: it proves nothing.
+    A purge with the ``keep`` option is ignored, because the history does not show which messages it kept.
     """
 
     def __init__(self) -> None:
         self.count = 0
         self._deletes: dict[Seq, Request] = {}
         self._purges: dict[str, list[Request]] = {}
-        """By subject, the purges that may matter: later ones reach less far than those before them."""
+        """The relevant purges for each subject.
+
+        Each purge in a list has a lower end sequence than the purge before it.
+        """
 
     def add(self, request: Request) -> None:
-        """Add a removal; they come in the order of their invocation."""
+        """Add a removal. Removals must be added in invocation order."""
         self.count += 1
         if request.record.action is Action.DELETE:
             self._deletes[request.record.seq] = request
@@ -228,7 +232,7 @@ class Confirmed:
         purges.append(request)
 
     def of(self, publish: Publish) -> Request | None:
-        """Return a removal that began after the publish was acknowledged, and covers it."""
+        """Return a removal that covers the publish and started after it was acknowledged, or None."""
         deleted = self._deletes.get(publish.seq)
         if deleted is not None and deleted.invoked > publish.completed:
             return deleted
@@ -246,7 +250,7 @@ def _invoked(request: Request) -> Nanos:
 
 
 def _reach(request: Request) -> Seq:
-    """Return the first sequence that a purge left."""
+    """Return the first sequence that a purge did not remove."""
     return request.record.seq or NEVER
 
 
@@ -264,12 +268,12 @@ def _excess(sized: Sized, held: str, allowed: int) -> str:
 
 
 def _subjects(evidence: Evidence) -> dict[str, str]:
-    """Return the subject of each value that was published."""
+    """Return a mapping from each published value to its subject."""
     return {publish.value: publish.subject for publishes in evidence.publishes.values() for publish in publishes}
 
 
 def space_given_back(evidence: Evidence) -> Verdict:
-    """P16: at the end no server has much more than its streams need, and nothing of those that are gone."""
+    """P16: check that servers finally use little more space than their streams need, and none for deleted streams."""
     stocks = list(evidence.of(LeaksChecked))
     findings = [f"{stock.server} has not released {what}" for stock in stocks for what in stock.needless]
     return conclude("P16", P16, findings, examined=len(stocks), kind=Kind.LIVENESS)

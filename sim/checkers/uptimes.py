@@ -1,4 +1,4 @@
-"""When servers were up: what a restart takes back is no violation, nor what a group forgets that it leaves."""
+"""Tracks server uptime, so that checkers can allow for state that is reset by a restart or by leaving a group."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from sim.world.world import NEVER
 _BEGINS: Final = frozenset({Mark.STARTED, Mark.LEFT})
 _ENDS: Final = frozenset({Mark.KILLED, Mark.POWER_FAILED, Mark.WIPED})
 _RESENT_NS: Final[Nanos] = 250 * MILLISECOND
-"""So long after a cut is healed TCP has sent again what it held up."""
+"""The time that TCP needs after a partition heals to retransmit the delayed data."""
 
 
 @final
 class Uptimes:
-    """The beginnings and ends of the servers' processes; asked in the order of time, it costs next to nothing."""
+    """The start times of the server processes. Lookups must be made in time order and take amortised constant time."""
 
     __slots__ = ("_at", "_began", "_marks")
 
@@ -27,17 +27,17 @@ class Uptimes:
         self._began: dict[str, Nanos] = {}
 
     def began(self, server: str, when: Nanos) -> Nanos:
-        """Return since when ``server`` has only gone on, as of ``when``; 0 where it never began anew."""
+        """Return when ``server`` last restarted or left a group as of time ``when``, or 0 if it never did."""
         while self._at < len(self._marks) and self._marks[self._at].at <= when:
             mark = self._marks[self._at]
-            is_left = mark.mark is Mark.LEFT  # what it did in that moment, it did before
+            is_left = mark.mark is Mark.LEFT  # events at the same instant happened before the server left
             self._began[mark.server] = mark.at + is_left
             self._at += 1
         return self._began.get(server, 0)
 
 
 def up_at_the_end(servers: Iterable[str], marks: Iterable[Marked]) -> list[str]:
-    """Return which of ``servers`` were up when the run ended."""
+    """Return the servers in ``servers`` that were running when the run ended."""
     down: set[str] = set()
     for mark in marks:
         if mark.mark in _ENDS:
@@ -48,16 +48,21 @@ def up_at_the_end(servers: Iterable[str], marks: Iterable[Marked]) -> list[str]:
 
 
 def overtaken_and_back(marks: Iterable[Marked], stream: str, before: Nanos) -> list[tuple[Nanos, Nanos]]:
-    """Return the times from when a leader of a stream was overtaken without knowing it, until it led again.
+    """Return the intervals from a stream leader being replaced without noticing until that server is leader again.
 
-    Each begins so long ``before`` the other one's election.  What was published then may have been on its way to both,
-    and the first takes it if it leads again when it arrives (CLU-PUB-005).  So does one that hands over while
-    what a cut has held up is still on its way: then the time begins with that cut.
+    Each interval starts ``before`` nanoseconds ahead of the other server's election. A publish in such an interval may
+    have been sent to both servers. The first server accepts the publish if it is leader again when the publish arrives
+    (CLU-PUB-005).
+
+    The same can happen if a leader steps down while data delayed by a partition is still in flight. The interval is
+    then measured from the start of that partition.
     """
-    leading: dict[str, Nanos | None] = {}  # since when each that believes it leads is overtaken
+    # For each server that believes it is the leader, the time at which it was replaced.
+    leading: dict[str, Nanos | None] = {}
     deposed: dict[str, Nanos] = {}
     found: list[tuple[Nanos, Nanos]] = []
-    cuts: dict[str, tuple[Nanos, Nanos]] = {}  # when each was last cut off, and until when that holds anything up
+    # For each server, the start of its last partition and the time until which that partition delays data.
+    cuts: dict[str, tuple[Nanos, Nanos]] = {}
     for mark in marks:
         if mark.mark in _ENDS:
             leading.pop(mark.server, None)

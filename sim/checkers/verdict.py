@@ -1,4 +1,4 @@
-"""What a checker says: whether a property held, and if not, which operations broke it, in words."""
+"""The result types of the checkers: whether a property held, and a description of each violation."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ FINDINGS_SHOWN: Final = 10
 
 @unique
 class Kind(StrEnum):
-    """How a property fails: something bad happened, or something good did not."""
+    """The kind of a verdict. A safety violation is a bad event, and a liveness violation is a lack of progress."""
 
     OK = "ok"
     SAFETY = "safety"
     LIVENESS = "liveness"
     STUCK = "stuck"
-    """The run itself could not go on, or its clients never could begin."""
+    """The simulation could not continue, or its clients could never start."""
     ALLOWED_LOSS = "allowed-loss"
-    """Acknowledged messages are lost, after faults that no cluster of this size can survive."""
+    """Acknowledged messages were lost to faults that no cluster of this size can survive."""
 
 
 @unique
 class Exit(IntEnum):
-    """The exit codes of a judged run; 2 is left to bad input."""
+    """The exit codes for a checked run. Code 2 is reserved for invalid input."""
 
     OK = 0
     SAFETY = 3
@@ -36,13 +36,17 @@ class Exit(IntEnum):
 
 
 SEVERITY: Final = (Kind.SAFETY, Kind.STUCK, Kind.LIVENESS, Kind.ALLOWED_LOSS, Kind.OK)
-"""The kinds of verdict, the worst first."""
+"""The kinds of verdict, from most to least severe."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """One property's verdict; ``examined`` counts what was looked at, for nothing examined proves nothing."""
+    """The verdict on one property.
+
+    ``examined`` is the number of items that the checker inspected. A verdict with no examined items does not show that
+    the property holds.
+    """
 
     property_id: str
     title: str
@@ -58,31 +62,31 @@ class Verdict:
 
     @property
     def word(self) -> str:
-        """The verdict in a word; a history without evidence says nothing about a property."""
+        """The verdict as a short label, which is "not checked" if the history had no evidence for the property."""
         return self.kind.value if self.examined or not self.ok else "not checked"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class CheckResult:
-    """The verdicts on one history, which together are as bad as the worst of them."""
+    """The verdicts on one history. The overall result is the most severe verdict."""
 
     verdicts: tuple[Verdict, ...]
 
     @property
     def kind(self) -> Kind:
-        """The worst of the verdicts."""
+        """The most severe kind among the verdicts."""
         kinds = {verdict.kind for verdict in self.verdicts}
         return next((kind for kind in SEVERITY if kind in kinds), Kind.OK)
 
     @property
     def exit_code(self) -> Exit:
-        """The exit code of a command that ran this."""
+        """The exit code that a command returns for this result."""
         return Exit[self.kind.name]
 
 
 def conclude(property_id: str, title: str, findings: list[str], *, examined: int, **more: str) -> Verdict:
-    """Return a verdict: OK without findings, else a safety violation, or ``kind="liveness"``."""
+    """Return an OK verdict if ``findings`` is empty, and otherwise a violation of ``kind`` (default: safety)."""
     kind = Kind(more.get("kind", Kind.SAFETY)) if findings else Kind.OK
     shown = findings[:FINDINGS_SHOWN]
     if len(findings) > FINDINGS_SHOWN:
@@ -91,5 +95,5 @@ def conclude(property_id: str, title: str, findings: list[str], *, examined: int
 
 
 def seconds(when: Nanos) -> str:
-    """Return a time in words, to the millisecond."""
+    """Format a time in seconds, with millisecond precision."""
     return f"{when // SECOND}.{when % SECOND // MILLISECOND:03} s"

@@ -1,1 +1,1 @@
-"""``refjs sim``: ``command`` has its subcommands, and the others are one each."""
+"""The ``refjs sim`` command: the ``command`` module defines the subcommands, and the other modules implement them."""

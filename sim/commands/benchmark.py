@@ -1,4 +1,4 @@
-"""How fast the simulator goes, for ``make bench``."""
+"""Measures the simulator's speed for ``make bench``."""
 
 from __future__ import annotations
 
@@ -22,16 +22,17 @@ _IDLE: Final = 600_000
 _BUSY: Final = 300_000
 _BUSIEST: Final = _BUSY // 2
 _ENDLESS: Final = 1_000_000
-"""More messages than a publisher gets to before a run ends."""
+"""A message count that no publisher can reach before the run ends."""
 _PROFILE_MS: Final = 120_000
 
 
 def measure() -> dict[str, float]:
-    """Return simulated seconds per second, runs per second and judged operations per second, by what was measured.
+    """Return the simulated seconds, runs and checked operations per second, keyed by benchmark name.
 
-    ``10 pub/s`` is one publisher with ten publishes a second on a stream of three replicas; where a worker pulls, each
-    message is also delivered and acknowledged with a double ack.  They publish nearly all the time: from about the
-    eleventh second, when the stream is there, until five seconds before the end of ``_BUSY`` or ``_BUSIEST`` ms.
+    ``10 pub/s`` means one publisher sending ten messages per second to a stream with three replicas. In the benchmark
+    with a worker, each message is also delivered and acknowledged with a double ack. Publishing starts after about
+    eleven seconds, when the stream exists. It stops five seconds before the end of the run, which lasts ``_BUSY`` or
+    ``_BUSIEST`` milliseconds.
     """
     cluster, raft = scenario_named("leader_crash"), scenario_named("raft_group")
     ten = usual(publishers=1, workers=0, every_ms=92, count=_ENDLESS)
@@ -53,7 +54,7 @@ def measure() -> dict[str, float]:
 
 
 def exercise() -> None:
-    """Do for seconds what simulations do, so that a compiler can count which ways they go."""
+    """Run typical simulations for a few seconds to collect data for profile-guided optimisation."""
     _short_profiles_per_second()
     _runs_per_second(scenario_named("chaos"))
     for publishers in range(2):
@@ -65,7 +66,7 @@ def _speed(scenario: Scenario, clients: tuple[Action, ...], end_ms: int) -> floa
 
 
 def _short_profiles_per_second() -> float:
-    """Return how many runs of the short profile a second takes, judged, each at its quickest."""
+    """Return the number of short chaos runs per second, including checking, using the fastest time for each seed."""
     scenario = scenario_named("chaos")
     clients = usual(publishers=1, workers=0, every_ms=192)
     taken: list[list[float]] = [[] for _ in range(_CHAOS_SEEDS)]

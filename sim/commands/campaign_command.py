@@ -1,4 +1,4 @@
-"""``refjs sim campaign``: many seeds, with progress, kept as they are done, and gone on with at any time."""
+"""``refjs sim campaign``: run many seeds, show progress, and save each result so that the campaign can be resumed."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ from sim.world.releases import Release
 
 INTERRUPTED: Final = 130
 SEEDS: Final = 100
-"""How many runs a campaign has that is not told."""
+"""The default number of runs in a campaign."""
 _FAILURES_SHOWN: Final = 20
 _NO_FAILURES: Final = (Kind.OK, Kind.ALLOWED_LOSS)
 
 
 def run_campaign(args: Namespace) -> int:
-    """Run the seeds that have no row yet; the exit code is that of the worst verdict."""
+    """Run the seeds that have no saved result yet, and return the exit code of the worst verdict."""
     scenario_named(args.scenario)
     results = Results(args.out) if args.out else None
     tally = _Tally(args)
@@ -54,7 +54,7 @@ def run_campaign(args: Namespace) -> int:
 
 @final
 class _Tally:
-    """The rows of a campaign so far; as JSON they are printed in the order of the seeds, each as soon as it can be."""
+    """The campaign's results so far. With ``--json``, results are printed in seed order as soon as possible."""
 
     def __init__(self, args: Namespace) -> None:
         self.rows: dict[int, Row] = {}
@@ -66,11 +66,14 @@ class _Tally:
         self._until_failure: bool = args.until_failure
 
     def is_over(self) -> bool:
-        """Whether a run has failed, where that is what the campaign waits for; an allowed loss is no failure."""
+        """Return whether ``--until-failure`` is set and a run has failed.
+
+        An allowed loss does not count as a failure.
+        """
         return self._until_failure and self._has_failure
 
     def add(self, row: Row, *, is_new: bool = True) -> None:
-        """Take the row of a run that has just ended, or that an earlier campaign saved."""
+        """Add the result of a run that has just finished or that an earlier campaign saved."""
         self.rows[row.seed] = row
         self.new += is_new
         self.not_ok += row.kind is not Kind.OK
@@ -78,19 +81,19 @@ class _Tally:
         self.print_due()
 
     def print_due(self) -> None:
-        """Print the rows before which none is missing."""
+        """Print each result for which all earlier seeds have finished."""
         while self._is_printed and self._next in self.rows:
             print(msgspec.json.encode(self.rows[self._next]).decode(), flush=True)
             self._next += 1
 
     def print_rest(self) -> None:
-        """Print what is left where some runs never came to their end."""
+        """Print the remaining results, which were held back because an earlier seed never finished."""
         for seed in sorted(seed for seed in self.rows if seed >= self._next):
             print(msgspec.json.encode(self.rows[seed]).decode())
 
 
 def _batches(args: Namespace, tally: _Tally) -> Iterator[range]:
-    """Return which seeds to run: those that were asked for, or without an end ever more, until a run fails."""
+    """Yield the ranges of seeds to run: the requested range, or ever larger ranges until a run fails."""
     if args.seeds or not args.until_failure:
         args.seeds = args.seeds or SEEDS
         yield range(args.first, args.first + args.seeds)
@@ -98,11 +101,12 @@ def _batches(args: Namespace, tally: _Tally) -> Iterator[range]:
     first, size = args.first, SEEDS
     while not tally.is_over():
         yield range(first, first + size)
-        first, size = first + size, 2 * size  # each batch has new processes, which take a second to start
+        # Batches grow because each batch starts new worker processes, which takes about a second.
+        first, size = first + size, 2 * size
 
 
 def _run(args: Namespace, seeds: range, results: Results | None, tally: _Tally) -> bool:
-    """Add the rows that are missing to ``tally`` and ``results``; return whether an interrupt ended it."""
+    """Run the missing seeds and add their rows to ``tally`` and ``results``. Return whether the user interrupted."""
     if results:
         results.check_seeds(seeds)
     known = results.done(args.scenario, seeds, args.profile) if results else {}
@@ -134,7 +138,7 @@ def _run(args: Namespace, seeds: range, results: Results | None, tally: _Tally) 
 
 @contextmanager
 def termination_interrupts() -> Iterator[None]:
-    """Take SIGTERM for Ctrl-C: a user that ends a campaign wants its processes to end, too, and its results kept."""
+    """Treat SIGTERM like Ctrl-C, so that terminating a campaign stops its workers and saves its results."""
     before = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         yield
@@ -143,7 +147,10 @@ def termination_interrupts() -> Iterator[None]:
 
 
 def _how_to_go_on(args: Namespace, rows: list[Row]) -> str:
-    """Return the command that does the rest; rows that were not to be kept are kept for it."""
+    """Return a message with the command that resumes the campaign.
+
+    Save the results first if ``--out`` was not given.
+    """
     file = file_of(args.scenario)
     out: Path = args.out or Path(f"{file.stem if file else args.scenario}-campaign.jsonl")
     if not args.out:
@@ -158,7 +165,7 @@ def _how_to_go_on(args: Namespace, rows: list[Row]) -> str:
 
 
 def _profile_option(profile: Release | None) -> list[str]:
-    """Return the words that have the servers follow the rules of a release."""
+    """Return the command-line arguments that make the servers imitate a release."""
     return ["--profile", profile] if profile else []
 
 
@@ -190,7 +197,7 @@ def _summarize(rows: list[Row], wanted: int, new: int, wall_seconds: float) -> N
 
 
 def _longest_waits(rows: list[Row]) -> str:
-    """Say what clients had to bear at worst, and in which runs."""
+    """Describe the longest publish wait and the longest leaderless period, each with its seed."""
     patient = max(rows, key=lambda row: row.waited_ns)
     said = f"longest wait for a publish: {seconds(patient.waited_ns)} (seed {patient.seed})"
     led = [(row.leaderless_ns, row.seed) for row in rows if row.leaderless_ns is not None]

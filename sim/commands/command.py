@@ -51,7 +51,7 @@ _EXIT_CODES: Final = (
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add ``sim`` and its subcommands; pass the parsed arguments to ``run``."""
+    """Add the ``sim`` command and its subcommands. The caller passes the parsed arguments to ``run``."""
     sim = subparsers.add_parser("sim", help="simulate clusters under faults and check the results", epilog=_EXIT_CODES)
     commands = sim.add_subparsers(dest="sim_command", required=True, metavar="COMMAND")
     there = _command(commands, "list", "list the scenarios", "list")
@@ -84,7 +84,7 @@ def add_parser(subparsers: SubParsers) -> None:
 
 
 def _later(module: str, name: str) -> Command:
-    """Return a command whose module is loaded when it is carried out: a list or a help text does not wait for it."""
+    """Return a command that imports its module only when it runs, so that ``list`` and ``--help`` start quickly."""
 
     def carry_out(args: Namespace) -> int:
         command: Command = vars(import_module(f"sim.commands.{module}"))[name]
@@ -94,7 +94,7 @@ def _later(module: str, name: str) -> Command:
 
 
 def _command(commands: SubParsers, name: str, does: str, example: str, *aliases: str) -> ArgumentParser:
-    """Add a command with its help, which ends in an example."""
+    """Add a subcommand whose help text ends with an example."""
     about = does[0].upper() + does[1:]
     return commands.add_parser(
         name, aliases=aliases, help=does, description=about, epilog=f"example: refjs sim {example}"
@@ -162,7 +162,7 @@ def _add_exploration(commands: SubParsers) -> None:
 
 
 def run(args: Namespace) -> int:
-    """Carry out what was parsed; bad input is one sentence on standard error and exit code 2."""
+    """Run the parsed subcommand. On invalid input, print one sentence to standard error and return exit code 2."""
     command: Command = args.sim_run
     try:
         return command(args)

@@ -29,7 +29,7 @@ _MINUTE: Final = 60
 
 
 def run_exploration(args: Namespace) -> int:
-    """Explore until the budget is spent or the user interrupts.  Return the exit code of the worst verdict."""
+    """Explore until the time or run limit is reached or the user interrupts. Return the worst verdict's exit code."""
     scenarios: list[str] = args.scenario or runnable()
     for name in scenarios:
         if name not in runnable():
@@ -82,7 +82,7 @@ class _Journal:
                 self._report(run, None)
 
     def is_over(self) -> bool:
-        """Return whether the budget is spent and every violation has been shrunk and reported."""
+        """Return whether the time or run limit is reached and every violation has been shrunk and reported."""
         runs: int | None = self._args.runs
         is_spent = runs is not None and self._kinds.total() >= runs
         return (is_spent or (self._until is not None and monotonic() > self._until)) and not self._shrinking
@@ -92,7 +92,7 @@ class _Journal:
         return min(self._kinds, key=SEVERITY.index, default=Kind.OK)
 
     def summary(self) -> str:
-        """Return the progress as one line."""
+        """Return a one-line summary of the exploration's progress."""
         failing = sum(times for kind, times in self._kinds.items() if kind not in (Kind.OK, Kind.ALLOWED_LOSS))
         coverage = f"{len(self._corpus.hits):,} features covered by {counted(len(self._corpus.entries), 'plan')}"
         return f"{counted(self._kinds.total(), 'run')}, {failing:,} failing; {coverage}"

@@ -1,4 +1,4 @@
-"""``refjs sim gallery``: what others found in released servers, reproduced and checked against refjs."""
+"""``refjs sim gallery``: reproduce published bugs of nats-server releases, and check that refjs does not have them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ AS_EXPECTED: Final = {True: Text("as expected", style="green"), False: Text("not
 
 
 def show_gallery(args: Namespace) -> int:
-    """Run the findings that were asked for, and show what the judges say of each."""
+    """Run the requested findings and show the checkers' result for each finding."""
     unknown = [name for name in args.finding if name not in {finding.name for finding in FINDINGS}]
     if unknown:
         there = ", ".join(finding.name for finding in FINDINGS)
@@ -43,11 +43,11 @@ def show_gallery(args: Namespace) -> int:
 
 
 class UnknownFindingError(BadInputError):
-    """There is no finding of that name; ``str(error)`` is one sentence that lists what there is."""
+    """Raised for an unknown finding name. The error message lists the valid names."""
 
 
 def _print_result(reproductions: list[Reproduction]) -> None:
-    """Print a table of which property each finding breaks, and below it what the judges say."""
+    """Print a table of the property that each finding violates, followed by the violation texts."""
     console = make_console()
     table = Table(box=None, pad_edge=False)
     for title in ("finding", "release", "expected", "found", "2.15", "refjs", ""):

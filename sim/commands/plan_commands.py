@@ -1,6 +1,6 @@
-"""``refjs sim replay``, ``shrink`` and ``diff``: what can be done with a run that was kept.
+"""``refjs sim replay``, ``shrink`` and ``diff``: the commands that work on a saved run.
 
-A run is kept as its plan (YAML) or as its history (JSON lines), which holds the plan too.
+A run is saved either as a plan (YAML) or as a history (JSON lines). A history also contains its plan.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _HISTORY_BEGINS: Final = re.compile(rb'\s*\{[^\n]*"type"\s*:')
 @final
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A run that was kept: its plan, and what is known of what it came to."""
+    """A saved run: its plan, and its fingerprint and history if they are known."""
 
     plan: Plan | None
     fingerprint: str = ""
@@ -50,9 +50,10 @@ class Kept:
 
 
 def recheck(history: History, name: str = "") -> CheckResult:
-    """Judge a history that was read back: one of the simulator gets the verdict of its run.
+    """Check a history that was loaded from a file. A simulator history gets the same verdict as the original run.
 
-    ``name`` is the scenario whose properties count instead.  A file that a history names is not run unasked.
+    If ``name`` is given, the properties of that scenario are checked instead. A scenario file that is only named inside
+    the history is never executed.
     """
     plan = plan_of(history)
     if name:
@@ -65,13 +66,13 @@ def recheck(history: History, name: str = "") -> CheckResult:
 
 
 def with_result(outcome: Run) -> Plan:
-    """Return a run's plan with what it came to, to be compared by a later ``replay``."""
+    """Return a run's plan together with its result, so that ``replay`` can later compare against that result."""
     violated = tuple(verdict.property_id for verdict in outcome.result.verdicts if not verdict.ok)
     return replace(outcome.plan, came_to=RecordedResult(outcome.result.kind, outcome.history.fingerprint(), violated))
 
 
 def read(path: Path) -> Kept:
-    """Read a plan or a history; raise ``BadPlanError`` or ``BadHistoryError`` where the file is neither."""
+    """Read a plan or a history. Raise ``BadPlanError`` or ``BadHistoryError`` if the file is neither."""
     if _HISTORY_BEGINS.match(as_utf8(path.read_bytes())):
         history = load(path)
         return Kept(plan_of(history), history.fingerprint(), history)
@@ -80,7 +81,7 @@ def read(path: Path) -> Kept:
 
 
 def follow(plan: Plan, *, scenario: str = "", seed: int | None = None) -> Run:
-    """Run a plan, under its own scenario and seed where no others are named."""
+    """Run a plan. The scenario and the seed default to the values stored in the plan."""
     name = scenario or plan.scenario
     if not name:
         raise BadPlanError("the plan does not name a scenario; add a `scenario:` line to it")
@@ -89,7 +90,7 @@ def follow(plan: Plan, *, scenario: str = "", seed: int | None = None) -> Run:
 
 
 def replay(args: Namespace) -> int:
-    """Run what was kept again, and tell whether it came to the same history."""
+    """Rerun a saved plan or history, and report whether the new history is identical."""
     with Progress(f"replaying {args.file}"):
         kept = read(args.file)
         outcome = follow(_plan_in(kept, args.file))
@@ -114,7 +115,7 @@ def replay(args: Namespace) -> int:
 
 
 def diff(args: Namespace) -> int:
-    """Show where two runs part for the first time; exit code 1 where they do."""
+    """Show the first difference between two runs. Return exit code 1 if the runs differ."""
     with Progress("comparing the runs"):
         one, other = (_history(path) for path in (args.one, args.other))
     plans = [plan.as_data() if (plan := plan_of(history)) else {} for history in (one, other)]
@@ -134,9 +135,9 @@ def diff(args: Namespace) -> int:
 
 
 def shrink_plan(args: Namespace) -> int:
-    """Make a failing plan small, show its progress, and keep the best where it is interrupted."""
+    """Shrink a failing plan and show progress. If the user interrupts, keep the smallest plan found so far."""
     if args.out:
-        args.out.parent.resolve(strict=True)  # a folder that is missing is told now, not when all is done
+        args.out.parent.resolve(strict=True)  # report a missing folder before shrinking, not after
     with Progress("shrinking") as progress:
         failing = _failing(args)
         best, interrupted = failing, False
@@ -176,7 +177,7 @@ def _plan_in(kept: Kept, path: Path) -> Plan:
 
 
 def _history(path: Path) -> History:
-    """Return the history in a file, or that of the plan in it."""
+    """Return the history stored in a file. If the file holds a plan, run the plan and return its history."""
     kept = read(path)
     return kept.history if kept.history is not None else follow(_plan_in(kept, path)).history
 

@@ -1,4 +1,4 @@
-"""``refjs sim run`` and ``judge``: one run, or one history, with everything that can be kept and told of it."""
+"""``refjs sim run`` and ``check``: run one simulation or check one history, and write the requested outputs."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ _OUTPUTS: Final = ("save_plan", "history", "picture", "report")
 
 
 class UsageError(BadInputError):
-    """The command line asks for what there is not; ``str(error)`` is one sentence."""
+    """Raised for invalid command-line arguments. The error message is one sentence."""
 
 
 def run_one(args: Namespace) -> int:
-    """Run a scenario or a plan, and keep and tell what was asked for."""
+    """Run a scenario or a plan, print the result, and write the requested files."""
     plan = load_plan(args.plan) if args.plan else None
     name = args.scenario or (plan.scenario if plan else "")
     if not name:
@@ -59,7 +59,7 @@ def run_one(args: Namespace) -> int:
 
 
 def check_file(args: Namespace) -> int:
-    """Judge a history that was saved."""
+    """Check a saved history."""
     _check_outputs(args)
     with Progress(f"checking {args.history_file}"):
         history = _load(args.history_file, require_end=not args.partial)
@@ -74,7 +74,10 @@ def check_file(args: Namespace) -> int:
 
 
 def _load(path: Path, *, require_end: bool) -> History:
-    """Return the history in a file; raise ``UsageError`` where it holds a plan, ``BadHistoryError`` where neither."""
+    """Load a history file.
+
+    Raise ``UsageError`` if it holds a plan, or ``BadHistoryError`` if it is otherwise invalid.
+    """
     try:
         return load(path, require_end=require_end)
     except BadHistoryError:
@@ -85,7 +88,7 @@ def _load(path: Path, *, require_end: bool) -> History:
 
 
 def _check_outputs(args: Namespace) -> None:
-    """Raise ``UsageError`` where a picture has no format, or where one file is to hold two things."""
+    """Raise ``UsageError`` if an output file has the wrong suffix or if two outputs name the same file."""
     if args.picture is not None and args.picture.suffix not in _PICTURES:
         raise UsageError(f"--picture must end in one of {', '.join(_PICTURES)}, not {args.picture.suffix!r}")
     if args.report is not None and args.report.suffix in _PICTURES:
@@ -93,7 +96,7 @@ def _check_outputs(args: Namespace) -> None:
     first: dict[Path, str] = {}
     for name in _OUTPUTS:
         path: Path | None = vars(args).get(name)
-        if path is not None and (path.is_file() or not path.exists()):  # else it is a device, such as /dev/null
+        if path is not None and (path.is_file() or not path.exists()):  # skip devices such as /dev/null
             path.parent.resolve(strict=True)  # a missing folder is reported before the run, not after it
             option = f"--{name.replace('_', '-')}"
             other = first.setdefault(path.resolve(), option)

@@ -1,4 +1,4 @@
-"""How verdicts are shown: as a table for people, as one JSON object for programs."""
+"""Formats verdicts as a terminal table or as a JSON object."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def _title(verdict: Verdict) -> str:
 
 
 def as_json(result: CheckResult, history: History, **more: object) -> str:
-    """Return a judgement as a line of JSON, after whatever ``more`` says of the run."""
+    """Return a check result as one line of JSON that starts with the extra fields in ``more``."""
     record = {
         **more,
         "verdict": result.kind,

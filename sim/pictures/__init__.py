@@ -1,4 +1,4 @@
-"""A run as people see it: ``timeline`` draws it, ``story`` tells it, ``figures`` are the panels of notebooks."""
+"""Presentations of a run: ``timeline`` draws it, ``story`` describes it in text, and ``figures`` has notebook plots."""
 
 from typing import TYPE_CHECKING
 

@@ -1,6 +1,6 @@
-"""Figures for notebooks and papers: plain panels of one style, and pictures that need more than a history.
+"""Figures for notebooks and papers: consistently styled panels, and plots that need captured data.
 
-``timeline`` draws a whole run; here stand the smaller ones.
+The figure for a whole run is in the ``timeline`` module.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from sim.world.capture import LogPosition
 LegendLocation: TypeAlias = Literal["best", "upper left", "upper right", "lower left", "lower right"]
 
 COLORS: Final = ("#2a6fbb", "#d9822b", "#3a9d5d", "#8e5bb5", "#c2477f", "#3aa3a8")
-"""Hues that colour-blind readers can tell apart by their lightness too."""
+"""A palette whose colours also differ in lightness, so that colour-blind readers can distinguish them."""
 INK: Final = "#2b2f36"
 QUIET: Final = "#5c6670"
 FAULT: Final = "#e5533d"
@@ -41,7 +41,7 @@ def literal(text: str, length: int = _LABEL_LENGTH) -> str:
 
 
 def tidy(axes: Axes) -> None:
-    """Take away the frame and everything else that says nothing."""
+    """Apply the minimal style to ``axes``: no top or right border, muted ticks and a light grid."""
     for side in ("top", "right"):
         axes.spines[side].set_visible(False)
     for side in ("left", "bottom"):
@@ -52,7 +52,7 @@ def tidy(axes: Axes) -> None:
 
 
 def panels(*titles: str, x: str = "", y: str = "", height: float = 3.0) -> tuple[Figure, list[Axes]]:
-    """Return a figure with a panel for each title, side by side; ``x`` and ``y`` name what the axes measure."""
+    """Return a figure with one panel per title, side by side. ``x`` and ``y`` are the axis labels."""
     figure = Figure(figsize=(10, height), layout="constrained", dpi=110)
     found = [figure.add_subplot(1, len(titles), number + 1) for number in range(len(titles))]
     for axes, title in zip(found, titles, strict=True):
@@ -64,13 +64,13 @@ def panels(*titles: str, x: str = "", y: str = "", height: float = 3.0) -> tuple
 
 
 def legend(axes: Axes, place: LegendLocation = "best") -> None:
-    """Explain the colours of a panel."""
+    """Add a legend to a panel if the panel has labelled data."""
     if axes.get_legend_handles_labels()[0]:
         axes.legend(loc=place, fontsize=8, frameon=True, framealpha=0.9, edgecolor="none")
 
 
 def shares(axes: Axes, samples: Mapping[str, Iterable[float]]) -> None:
-    """Draw for each name which share of its samples is at most so large (the empirical distribution)."""
+    """Draw the empirical cumulative distribution of each named set of samples."""
     for color, (name, values) in zip(COLORS, samples.items(), strict=False):
         ordered = sorted(values)
         heights = [100 * (rank + 1) / len(ordered) for rank in range(len(ordered))]
@@ -80,11 +80,11 @@ def shares(axes: Axes, samples: Mapping[str, Iterable[float]]) -> None:
 
 
 def logs(history: History, group: str = "") -> Figure:
-    """Draw how far each server's log had come in a filmed run: solid what is committed, dotted what is only written.
+    """Plot each server's commit index (solid line) and last log index (dotted line) over time.
 
-    ``group`` is the stream's where none is named.  Needs footage: ``run(..., film=True)``.
+    ``group`` defaults to the first stream's group. The history must come from ``run(..., capture=True)``.
     """
-    assert history.capture is not None, "drawing logs requires run(..., film=True)"
+    assert history.capture is not None, "drawing logs requires run(..., capture=True)"
     evidence = collect(history)
     chosen = group or next(iter(groups(evidence)), "")
     figure, (axes,) = panels("log of each server", x="simulated time [s]", y="entries", height=3.6)
@@ -97,8 +97,8 @@ def logs(history: History, group: str = "") -> Figure:
 
 
 def holdings(history: History, stream: str) -> Figure:
-    """Draw how many messages of a stream each server held in a filmed run."""
-    assert history.capture is not None, "drawing holdings requires run(..., film=True)"
+    """Plot the number of messages that each server held for a stream. Requires ``run(..., capture=True)``."""
+    assert history.capture is not None, "drawing holdings requires run(..., capture=True)"
     evidence = collect(history)
     figure, (axes,) = panels(f"messages of {literal(stream)} on each server", x="simulated time [s]", height=3.6)
     for color, server in zip(cycle(COLORS), evidence.servers, strict=False):

@@ -1,7 +1,7 @@
-"""A run told in sentences, for terminals: what befell the cluster, what it cost the clients, and how it ended.
+"""Describes a run in plain text for the terminal: the faults, their impact on clients, and the verdict.
 
-A chapter is a stretch of time in which something was always broken.  Where there are more than fit on a screen, those
-are told in which clients waited longest.
+An incident is a period in which at least one fault was continuously active. If there are too many incidents for one
+screen, the story shows those in which clients waited longest.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ INCIDENTS_MAX: Final = 9
 _FAULTS_NAMED: Final = 3
 _LONG_NS: Final = SECOND
 _RECOVERY_NS: Final = 20 * SECOND
-"""How long after a fault clients may still suffer from it: two elections."""
+"""How long a fault can still affect clients after it ends, which is the time for two elections."""
 _OUTCOMES_SHOWN: Final = (
     PublishOutcome.REMOVED,
     PublishOutcome.DUPLICATE,
@@ -38,7 +38,7 @@ _OUTCOMES_SHOWN: Final = (
     PublishOutcome.RECOVERED,
     PublishOutcome.REFUSED,
 )
-"""What is told of publishes behind those that were kept."""
+"""The publish outcomes that the story lists after the count of acknowledged and stored publishes."""
 _VIOLATIONS_SHOWN: Final = 3
 _PREDICATES: Final = (
     (r"slow|clogged", r"is \g<0>"),
@@ -64,7 +64,7 @@ _PREDICATES: Final = (
     (r"rescued with .*", r"the cluster is \g<0>"),
     (r"members (.*)", r"the group's membership is changed to \1"),
 )
-"""A pattern for a fault's ``Marked.detail``, and the words that follow the server's name in the story."""
+"""Pairs of a pattern for a fault's ``Marked.detail`` and the phrase that follows the server's name in the story."""
 _EVENTS: Final = {
     Mark.POWER_FAILED: "loses power",
     Mark.CUT: "is partitioned",
@@ -75,7 +75,7 @@ _EVENTS: Final = {
 @final
 @dataclass(frozen=True, slots=True)
 class Incident:
-    """A stretch of trouble, and what it cost the publishers that met it, as a measure to compare."""
+    """A period with active faults. ``cost`` measures the impact on publishers and is used to rank incidents."""
 
     begin: Nanos
     text: str
@@ -83,7 +83,7 @@ class Incident:
 
 
 def narrate(history: History, result: CheckResult) -> list[str]:
-    """Return the story of a run, a paragraph each."""
+    """Return the story of a run as a list of paragraphs."""
     evidence = collect(history)
     incidents = _chapters(evidence)
     reported = sorted(sorted(incidents, key=lambda incident: -incident.cost)[:INCIDENTS_MAX], key=lambda one: one.begin)
@@ -105,7 +105,10 @@ def _opening(history: History, evidence: Evidence) -> str:
 
 
 def _led_first(history: History, evidence: Evidence) -> str:
-    """Say who led first; that no server did is known of a simulated cluster alone, and not where it took publishes."""
+    """Return a sentence that names the first leader.
+
+    The sentence says that no leader was elected only if the cluster was simulated and acknowledged no publishes.
+    """
     first = next(iter(_leaders(evidence)), None)
     if first is not None:
         return f" {first[1]} became the first leader at {_seconds(first[0].begin)}."
@@ -129,7 +132,7 @@ def _chapter(
     stretch: tuple[Nanos, Nanos],
     until: Nanos,
 ) -> Incident:
-    """Tell of what began in ``stretch``, and of what happened because of it before ``until``."""
+    """Describe the faults that started within ``stretch`` and their effects up to the time ``until``."""
     begin, end = stretch
     fault_text = [fault for fault in found if begin <= fault.begin <= end]
     sentences = [f"{_at(begin)} {_describe_faults(fault_text, leaders)}."]
@@ -169,7 +172,7 @@ def _describe_faults(fault_text: list[FaultInterval], leaders: list[tuple[Span, 
 
 
 def _predicate(fault: FaultInterval) -> str:
-    """Say what befell a server as the rest of its sentence, and what befell no single one as a whole sentence."""
+    """Return a verb phrase for a fault on one server, or a complete clause for any other fault."""
     if fault.mark is Mark.WEATHER:
         return "the network is unreliable"
     if fault.mark is not Mark.STRUCK:
@@ -181,7 +184,7 @@ def _predicate(fault: FaultInterval) -> str:
 
 
 def _balance(evidence: Evidence) -> str:
-    """Count what became of the publishes, and of their deliveries."""
+    """Return a summary of the publish outcomes and the deliveries."""
     became = Counter(fate for stream in evidence.publishes for fate in publish_outcomes(evidence, stream))
     if not became:
         return f"Nothing was published.{_deliveries(evidence)}"
@@ -221,7 +224,7 @@ def _verdict(result: CheckResult) -> str:
 
 
 def _leaders(evidence: Evidence) -> list[tuple[Span, str]]:
-    """Return the leaders of the streams' group, in order."""
+    """Return the leaders of the first stream's Raft group, in time order."""
     found = [
         (span, lane.server)
         for group in groups(evidence)[:1]
@@ -237,7 +240,7 @@ def _seconds(duration: Nanos) -> str:
 
 
 def _exactly(duration: Nanos) -> str:
-    """Return how long something took; what is short is told in milliseconds."""
+    """Format a duration, using milliseconds if it is shorter than one second."""
     if duration < MILLISECOND:
         return "less than 1 ms"
     return _seconds(duration) if duration >= SECOND else f"{duration // MILLISECOND} ms"

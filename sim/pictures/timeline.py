@@ -1,9 +1,13 @@
-"""A picture of a run: who led when, what broke, and what it cost the clients.
+"""Draws a run from its history: leadership, faults, and the impact on clients.
 
-Three panels share the time axis.  *Servers*: a lane each, coloured by term where the server led, hatched where it was
-down or paused, framed where its links were cut.  *Publishes*: a dot for each at its invocation, as high as it took
-long; those of unknown outcome stand at the top.  *Messages*: how many were acknowledged and how many delivered.
-Faults are shaded through all panels, and a line marks the heal.  Drawn from the history alone.
+The figure has three panels that share a time axis:
+
+- *Servers* has one lane per server. A lane is coloured by term while the server is leader, hatched while it is down or
+  paused, and outlined while it is partitioned.
+- *Publishes* plots each publish by invocation time and latency. Publishes with an unknown outcome appear at the top.
+- *Messages* shows the cumulative numbers of acknowledged and delivered messages.
+
+Fault periods are shaded across all panels, and a vertical line marks the time at which all faults are healed.
 """
 
 from __future__ import annotations
@@ -46,13 +50,13 @@ _DOTS: Final = {
     PublishOutcome.TWICE: ("#c2477f", "*", 60),
     PublishOutcome.LOST: (BAD, "P", 60),
 }
-"""How each fate of a publish is drawn: colour, marker, size; what matters most lies on top."""
+"""The colour, marker and size for each publish outcome. The most important outcomes are drawn last, on top."""
 _LANE: Final = 0.62
 _TITLE_LENGTH: Final = 100
 
 
 def draw(history: History, judgement: CheckResult | None = None) -> Figure:
-    """Return the picture of a run."""
+    """Return the timeline figure for a run."""
     evidence = collect(history)
     figure = Figure(figsize=(12, 7.2), layout="constrained", dpi=120)
     heights = [0.5 + 0.42 * max(1, len(evidence.servers)), 3.2, 1.8]
@@ -80,9 +84,9 @@ def draw(history: History, judgement: CheckResult | None = None) -> Figure:
 
 
 def save(history: History, path: Path, result: CheckResult | None = None) -> None:
-    """Write the picture to ``path``; its suffix chooses the format (.png, .svg, .pdf)."""
+    """Save the timeline figure to ``path``. The file suffix selects the format (.png, .svg or .pdf)."""
     with warnings.catch_warnings():
-        warnings.filterwarnings("ignore", "Glyph .* missing from")  # a name in a script that the font lacks
+        warnings.filterwarnings("ignore", "Glyph .* missing from")  # a name may use characters that the font lacks
         draw(history, result).savefig(path)
 
 
@@ -105,7 +109,7 @@ def _draw_lanes(axes: Axes, generated: list[Lane]) -> None:
 
 
 def _label(span: Span, share: float) -> str:
-    """Return what to write on a stretch that takes so much of the picture's width."""
+    """Return the longest label that fits a span occupying the fraction ``share`` of the figure's width."""
     term = ("", f"{span.term}", f"term {span.term}", f"leader, term {span.term}")
     texts = {Role.LEADER: term, Role.FOLLOWER: ("",) * 4, Role.PAUSED: ("", "", "paused", "paused")}
     fits = sum(share > least for least in (0.012, 0.035, 0.075))
@@ -147,7 +151,7 @@ def _draw_publishes(axes: Axes, evidence: Evidence) -> None:
 
 
 def _duration(milliseconds: float, _position: int) -> str:
-    """Return a tick's text."""
+    """Return the label for a tick on the latency axis."""
     return (
         f"{milliseconds:g} ms" if milliseconds < SECOND / MILLISECOND else f"{milliseconds * MILLISECOND / SECOND:g} s"
     )
@@ -177,7 +181,7 @@ def _staircase(axes: Axes, times: list[Nanos], label: str, color: str) -> None:
 
 
 def _shade(axes: Axes, evidence: Evidence) -> None:
-    """Shade when anything was broken, and mark the heal."""
+    """Shade the fault periods and mark the time at which all faults are healed."""
     for begin, end in stretches(fault_intervals(evidence)):
         axes.axvspan(begin / SECOND, end / SECOND, color=FAULT, alpha=0.06, linewidth=0)
     if evidence.quiet_at is not None:

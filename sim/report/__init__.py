@@ -1,4 +1,4 @@
-"""The report of a run: one HTML page that holds everything, and needs no network.
+"""Builds the report of a run as one self-contained HTML page that works offline.
 
-``content`` lays out what the page shows, ``page`` puts it together with the scripts and the style beside it.
+The ``content`` module prepares the data, and the ``page`` module combines the data with the scripts and stylesheet.
 """

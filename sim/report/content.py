@@ -1,7 +1,7 @@
-"""What the report of a run shows, laid out as the page's script reads it (``model.js`` names the same fields).
+"""The data for a run's report, in the layout that the page's scripts read. ``model.js`` declares the same fields.
 
-Times are ns since the beginning of the run, -1 where something never came.  Names that stand often are given as
-places in ``names``, ``kinds`` or ``texts``, so that 100,000 events stay a page of a few megabytes.
+Times are nanoseconds since the start of the run, and -1 marks an event that never happened. Repeated strings are stored
+as indexes into ``names``, ``kinds`` or ``texts``, so a page with 100,000 events takes only a few megabytes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _NOBODY: Final = Began("a run", 0, (), ())
 
 @final
 class Fault(msgspec.Struct, frozen=True):
-    """A fault: when, to which server (or the network, ""), and in words: a few, and what else is known."""
+    """A fault, with its interval, its server (empty for a network fault), a short label and further details."""
 
     begin: Nanos
     end: Nanos
@@ -41,9 +41,9 @@ class Fault(msgspec.Struct, frozen=True):
 
 @final
 class ServerLane(msgspec.Struct, frozen=True):
-    """A server in the eyes of one group: stretches (begin, end, role, term) and when its links were cut.
+    """One server's timeline in one Raft group: its spans as (begin, end, role, term) and its partitions.
 
-    ``log`` has a row for each change of its log: (at, last, committed, applied).
+    ``log`` has one row for each change to the server's log: (at, last, committed, applied).
     """
 
     spans: tuple[tuple[Nanos, Nanos, str, int], ...]
@@ -53,7 +53,7 @@ class ServerLane(msgspec.Struct, frozen=True):
 
 @final
 class Property(msgspec.Struct, frozen=True):
-    """One property's verdict."""
+    """The verdict on one property."""
 
     id: str
     title: str
@@ -62,16 +62,16 @@ class Property(msgspec.Struct, frozen=True):
     findings: tuple[str, ...]
     note: str
     word: str = ""
-    """The verdict in a word, for what was not judged is not ``ok``; the note says why it was not."""
+    """The verdict as a short label. An unchecked property is not labelled ``ok``, and ``note`` gives the reason."""
 
 
 @final
 class Content(msgspec.Struct, frozen=True):
-    """Everything that the page shows.
+    """All data that the report page shows.
 
-    A row of ``publishes`` is (client, invoked, completed, fate, sequence, attempts, value); one of ``messages``
-    is (sent, arrived, source, target, kind, text); one of ``deliveries`` is (at, client, consumer, sequence, delivery,
-    value).
+    - A row of ``publishes`` is (client, invoked, completed, outcome, sequence, attempts, value).
+    - A row of ``messages`` is (sent, arrived, source, target, kind, text).
+    - A row of ``deliveries`` is (at, client, consumer, sequence, delivery, value).
     """
 
     scenario: str
@@ -87,21 +87,24 @@ class Content(msgspec.Struct, frozen=True):
     fates: list[str]
     faults: list[Fault]
     groups: dict[str, dict[str, ServerLane]]
-    """By group; where no leader was recorded there is one without a name, for servers are up or down all the same."""
+    """The server timelines for each Raft group.
+
+    If no leader was recorded, one unnamed group shows when servers were up or down.
+    """
     publishes: list[Row]
     messages: list[Row]
     deliveries: list[Row]
     verdict: Kind
     properties: list[Property]
     facts: str = ""
-    """Who took part, and how much happened, in a line."""
+    """A one-line count of the run's servers, clients, publishes and faults."""
     summary: str = ""
-    """What was judged, and what was not."""
+    """A summary of how many properties were checked and how many were not."""
 
 
 @final
 class _Words:
-    """Gives each text its place in a list."""
+    """A string table that assigns each distinct string an index."""
 
     __slots__ = ("_indexes",)
 
@@ -109,16 +112,16 @@ class _Words:
         self._indexes: dict[str, int] = {}
 
     def index_of(self, text: str) -> int:
-        """Return where ``text`` stands, at the end where it is new."""
+        """Return the index of ``text``, appending it to the table if it is new."""
         return self._indexes.setdefault(text, len(self._indexes))
 
     def all(self) -> list[str]:
-        """Return every text at its place."""
+        """Return all strings in index order."""
         return list(self._indexes)
 
 
 def content(history: History, result: CheckResult, question: str = "") -> Content:
-    """Lay out a run; without footage there are no messages and no logs."""
+    """Build the report data for a run. Network messages and logs are included only if the run captured them."""
     evidence = collect(history)
     began = next(history.of(Began), _NOBODY)
     names, kinds, texts = _Words(), _Words(), _Words()
@@ -181,7 +184,7 @@ def _publishes(evidence: Evidence, names: _Words, texts: _Words) -> list[Row]:
 
 
 def _messages(capture: Capture, names: _Words, kinds: _Words, texts: _Words) -> list[Row]:
-    """Return a row for each copy that arrived, and one for each message that did not."""
+    """Return one row for each delivered copy of a network message, and one row for each lost message."""
     return [
         (m.sent, arrival, names.index_of(m.source), names.index_of(m.target), kinds.index_of(m.frame.kind), index)
         for m in capture.messages

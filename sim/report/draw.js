@@ -1,7 +1,7 @@
 // @ts-check
-// Draws a run on a canvas and remembers what it drew where, so that the page can tell what lies under the pointer.
+// Draws a run on a canvas and records each item's position, so that the page can find the item under the pointer.
 
-/** With more messages in view than these, lanes show how busy they are instead of an arrow for each message. */
+/** If more than this many messages are in view, the lanes show traffic density instead of one arrow per message. */
 const ARROWS_MAX = 700;
 const GUTTER = 92;
 const FAULT_ROW = 15, SERVER_ROW = 58, CLIENT_ROW = 20, PLOT_ROW = 64, HEAD = 24, GAP = 26;
@@ -11,7 +11,7 @@ const KIND_COLORS = {
   rejected: "--lost", routed: "--heal", gossip: "--quiet", publish: "--ok", answer: "--heal", delivery: "--recovered",
   ack: "--duplicate", request: "--refused", session: "--quiet", other: "--quiet",
 };
-/** In the order of `fates.py`. */
+/** One entry per publish outcome, in the order of `PublishOutcome` in `outcomes.py`. */
 const FATE_COLORS = ["--ok", "--retried", "--duplicate", "--recovered", "--unknown", "--refused", "--bar2", "--twice", "--lost"];
 
 /** @typedef {{y: number, height: number, name: string}} Row */
@@ -20,7 +20,7 @@ const FATE_COLORS = ["--ok", "--retried", "--duplicate", "--recovered", "--unkno
 /** @typedef {{run: Content, layout: Layout, view: View, group: string, selection: Found}} Scene */
 
 /**
- * Give everything its place from top to bottom.
+ * Compute the vertical position of every row.
  * @param {Content} run
  * @returns {Layout}
  */
@@ -39,7 +39,7 @@ function arrange(run) {
 }
 
 /**
- * Put faults in as few rows as have room for them and for a little text.
+ * Pack the faults into as few rows as possible, leaving room for a short label on each fault.
  * @param {Fault[]} faults
  * @param {number} least
  */
@@ -55,7 +55,7 @@ function packed(faults, least) {
 }
 
 /**
- * Return when at least one fault lasted, without overlaps.
+ * Return the non-overlapping intervals in which at least one fault was active.
  * @param {Fault[]} faults
  * @returns {View[]}
  */
@@ -77,7 +77,7 @@ class Painter {
     this.width = 0;
     /** @type {Mark[]} */
     this.marks = [];
-    /** What is written over the arrows. @type {(() => void)[]} */
+    /** Callbacks that draw labels on top of the arrows. @type {(() => void)[]} */
     this.words = [];
     this.pen = /** @type {CanvasRenderingContext2D} */ (canvas.getContext("2d"));
     this.style = getComputedStyle(document.documentElement);
@@ -121,7 +121,7 @@ class Painter {
     return GUTTER + (at - scene.view.begin) * (this.scale ?? 1);
   }
 
-  /** Draw what must not reach into the names on the left. @param {() => void} draw */
+  /** Call `draw` with clipping, so that it cannot paint over the names on the left. @param {() => void} draw */
   clipped(draw) {
     this.pen.save();
     this.pen.beginPath();
@@ -150,7 +150,7 @@ class Painter {
     }
   }
 
-  /** Name each fault in its row, and tint everything below while it lasts. @param {Scene} scene */
+  /** Label each fault in its row, and shade the rows below for the fault's duration. @param {Scene} scene */
   faults(scene) {
     const {run, layout} = scene;
     this.clipped(() => {
@@ -202,8 +202,8 @@ class Painter {
   }
 
   /**
-   * Draw how far a server's log had come: all of it pale, what was applied dark, a line where it was committed.
-   * The height spans what all servers have in view, so that a server that lags is seen to.
+   * Draw a server's log: a pale area for the last index, a dark area for the applied index, and a commit index line.
+   * All servers share one vertical scale, so that a lagging server stands out.
    * @param {Scene} scene @param {ServerLane} lane @param {number} y @param {number} height
    */
   log(scene, lane, y, height) {
@@ -223,7 +223,7 @@ class Painter {
     });
   }
 
-  /** Return the lowest and highest index in view, over all servers. @param {Scene} scene @returns {[number, number]} */
+  /** Return the lowest and highest visible log index of any server. @param {Scene} scene @returns {[number, number]} */
   reach(scene) {
     let low = Infinity, high = 0;
     for (const lane of Object.values(scene.run.groups[scene.group] ?? {})) {
@@ -281,7 +281,7 @@ class Painter {
   }
 
   /**
-   * Show how many messages each endpoint sent at each point, where there is no room for arrows.
+   * Draw each endpoint's message rate over time. This view replaces the arrows when there are too many to draw.
    * @param {Scene} scene @param {number[]} shown @param {Record<string, number>} level
    */
   traffic(scene, shown, level) {
@@ -305,11 +305,11 @@ class Painter {
     }
   }
 
-  /** Draw a dot for each publish and delivery, as high as it took long. @param {Scene} scene */
+  /** Draw a dot for each publish and delivery, at a height that shows its latency. @param {Scene} scene */
   plots(scene) {
     const {run, layout, selection, view} = scene;
     const rows = Object.fromEntries(layout.plots.map((row) => [row.name, row]));
-    /** @type {Map<number, number>} When the message of a sequence was first published. */
+    /** @type {Map<number, number>} The time of the first publish of each sequence. */
     const stored = new Map();
     for (const row of run.publishes) if (!stored.has(row[SEQUENCE])) stored.set(row[SEQUENCE], row[INVOKED]);
     this.clipped(() => {
@@ -352,12 +352,12 @@ class Painter {
   titles(scene) {
     const {layout, run} = scene;
     this.text("faults", 2, HEAD + 8, "--quiet");
-    this.text(run.messages.length ? "servers, and the messages between them" : "servers", 2, layout.top - 14, "--quiet");
+    this.text(run.messages.length ? "servers and the messages between them" : "servers", 2, layout.top - 14, "--quiet");
     for (const row of layout.servers) this.text(row.name, 2, row.y + 9, "--ink");
     for (const row of layout.clients) this.text(row.name, 2, row.y + row.height / 2, "--ink");
     const [first] = layout.plots;
     if (!first) return;
-    this.text("publishes and deliveries, a row for each client: the higher a dot, the longer it took", 2, first.y - 12,
+    this.text("publishes and deliveries, one row per client (a higher dot means higher latency)", 2, first.y - 12,
       "--quiet");
     for (const row of layout.plots) {
       this.text(row.name, 2, row.y + row.height / 2, "--ink");
@@ -367,7 +367,7 @@ class Painter {
   }
 
   /**
-   * Return what lies nearest to a point, within a few pixels.
+   * Return the item nearest to a point, if any item is within a few pixels.
    * @param {number} x @param {number} y
    * @returns {Mark | undefined}
    */
@@ -382,7 +382,8 @@ class Painter {
 }
 
 /**
- * Return the height in a row that stands for a duration: logarithmic from 0.1 ms to 30 s; at the top what never ended.
+ * Return the y coordinate for a duration within a row, on a logarithmic scale from 0.1 ms to 30 s.
+ * An operation that never completed is drawn at the top of the row.
  * @param {Row} row @param {number} took
  */
 function depth(row, took) {

@@ -1,8 +1,8 @@
 // @ts-check
-// What the page knows of a run, without anything of the page: data, filter, times in words.
-// `content.py` lays the data out and says what each field means.
+// The report's data model, independent of the DOM: loading, filtering and time formatting.
+// `content.py` builds the data and documents each field.
 
-/** @typedef {{begin: number, end: number}} View  The stretch of time that is shown, in ns. */
+/** @typedef {{begin: number, end: number}} View  The visible time range, in nanoseconds. */
 /** @typedef {{spans: [number, number, string, number][], cuts: [number, number][], log: number[][]}} ServerLane */
 /** @typedef {{begin: number, end: number, server: string, text: string, detail: string}} Fault */
 /** @typedef {{id: string, title: string, kind: string, examined: number, findings: string[], note: string, word: string}} Property */
@@ -20,13 +20,13 @@
 const SECOND = 1e9;
 const MILLISECOND = 1e6;
 
-/** Where the columns of the rows stand. */
+/** The column indexes within each type of row. */
 const SENT = 0, ARRIVED = 1, SOURCE = 2, TARGET = 3, KIND = 4, TEXT = 5;
 const CLIENT = 0, INVOKED = 1, COMPLETED = 2, FATE = 3, SEQUENCE = 4, ATTEMPTS = 5, VALUE = 6;
 const AT = 0, TAKER = 1, CONSUMER = 2, STORED = 3, DELIVERY = 4, BODY = 5;
 
 /**
- * Read the data that the page carries: JSON, compressed, as base64.
+ * Decode the data embedded in the page, which is compressed JSON encoded as base64.
  * @param {string} packed
  * @returns {Promise<Content>}
  */
@@ -37,7 +37,8 @@ async function unpack(packed) {
 }
 
 /**
- * Select what a query asks for: every word must stand in a row's names, kind or text. Kinds in `hidden` are left out.
+ * Select the rows that match a query. Every query word must appear in the row's names, kind or text.
+ * Rows whose kind is in `hidden` are excluded.
  * @param {Content} run
  * @param {string} query
  * @param {Set<string>} hidden
@@ -47,7 +48,7 @@ function select(run, query, hidden) {
   const words = query.toLowerCase().split(/\s+/).filter(Boolean);
   const shownKind = run.kinds.map((kind) => !hidden.has(kind));
   const shownFate = run.fates.map((fate) => !hidden.has(fate));
-  /** For each word, which texts have it: a text stands in many rows and is searched once. */
+  /** Find the texts that contain each query word. Many rows share a text, so each text is searched only once. */
   const found = (/** @type {string[]} */ texts) =>
     words.map((word) => texts.map((text) => hasWord(text.toLowerCase(), word)));
   const names = found(run.names), kinds = found(run.kinds), texts = found(run.texts), fates = found(run.fates);
@@ -64,7 +65,7 @@ function select(run, query, hidden) {
 }
 
 /**
- * Tell whether `word` stands in `text`, not as a part of a longer number: `p1-3` is not found in `p1-38`.
+ * Return whether `text` contains `word` other than as part of a longer number. `p1-3` does not match `p1-38`.
  * @param {string} text
  * @param {string} word
  */
@@ -82,7 +83,7 @@ function sum(flags) {
 }
 
 /**
- * Return the messages that are selected and were under way during a view.
+ * Return the messages that are selected and were in flight during the visible time range.
  * @param {Content} run
  * @param {View} view
  * @param {Uint8Array} selected
@@ -99,9 +100,9 @@ function underWay(run, view, selected) {
 }
 
 /**
- * Return a view of `span` ns that keeps `fixed` where it is, within the run.
+ * Return the view scaled by `factor` around the time `fixed`, clamped to the duration of the run.
  * @param {View} view
- * @param {number} factor  below 1 shows less time
+ * @param {number} factor  a value below 1 zooms in
  * @param {number} fixed
  * @param {number} ended
  * @returns {View}
@@ -113,7 +114,7 @@ function zoomed(view, factor, fixed, ended) {
 }
 
 /**
- * Return the view of `span` ns that begins at `begin`, or as near as the run allows.
+ * Return a view of `span` nanoseconds that starts at `begin`, shifted if necessary to fit within the run.
  * @param {number} begin
  * @param {number} span
  * @param {number} ended
@@ -125,7 +126,7 @@ function within(begin, span, ended) {
 }
 
 /**
- * Return round times for an axis, at most `count` of them.
+ * Return at most `count` round tick values for the time axis.
  * @param {View} view
  * @param {number} count
  * @returns {number[]}
@@ -140,7 +141,7 @@ function ticks(view, count) {
 }
 
 /**
- * Write a point in time, as exactly as the width of the view asks for.
+ * Format a point in time with a precision that suits the width of the view.
  * @param {number} at
  * @param {number} [span]
  */
@@ -156,7 +157,7 @@ function duration(ns) {
 }
 
 /**
- * Split a sentence of a judge into plain words, operations (by their value) and times that the page can jump to.
+ * Split a violation text into plain text, message values and times. The page turns the values and times into links.
  * @param {Content} run
  * @param {string} sentence
  * @returns {{text: string, value?: string, at?: number}[]}
@@ -170,7 +171,7 @@ function linked(run, sentence) {
 }
 
 /**
- * Return when an operation was under way, from its first publish to its last answer.
+ * Return the time range of an operation, from its first publish to its last response.
  * @param {Content} run
  * @param {string} value
  * @returns {View}

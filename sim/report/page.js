@@ -1,5 +1,5 @@
 // @ts-check
-// The page itself: fills in the words, and lets pointer, wheel and keys move through the run.
+// The report's user interface: fills in the page text and handles mouse and keyboard navigation.
 
 /** @param {string} id */
 const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -23,7 +23,7 @@ class Page {
     this.layout = arrange(run);
     /** @type {View} */
     this.view = {begin: 0, end: run.ended};
-    /** What a fresh report leaves out: they say little and are many. */
+    /** These message kinds are hidden by default because they are frequent and rarely informative. */
     this.hidden = new Set(["gossip", "session", "heartbeat"]);
     this.selection = select(run, "", this.hidden);
     this.painter = new Painter(this.canvas);
@@ -32,7 +32,7 @@ class Page {
 
   start() {
     this.introduce();
-    this.judge();
+    this.showVerdicts();
     for (const name of Object.keys(this.run.groups)) {
       const words = name === "_meta_" ? "the cluster's metadata" : name.replace(/^[^/]*\//, "").replace(/-[^-]*$/, "");
       const shown = name ? `leaders of ${words}` : "no leader was recorded";
@@ -52,8 +52,8 @@ class Page {
     byId("facts").textContent = run.facts;
   }
 
-  /** List what the judges found, with links to the operations and times that they name. */
-  judge() {
+  /** List the violations, with links to the operations and times that each violation mentions. */
+  showVerdicts() {
     const {run} = this, place = byId("verdicts");
     const broken = run.properties.filter((property) => property.kind !== "ok");
     const line = made("p", "");
@@ -115,7 +115,7 @@ class Page {
     this.draw();
   }
 
-  /** Show one message's way through the cluster. @param {string} value */
+  /** Show the path of one message through the cluster. @param {string} value */
   follow(value) {
     const {begin, end} = lifetime(this.run, value), margin = Math.max(4 * MILLISECOND, (end - begin) * 0.2);
     this.search(value);
@@ -140,7 +140,7 @@ class Page {
     this.show({begin: this.view.begin + by, end: this.view.end + by});
   }
 
-  /** Go to the next fault behind the middle of the view, or with -1 to the one before it. @param {1 | -1} direction */
+  /** Jump to the first fault after the centre of the view, or before it for -1. @param {1 | -1} direction */
   fault(direction) {
     const whole = this.view.end - this.view.begin >= this.run.ended, least = MILLISECOND;
     const middle = whole && direction > 0 ? -1 : (this.view.begin + this.view.end) / 2;
@@ -150,7 +150,7 @@ class Page {
     if (next !== undefined) this.show({begin: next - half, end: next + half});
   }
 
-  /** Draw before the next frame, once, however often asked. */
+  /** Schedule a redraw for the next animation frame. Repeated calls cause only one redraw. */
   draw() {
     if (this.due) return;
     this.due = true;
@@ -199,7 +199,7 @@ class Page {
     }
   }
 
-  /** Zoom around the pointer; over the names the page scrolls as usual. @param {WheelEvent} event */
+  /** Zoom around the pointer, unless the pointer is over the row names. @param {WheelEvent} event */
   wheel(event) {
     if (event.offsetX < GUTTER) return;
     event.preventDefault();
@@ -215,7 +215,7 @@ class Page {
     return this.view.begin + (event.offsetX - GUTTER) / (this.painter.scale ?? 1);
   }
 
-  /** Say what lies under the pointer, or move the view while a button is held. @param {PointerEvent} event */
+  /** Describe the item under the pointer, or pan the view while dragging. @param {PointerEvent} event */
   point(event) {
     if (event.buttons === 1 && event.movementX) {
       this.dragged = true;
@@ -248,7 +248,7 @@ class Page {
     return mark ? describe(this.run, mark.kind, mark.row) : this.surroundings(this.time(event), event.offsetY);
   }
 
-  /** Describe a fault or a server's state where no message or operation is near. @param {number} at @param {number} y */
+  /** Describe a fault or a server's state if no other item is nearby. @param {number} at @param {number} y */
   surroundings(at, y) {
     const {layout, run} = this, when = moment(at, this.view.end - this.view.begin);
     const faults = layout.faults[Math.floor((y - HEAD) / FAULT_ROW)];
@@ -265,7 +265,7 @@ class Page {
 }
 
 /**
- * Say everything about one message, publish or delivery.
+ * Return a full description of one message, publish or delivery.
  * @param {Content} run @param {Mark["kind"]} kind @param {number} place
  */
 function describe(run, kind, place) {

@@ -1,4 +1,4 @@
-"""Puts the report together: markup, style, scripts and the run's data become one file."""
+"""Assembles the report's markup, stylesheet, scripts and data into one HTML file."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from sim.report.content import Content, content
 
 _HERE: Final = Path(__file__).parent
 SCRIPTS: Final = ("model.js", "draw.js", "page.js")
-"""The page's scripts, in the order in which they build on one another."""
+"""The page's scripts, in dependency order."""
 
 
 def render(shown: Content) -> str:
-    """Return the page as HTML that needs nothing besides itself."""
+    """Return the report as a self-contained HTML page."""
     data = compress(msgspec.json.encode(shown), compresslevel=6, mtime=0)
     return Template((_HERE / "page.html").read_text("utf-8")).substitute(
         title=escape(printable(f"{shown.scenario}, seed {shown.seed}")),
@@ -33,5 +33,5 @@ def render(shown: Content) -> str:
 
 
 def save(history: History, path: Path, result: CheckResult, question: str = "") -> None:
-    """Write the report of a run to ``path``; raise ``OSError`` where that cannot be done."""
+    """Write the report of a run to ``path``. Raise ``OSError`` if the file cannot be written."""
     path.write_text(render(content(history, result, question)), "utf-8")

@@ -1,8 +1,8 @@
-"""What the log of a stream makes of its consumers, told by the rules and not by the core.
+"""An independent model of consumer state, derived from a stream's Raft log by the specification's rules.
 
-A ledger reads what a group has committed, and knows of each consumer which deliveries wait for an answer, how often
-each message went out, and until when it is left alone (CON-ACK-001 to CON-ACK-012).  So a fault that all servers have
-in common is seen, which no comparison of servers shows.
+A ledger reads the entries that a group has committed. For each consumer, the ledger tracks the unacknowledged messages,
+their delivery counts and their redelivery deadlines (CON-ACK-001 to CON-ACK-012). The ledger can therefore detect a bug
+that affects all servers equally, which a comparison between servers would miss.
 """
 
 from __future__ import annotations
@@ -34,26 +34,26 @@ from refjs.types.units import MILLISECOND, Nanos, Seq
 _CODEC: Final = GroupCodec()
 
 Difference = tuple[str, object, object]
-"""A field, what a server has there, and what its log makes of it."""
+"""A field name, the field's value on a server, and the value that the log implies."""
 
 
 @final
 class _Delivery:
-    """A message that went out and is not answered."""
+    """A message that was delivered but not acknowledged."""
 
     __slots__ = ("count", "is_put_off", "until")
 
     def __init__(self, until: Nanos) -> None:
         self.count = 1
         self.is_put_off = False
-        """Whether a client has asked for it at ``until``, and not before."""
+        """Whether a client has sent a NAK that delays redelivery until the time ``until``."""
         self.until: Nanos | None = until
-        """When its ack wait is over; None where it is wanted at once, or where nothing can be said."""
+        """The time at which the ack wait expires, or None if redelivery is due immediately or the time is unknown."""
 
 
 @final
 class _Account:
-    """What the log says of one consumer that wants each message answered."""
+    """The state that the log implies for one consumer that requires acks."""
 
     def __init__(self, config: ConsumerConfig) -> None:
         self.unanswered: dict[Seq, _Delivery] = {}
@@ -62,7 +62,7 @@ class _Account:
         self._highest: Seq = 0
 
     def apply(self, entry: ConsumerEntry) -> None:
-        """Follow an entry; those that are missing here say nothing of what is unanswered."""
+        """Apply a log entry. Entry types that do not affect unacknowledged messages are ignored."""
         match entry:
             case Deliver() if entry.revision == self._revision:
                 for seq in entry.seqs:
@@ -91,7 +91,7 @@ class _Account:
                 pass
 
     def change(self, config: ConsumerConfig) -> None:
-        """Follow a new configuration, by which what is under way may wait longer or shorter."""
+        """Apply a new configuration, which makes the deadlines of the unacknowledged messages unknown."""
         self._config = config
         self._revision += 1
         for known in self.unanswered.values():
@@ -102,7 +102,7 @@ class _Account:
         if known is not None:
             known.count += 1
             known.until, known.is_put_off = timestamp + self._wait(known.count), False
-        elif seq > self._highest:  # else it was answered before it could go out again
+        elif seq > self._highest:  # a lower sequence was acknowledged before it could be redelivered
             self._highest = seq
             self.unanswered[seq] = _Delivery(timestamp + self._wait(1))
 
@@ -113,21 +113,21 @@ class _Account:
 
 @final
 class Ledger:
-    """The accounts of a group's consumers, as of one index of its log."""
+    """The modelled state of a group's consumers at one index of the group's log."""
 
     def __init__(self) -> None:
         self.index = 0
         self._committed: deque[Entry] = deque()
-        """What was not read yet: servers that are looked at may not have come so far."""
+        """Committed entries that are not applied yet, because the servers being compared may not have reached them."""
         self._accounts: dict[str, _Account] = {}
         self._is_whole = True
         self._acked: dict[str, set[Seq]] = {}
-        """Which messages clients have settled, for each consumer that there ever was."""
+        """The acknowledged sequences of every consumer that ever existed."""
         self._removes = False
-        """Whether any entry may have removed messages that no consumer has answered."""
+        """Whether any log entry may have removed unacknowledged messages."""
 
     def commit(self, entries: Sequence[Entry]) -> None:
-        """Take what the group has committed behind what was known."""
+        """Queue the entries that the group has newly committed."""
         last = self._committed[-1].index if self._committed else self.index
         if entries and entries[0].index != last + 1:
             self._is_whole = False
@@ -135,13 +135,13 @@ class Ledger:
             self._committed.extend(entries)
 
     def lacks(self, name: str, seq: Seq) -> bool:
-        """Tell whether no entry says that a client of the consumer ``name`` has settled a message."""
+        """Return whether the log lacks an ack of sequence ``seq`` for the consumer ``name``."""
         while self._committed:
             self._read(self._committed.popleft())
         return self._is_whole and name in self._acked and seq not in self._acked[name]
 
     def differences(self, index: int, replica: Replica) -> Iterator[Difference]:
-        """Yield where a replica that has applied the log up to ``index`` is not as the log has it."""
+        """Yield the differences between the ledger and a replica that has applied the log up to ``index``."""
         while self._committed and self._committed[0].index <= index:
             self._read(self._committed.popleft())
         if not self._is_whole or self.index != index:
@@ -183,7 +183,11 @@ class Ledger:
 
 
 def _is_followed(config: ConsumerConfig) -> bool:
-    """Tell whether an account says all: no answer to a later message settles one that was given up."""
+    """Return whether the ledger models a consumer with this configuration exactly.
+
+    The ledger does not model ack policy ``all`` combined with ``max_deliver``. In that case, acknowledging a later
+    message does not acknowledge a message that has exhausted its deliveries.
+    """
     return config.ack_policy is AckPolicy.EXPLICIT or (config.ack_policy is AckPolicy.ALL and config.max_deliver <= 0)
 
 
@@ -194,7 +198,10 @@ def _acked_by(entry: ConsumerEntry) -> Sequence[Seq]:
 
 
 def _compared(consumer: Consumer, there: dict[Seq, _Delivery]) -> Iterator[Difference]:
-    """Yield where a consumer differs from its account; what it has given up it counts as unanswered."""
+    """Yield the differences between a consumer and its model.
+
+    Messages that reached ``max_deliver`` count as unacked.
+    """
     pending = dict(consumer.pending.items())
     mine, theirs = sorted({*pending, *consumer.exhausted}), sorted(there)
     if mine != theirs:

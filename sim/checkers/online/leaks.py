@@ -1,6 +1,6 @@
-"""What a server still keeps at the end of a run, on its disk and in its memory, held against what it needs.
+"""Compares the disk space and memory that a server holds at the end of a run with the amount that it needs.
 
-No client is told of that, until the disk is full or the process is killed for its size.
+Clients cannot observe such leaks until the disk is full or the process runs out of memory.
 """
 
 from __future__ import annotations
@@ -29,17 +29,20 @@ from sim.histories.records import Erased, LeaksChecked
 from sim.world.disk import SimDisk
 
 _IN_USE: Final = 2.25
-"""Files are so many times what is in use of them: each may be half empty, and a quarter more is not worth the work."""
+"""The allowed ratio of file size to live data.
+
+Each segment may be half empty, and a further quarter is not worth compacting.
+"""
 _SPARE: Final = 8
-"""And so many segments more: those that two states need, and what has become unused and was not counted yet."""
+"""The number of extra segments allowed, for two saved states and for unused data that has not been counted yet."""
 _STATE: Final = 2_048
-"""About so many bytes a segment begins with, which is much where segments are small."""
+"""The approximate size in bytes of the state at the start of a segment, which is significant for small segments."""
 _STATES: Final = (StreamHost, Replica, ConsumerHost, Consumer)
 _NOT_ENTERED: Final = (type, ModuleType, CodeType, SimDisk, bytes, str, int)
 
 
 def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Node) -> None:
-    """Record what a server keeps for nothing; a damaged disk may keep anything, for the operator to look at."""
+    """Record a server's leaked files and objects. A damaged disk is skipped, as it may keep files for the operator."""
     broker = core if isinstance(core, Broker) else core.broker
     assert broker.jetstream is not None, "every simulated server has JetStream"
     if broker.jetstream.ended or not disk.is_healthy or disk.full:
@@ -66,12 +69,14 @@ def _erased(disk: SimDisk, texts: list[str]) -> list[str]:
 
 
 def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
-    """Yield what is wrong with the segments of a stream, and with the server's counts of what is in use there."""
+    """Yield descriptions of wasted space in a stream's segments and of errors in the server's usage accounting."""
     store = host.replica.stream.store
     if not isinstance(store.body_store, StreamBodies | GroupBodies):
         return
     segments, counted = store.body_store.segments, StreamBodies(Segments(MemoryDisk(), ""))
-    if not segments.number:  # a replica that has all in its log: what an earlier process put down goes with the first
+    # The replica has all its data in the log. Segments from an earlier process are removed when it writes its first
+    # segment.
+    if not segments.number:
         return
     for location, size in store.locations():
         counted.claim(location, size)
@@ -92,7 +97,7 @@ def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
 
 
 def _left_in_memory(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
-    """Return the streams and consumers that the core can still reach, and has no more."""
+    """Return a description of a deleted stream or consumer that is still reachable from the core, if there is one."""
     needed: set[int] = set()
     for host in hosts:
         needed.update(map(id, (host, host.replica, *host.consumers.values(), *host.replica.consumers.values())))
@@ -112,5 +117,8 @@ def _left_in_memory(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
 
 
 def _is_idle(thing: object) -> bool:
-    """Tell whether it is an alarm without a deadline: timers keep a few of those, and whom they would wake."""
+    """Return whether an object is a timer with no deadline.
+
+    The timer queue retains a few such timers and their targets.
+    """
     return isinstance(thing, Timer) and thing.deadline is None

@@ -1,8 +1,8 @@
-"""The servers' states of a group, compared field by field: with one another, and with what snapshots and disks have.
+"""Compares the state of a group's replicas field by field: with each other, with snapshots and with the disk.
 
-Digests come from what the core itself writes, so that a field which it forgets to write is missing in all of them.
-Here each field is read where it stands, and consumers are compared with what their log makes of them (``ledger``).
-Nothing is recorded while all is equal.
+Digests are computed from the core's own serialisation, so they cannot reveal a field that the core fails to serialise.
+This module reads each field directly instead. It also compares consumers with the model in ``consumer_ledger``. The
+audit adds records to the history only if it finds a difference.
 """
 
 from __future__ import annotations
@@ -36,20 +36,20 @@ from sim.histories.records import AckConfirmed, Promised, Unequal, Unlogged
 from sim.world.disk import SimDisk
 
 Facts: TypeAlias = Mapping[str, object]
-"""The fields of a state, by name; all can be compared, and none changes any more."""
+"""The fields of a replica's state, by name. All values are immutable and comparable."""
 
 EVERY: Final = 16
-"""So many entries of a stream's log lie between two looks at what it makes of the consumers."""
+"""The number of log entries between two comparisons of a stream's consumers with the ledger."""
 _CHECKED: Final = 4
-"""How many messages of a stream are checked for each step, on average."""
+"""The average number of a stream's messages that the invariant checks inspect per step."""
 _OVERHEAD: Final = 16
-"""As much as so many messages a check costs by itself."""
+"""The fixed cost of one invariant check, expressed as a number of messages."""
 _TEXT_MAX: Final = 200
 _ABSENT: Final = "nothing"
 
 
 class Store(NamedTuple):
-    """What a server starts from."""
+    """The name, disk and encryption keys that a server starts with."""
 
     server: str
     disk: SimDisk
@@ -57,39 +57,40 @@ class Store(NamedTuple):
 
 
 class Promises(NamedTuple):
-    """How far a stream has come, and when one of its consumers last heard an acknowledgement."""
+    """A stream's last sequence, and the time of the latest ack that any of its consumers received."""
 
     last_seq: Seq
     acknowledged: Nanos
 
 
 def promises_of(replica: Replica) -> Promises:
-    """Return what a server that syncs always has on its disk before it answers."""
+    """Return the state that a server with ``sync_interval: always`` must have on disk before it replies."""
     heard = [consumer.ack_floor.last_active for consumer in replica.consumers.values()]
     return Promises(replica.stream.store.last_seq, max([0, *heard]))
 
 
 @final
 class Auditor:
-    """Compares states, and records what is unequal."""
+    """Compares replica states and records every difference in the history."""
 
     __slots__ = ("_due", "_first", "_history", "_ledgers", "_looks", "_steps", "due")
 
     def __init__(self, history: History) -> None:
         self.due: dict[str, int] = {}
-        """At which index the ledger of each stream's group is compared next."""
+        """For each stream's group, the log index of the next comparison with the ledger."""
         self._ledgers: dict[str, Ledger] = {}
         self._history = history
         self._first: dict[str, tuple[int, str, Facts]] = {}
-        """For each group the highest index at which a server was looked at, the first such server, and its state."""
+        """For each group, the highest index inspected so far, the first server inspected at that index, and its state.
+        """
         self._looks: dict[str, int] = {}
         self._steps: dict[tuple[str, str], int] = {}
-        """How many steps a server has taken in a group since its replica was held to its invariants."""
+        """The number of steps that each server has taken in each group since its replica's last invariant check."""
         self._due: dict[str, int] = {}
-        """At which look a snapshot is read back next: the first, the second, the fourth and so on."""
+        """For each group, the inspection number of the next snapshot check: 1, 2, 4 and so on."""
 
     def commit(self, group: str, entries: Sequence[Entry]) -> None:
-        """Take what a group has committed."""
+        """Pass a group's newly committed entries to the group's ledger."""
         if group == META:
             return
         if group not in self._ledgers:
@@ -97,7 +98,7 @@ class Auditor:
         self._ledgers[group].commit(entries)
 
     def read_disk(self, store: Store, group: str, raft: Raft, live: Replica | None) -> None:
-        """Compare a group's log, ballot and state with those that the server would come to if it started now."""
+        """Compare a group's log, hard state and replica with the state that the server would recover from disk now."""
         copy, server, state = disk_of(store.disk.files(f"{group}/")), store.server, raft.state
         position = log_of(copy, group, store.keys).open_with_current_key()
         found, log = DiskStore(copy, group, position, state_elsewhere=group != META).recover(), state.memory_log
@@ -114,12 +115,12 @@ class Auditor:
             self._compare(server, group, state.applied, *whole)
 
     def read_files(self, store: Store, host: StreamHost) -> None:
-        """Compare a stream of a lone server with what the server would come to if it started now."""
+        """Compare a standalone server's stream with the state that the server would recover from disk now."""
         whole = _facts_with_bodies(host.replica), "its disk", _facts_with_bodies(_opened(store, host, durable=False))
         self._compare(store.server, host.assignment.group, host.replica.stream.store.last_seq, *whole)
 
     def read_durable(self, store: Store, host: StreamHost) -> None:
-        """Record where a lone server has answered, and a power failure would take messages or acknowledgements."""
+        """Record a violation if a power failure would lose messages or acks that a standalone server has confirmed."""
         reported, stored = promises_of(host.replica), promises_of(_opened(store, host, durable=True))
         who = self._history.now, store.server, host.assignment.group
         if stored.last_seq < reported.last_seq:
@@ -128,7 +129,7 @@ class Auditor:
             self._history.add(Promised(*who, "ack", reported.acknowledged, stored.acknowledged))
 
     def confirm(self) -> None:
-        """Record which acknowledgements servers confirmed, and the log of the stream does not have."""
+        """Record each ack that a server confirmed but that is missing from the stream's Raft log."""
         by_stream: dict[str, list[Ledger]] = {}
         for settled in list(self._history.of(AckConfirmed)):
             stream, _, name = settled.consumer.partition("/")
@@ -140,7 +141,10 @@ class Auditor:
                 )
 
     def step(self, server: str, group: str, replica: Replica) -> None:
-        """Hold a replica to its invariants, the more often the smaller it is: much is wrong for a short time only."""
+        """Check a replica's invariants periodically.
+
+        Small replicas are checked more often, to catch errors that last only a short time.
+        """
         steps = self._steps.get((server, group), 0) + 1
         is_due = steps * _CHECKED >= _OVERHEAD + len(replica.stream.store) and not replica.late_counts.tallies
         self._steps[server, group] = 0 if is_due else steps
@@ -148,7 +152,7 @@ class Auditor:
             replica.check_invariants()
 
     def follow(self, server: str, group: str, index: int, replica: Replica) -> None:
-        """Compare a replica with what the group's log makes of it up to ``index``."""
+        """Compare a replica with the state that the group's log implies at ``index``."""
         self.due[group] = index + EVERY
         ledger = self._ledgers.get(group)
         for field, here, there in () if ledger is None else ledger.differences(index, replica):
@@ -156,7 +160,7 @@ class Auditor:
             self._history.add(Unequal(self._history.now, server, group, index, field, *reported, "its log"))
 
     def look(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
-        """Compare what a server has applied up to ``index`` with what others had there."""
+        """Compare a server's state at the applied index ``index`` with the state of other servers at that index."""
         if isinstance(state, Replica):
             self.follow(server, group, index, state)
         facts = facts_of(state)
@@ -173,7 +177,7 @@ class Auditor:
                 state.check_invariants()
 
     def read_back(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
-        """Compare a state with what its own snapshot brings back; one whose messages are lost on disk has none."""
+        """Compare a state with the result of restoring its snapshot. A replica with unreadable messages is skipped."""
         if isinstance(state, JetStream):
             restored = _facts_of_streams(read_assignments(state.snapshot()))
         elif any(message.find_loss() is not None for message in state.stream.store.messages()):
@@ -191,7 +195,7 @@ class Auditor:
 
 
 def disk_of(files: Mapping[str, bytes]) -> MemoryDisk:
-    """Return a disk of its own with copies of files: a start may change what it reads."""
+    """Return a new in-memory disk with copies of ``files``, because recovery may modify the files that it reads."""
     disk = MemoryDisk()
     for name, data in files.items():
         disk.append(name, data)
@@ -199,13 +203,16 @@ def disk_of(files: Mapping[str, bytes]) -> MemoryDisk:
 
 
 def _opened(store: Store, host: StreamHost, *, durable: bool) -> Replica:
-    """Return the replica that a lone server comes to with the files of a stream, or what is ``durable`` of them."""
+    """Return the replica that a standalone server would recover from a stream's files.
+
+    If ``durable`` is true, recovery uses only the data that has been fsynced.
+    """
     copy, live = disk_of(store.disk.files(f"streams/{host.assignment.group}", durable=durable)), host.replica
     return StreamFiles(copy, store.keys, host.assignment).open(live.stream.config, live.profile, set).replica
 
 
 def _restarted(body_store: GroupBodies, found: Recovered, live: Replica, upto: int) -> Replica:
-    """Return the replica that a server comes to with what it has ``found`` on the disk."""
+    """Return the replica that a server would rebuild from the snapshot and log entries in ``found``."""
     codec = GroupCodec()
     if found.snapshot is None:
         replica = Replica(live.stream.config, live.stream.created, live.profile, body_store)
@@ -223,7 +230,7 @@ def _facts_with_bodies(replica: Replica) -> Facts:
 
 
 def facts_of(state: Replica | JetStream) -> Facts:
-    """Return the fields of a state, but for the messages, which digests have."""
+    """Return the fields of a state, excluding the messages, which the digests already cover."""
     if isinstance(state, JetStream):
         return _facts_of_streams(state.assignments())
     facts: dict[str, object] = {"revision": state.revision, "refilling": state.restoring}
@@ -288,7 +295,7 @@ def _facts_of_streams(assignments: list[AssignStream]) -> Facts:
 
 
 def _facts_of_assignment(each: AssignStream) -> tuple[object, ...]:
-    """Return all but where a client waits for the stream's first leader: no snapshot has that."""
+    """Return the fields of a stream assignment, except the creating client's reply address, which snapshots omit."""
     move = None if each.move is None else (tuple(each.move.origin), each.move.config, each.move.began)
     upload = None if each.upload is None else (each.upload.reply, each.upload.subject, each.upload.client)
     peers = tuple(each.peers), tuple(each.initial_members)
@@ -296,7 +303,7 @@ def _facts_of_assignment(each: AssignStream) -> tuple[object, ...]:
 
 
 def _where_they_part(mine: object, theirs: object) -> tuple[str, str]:
-    """Return two values as text, without the items that both begin with."""
+    """Format two values as text. If both values are tuples, their common prefix is omitted."""
     if isinstance(mine, tuple) and isinstance(theirs, tuple):
         same = next((i for i, (one, other) in enumerate(zip(mine, theirs, strict=False)) if one != other), None)
         after = min(len(mine), len(theirs)) if same is None else same
