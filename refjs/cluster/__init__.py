@@ -1,1 +1,1 @@
-"""Several brokers as one: interest between servers, the meta group, replicated streams."""
+"""Clustering: interest propagation between servers, the meta group and replicated streams."""

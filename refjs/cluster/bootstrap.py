@@ -1,12 +1,14 @@
-"""Who founds the JetStream cluster: the servers that configured routes lead to, once all are there and agree.
+"""Cluster bootstrap: how servers agree on the initial members of a new JetStream cluster.
 
-Names are not configured, addresses are, and every server may be told others.  So each says whom it would found the
-cluster with: itself, whom its own routes lead to, and all that those name.  When all of them name the same, that is
-the group, for each of them; its first leader needs the votes of all.  Two groups that do not know of each other cannot
-come of this, whatever the configurations say, as long as they are connected (docs/decisions/0021).  A server whose
-routes lead to itself alone is where others are to begin, and waits for the first of them.
+A configuration lists route addresses rather than server names, and each server may list different addresses. Each
+server therefore advertises a proposed member list. The list contains the server itself, the servers that its routes
+lead to, and every server that those servers propose. The cluster is bootstrapped once all proposed members advertise
+the same list. The first leader needs a vote from every member.
 
-A server that meets a member of a cluster that was founded before does not found another: its leader lets it in.
+As long as the servers are connected, no combination of configurations can produce two independent clusters
+(docs/decisions/0021). A server whose routes lead only to itself is a seed server, which waits for another server to
+connect. A server that meets a member of an existing cluster does not bootstrap a new cluster. Instead, the existing
+cluster's meta leader adds the server as a member.
 """
 
 from __future__ import annotations
@@ -19,20 +21,20 @@ from refjs.cluster.hello import Hello
 
 @final
 class Bootstrap:
-    """What a server without a cluster knows about whom it could found one with."""
+    """The proposed initial membership of a server that does not belong to a JetStream cluster yet."""
 
     def __init__(self, me: str) -> None:
         self._me = me
         self.initial_members: tuple[str, ...] = (me,)
-        """Whom we would found the cluster with, sorted."""
+        """The sorted names of the servers that this server proposes as initial members."""
         self.waits_for_peers = False
-        """Whether the configured routes lead to this server alone, so that the others have to come."""
+        """Whether all configured routes lead back to this server, so that it must wait for other servers to connect."""
 
     def consider(self, connected: Iterable[Hello], configured: Iterable[Hello | None]) -> tuple[str, ...]:
-        """Return the members of the cluster that is to be founded now; none where it is not time, or never will be.
+        """Return the initial members if the cluster can be bootstrapped now, or an empty tuple otherwise.
 
-        ``connected`` are the servers there are routes to; ``configured`` whom each configured route leads to, where
-        that is known.
+        ``connected`` lists the servers with an established route. ``configured`` lists the server that each configured
+        route leads to, with None for a route whose server is not known yet.
         """
         others = {hello.name: hello for hello in connected if hello.jetstream}
         positions = list(configured)

@@ -1,4 +1,4 @@
-"""The cluster as JetStream's API sees it: where streams are kept, who leads, and how that is changed (CLU)."""
+"""The JetStream API's interface to the cluster, for inspecting and changing placement and leadership (CLU)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _STATES: Final = {Role.LEADER: "LEADER", Role.FOLLOWER: "FOLLOWER"}
 
 @final
 class GroupedClusterView(ClusterView):
-    """Answers from the groups of this server and from what the others say of themselves."""
+    """A cluster view based on this server's Raft groups and on the status that other servers report."""
 
     def __init__(
         self, options: BrokerOptions, logs: ClusterLogs, roster: Roster, leader_queries: LeaderQueries
@@ -44,11 +44,11 @@ class GroupedClusterView(ClusterView):
         self._roster = roster
         self._leader_queries = leader_queries
         self._dismissals: list[tuple[int, int, Callable[[], None]]] = []
-        """In which term and entry a server was removed from the cluster, and who waits for that to be committed."""
+        """The term, log index and completion callback of each server removal that has not committed yet."""
         self.abandoned: list[str] = []
-        """Groups whose streams the leader of the metadata shall be asked to forget."""
+        """The groups whose streams this server will ask the meta leader to delete after a failed restore."""
 
-    # -- looking --------------------------------------------------------------------------------------------------
+    # -- queries --------------------------------------------------------------------------------------------------
 
     def groups(self) -> list[GroupView]:
         return [_view_of(group, self._logs.now) for group in self._logs.groups.values()]
@@ -102,7 +102,8 @@ class GroupedClusterView(ClusterView):
         if progress is None:
             return PeerInfo(peer, current=peer in (raft.me, raft.leader), offline=offline)
         lag = max(0, raft.commit - progress.match)
-        votes = peer in raft.state.members.at(raft.commit).voters  # until then the group may need those it had before
+        # Until the peer's promotion to voter commits, the group may still need its previous members.
+        votes = peer in raft.state.members.at(raft.commit).voters
         return PeerInfo(peer, lag == 0 and votes and not offline, offline, now - progress.heard_at, lag)
 
     def ask(self, account: str, about: str, streams: list[str], reported: ReplyCallback) -> None:
@@ -112,7 +113,7 @@ class GroupedClusterView(ClusterView):
         members = self._logs.groups[META].raft.members.everybody()
         return next((each for each in members if server and server in (each, peer_id(each))), "")
 
-    # -- changing -------------------------------------------------------------------------------------------------
+    # -- changes --------------------------------------------------------------------------------------------------
 
     def check_replicas(self, replicas: int) -> None:
         return None
@@ -125,7 +126,10 @@ class GroupedClusterView(ClusterView):
         return chosen if isinstance(chosen, ApiError) else None
 
     def _may_stay(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
-        """Return the servers of a stream, but for those never heard of where it asks for a tag that it did not."""
+        """Return the stream's current servers that may keep their replicas after an update.
+
+        If the update adds a placement tag, servers that have never reported their tags are excluded.
+        """
         before = (decode_stream_config(assignment.config).placement or Placement()).tags or []
         if all(tag in before for tag in (wanted.placement or Placement()).tags or []):
             return assignment.peers
@@ -144,7 +148,7 @@ class GroupedClusterView(ClusterView):
         known = self._logs.groups[group]
         if known.raft.members.everybody() == (known.raft.me,):
             return None
-        if known.raft.role is not Role.LEADER:  # since this very turn
+        if known.raft.role is not Role.LEADER:  # this server lost leadership during the current turn
             return table.CLUSTER_NOT_AVAIL
         successor = self._successor(known, wish)
         if isinstance(successor, ApiError):
@@ -167,7 +171,7 @@ class GroupedClusterView(ClusterView):
         return before
 
     def _successor(self, group: Group, wish: Placement) -> ServerId | ApiError:
-        """Return who shall lead: of those that satisfy ``wish`` the one that has most of the log (CLU-CHG-006)."""
+        """Choose the next leader: the voter with the longest log that satisfies ``wish`` (CLU-CHG-006)."""
         raft, preferred = group.raft, wish.preferred
         if preferred and not self.find(preferred):
             return table.CLUSTER_NO_PEERS.filled(f'preferred server "{preferred}" not known')
@@ -205,9 +209,10 @@ class GroupedClusterView(ClusterView):
         return None
 
     def announce_removals(self) -> None:
-        """Say which removals of servers are committed; of those that another leader has undone nothing is said.
+        """Call the completion callback of each server removal that has committed.
 
-        A leader that has removed itself leads no more once that is committed.
+        A removal that another leader has overwritten is dropped without a callback. A leader that removes itself steps
+        down when the removal commits.
         """
         if not self._dismissals:
             return
@@ -221,7 +226,7 @@ class GroupedClusterView(ClusterView):
 
 
 def _desired(assignment: AssignStream, group: Group) -> DesiredInfo:
-    """Return where a stream is on its way to (CLU-INF-003)."""
+    """Return the target placement and the progress of a stream that is being moved or scaled (CLU-INF-003)."""
     move = assignment.move
     assert move is not None, "the stream is on its way"
     before, after = decode_stream_config(move.config), decode_stream_config(assignment.config)
@@ -234,7 +239,7 @@ def _desired(assignment: AssignStream, group: Group) -> DesiredInfo:
 
 
 def _view_of(group: Group, now: Nanos) -> GroupView:
-    """Return how a group stands at ``now``."""
+    """Return the monitoring view of a Raft group at time ``now``."""
     raft = group.raft
     state = raft.state
     members = [_member(raft, peer, now) for peer in raft.peers if peer != raft.me]
@@ -262,7 +267,7 @@ def _view_of(group: Group, now: Nanos) -> GroupView:
 
 
 def _member(raft: Raft, peer: ServerId, now: Nanos) -> MemberView:
-    """Return what this server knows of another member: much where it leads, else whether that is the leader."""
+    """Return the monitoring view of another member. Only the leader knows each member's replication progress."""
     progress = raft.state.progress.get(peer)
     if progress is None:
         return MemberView(peer, raft.state.heard_at if peer == raft.leader else 0, current=peer == raft.leader)

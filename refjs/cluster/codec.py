@@ -1,7 +1,8 @@
-"""What servers tell each other as bytes, and back: canonical, total, and refusing what no server would send.
+"""Canonical binary encoding of the messages that cluster servers exchange.
 
-Every message begins with its tag.  What may enter the core is checked here, so that no other part of it has to ask
-again: subjects that can be subscribed to, headers that fit into their message, entries without a gap.
+Every encoded message starts with a type tag. The decoder accepts arbitrary bytes and rejects anything that a correct
+server would not send, so the rest of the core does not have to validate messages again. The decoder checks that
+subscription subjects are valid, that headers fit in their message and that log entries are consecutive.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ _ABANDONED: Final = 11
 
 @final
 class LastTarget:
-    """To which server and account the last client's message went: the next one mostly goes there, too."""
+    """A cache of the last routed message's target server and account, which the next message usually shares."""
 
     __slots__ = ("account", "encoded", "peer")
 
@@ -54,10 +55,10 @@ class LastTarget:
         self.peer = ""
         self.account = ""
         self.encoded = b""
-        """Both, as every message begins with them; empty where there was none yet."""
+        """The encoded message prefix with the server and account, or empty bytes before the first message."""
 
     def turn(self, peer: str, account: str) -> None:
-        """Lead to another place."""
+        """Cache a new target server and account."""
         self.peer, self.account = peer, account
         out = Writer()
         out.u64(_ROUTE)
@@ -67,7 +68,7 @@ class LastTarget:
 
 
 def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes:
-    """Return the canonical bytes of ``message``; sooner where ``last_target`` is that of the messages before it."""
+    """Return the canonical encoding of ``message``. Reusing ``last_target`` across calls speeds up encoding."""
     if isinstance(message, RouteTo):
         return _encode_routed(message, last_target or LastTarget())
     out = Writer()
@@ -105,7 +106,7 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
 
 
 def pieces_of(message: PeerMessage, last_target: LastTarget) -> list[bytes]:
-    """Return what ``encode`` does, in pieces where it is long."""
+    """Encode ``message`` as a list of buffers, which avoids copying large log entries."""
     if not isinstance(message, GroupMessage) or not isinstance(message.message, AppendEntries):
         return [encode(message, last_target)]
     pieces = encoding.pieces_of(message.message)
@@ -119,7 +120,7 @@ def pieces_of(message: PeerMessage, last_target: LastTarget) -> list[bytes]:
 def _write_of_servers(
     out: Writer, message: ServerStatus | LeaderQuery | LeaderReply | GroupMembersFinal | GroupAbandoned
 ) -> None:
-    """Write what servers tell each other of themselves and of the streams that they lead."""
+    """Encode a message about a server's status or about the streams that the server leads."""
     match message:
         case ServerStatus():
             out.u64(_STATUS)
@@ -160,7 +161,7 @@ def _write_of_servers(
 
 
 def decode(data: bytes, last_target: LastTarget | None = None) -> PeerMessage:
-    """Return the message that ``data`` encodes, as ``encode`` does it; raise ``CorruptData`` where it encodes none."""
+    """Decode a message that ``encode`` produced. Raise ``CorruptData`` if ``data`` is not a valid message."""
     reader = Reader(data)
     message = _read(reader, last_target or LastTarget())
     reader.end()
@@ -168,7 +169,7 @@ def decode(data: bytes, last_target: LastTarget | None = None) -> PeerMessage:
 
 
 def parties(message: PeerMessage) -> tuple[str, str]:
-    """Return who sends ``message``, and to whom; empty where it does not say."""
+    """Return the sender and the recipient of ``message``. A name that the message does not carry is empty."""
     match message:
         case RouteTo():
             return "", message.peer
@@ -183,7 +184,10 @@ def parties(message: PeerMessage) -> tuple[str, str]:
 
 
 def strays(messages: list[PeerMessage], sender: str, receiver: str) -> str:
-    """Return how a message that did not go from ``sender`` to ``receiver`` calls its way; nothing if all did."""
+    """Describe the first message that names a different ``sender`` or ``receiver``.
+
+    Return an empty string if all messages are addressed correctly.
+    """
     for message in messages:
         if isinstance(message, RouteTo) and message.peer == receiver:
             continue
@@ -240,7 +244,7 @@ def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:
 
 
 def _encode_routed(message: RouteTo, last_target: LastTarget) -> bytes:
-    """Encode a client's message; where both subjects are the same, as they mostly are, the second is empty."""
+    """Encode a routed client message. The subject is left empty if it equals the target, which is the usual case."""
     if message.peer != last_target.peer or message.account != last_target.account or not last_target.encoded:
         last_target.turn(message.peer, message.account)
     published = message.message
@@ -267,7 +271,7 @@ def _encode_routed(message: RouteTo, last_target: LastTarget) -> bytes:
 
 
 def _read_routed(reader: Reader, last_target: LastTarget) -> RouteTo:
-    """Read what follows the way of a client's message."""
+    """Decode the part of a routed client message that follows the server and account prefix."""
     target, subject, reply, header_size = reader.blob(), reader.blob(), reader.blob(), reader.u64()
     queues, body = reader.blobs(), reader.blob()
     if not target or subject == target:
@@ -301,7 +305,7 @@ def _read_interest(reader: Reader) -> list[PeerInterest]:
 
 
 def _without_gap(message: RaftMessage) -> RaftMessage:
-    """Return ``message``; raise ``CorruptData`` where the entries of an append do not follow each other."""
+    """Return ``message`` unchanged. Raise ``CorruptData`` if its log entries are not consecutive."""
     if isinstance(message, AppendEntries):
         index, term = message.prev_index, message.prev_term
         for entry in message.entries:

@@ -1,6 +1,6 @@
-"""What can happen to a server of a cluster, and what it asks of its embedder, beyond a lone broker's events.
+"""The events and effects that a clustered server has in addition to those of a standalone broker.
 
-What there is for every message are hot records (docs/decisions/0005).
+Events and effects that occur once per message are plain classes with slots, for speed (docs/decisions/0005).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @final
 class PeerReceived:
-    """Another server's message arrived; it may have been lost, doubled or overtaken others on its way."""
+    """A message arrived from another server. Messages between servers may be lost, duplicated or reordered."""
 
     __slots__ = ("message",)
 
@@ -27,7 +27,7 @@ class PeerReceived:
 
 @final
 class PeersReceived:
-    """Several messages arrived together, in this order; what follows from all of them follows once."""
+    """A batch of messages arrived from other servers. The node processes them in order within one turn."""
 
     __slots__ = ("messages",)
 
@@ -37,7 +37,7 @@ class PeersReceived:
 
 @final
 class SyncsDone:
-    """Several syncs are over together, each as ``DiskSynced`` says it; what follows from all of them follows once."""
+    """Several fsyncs completed. The node handles each ticket like a ``DiskSynced`` event, within one turn."""
 
     __slots__ = ("tickets",)
 
@@ -48,7 +48,7 @@ class SyncsDone:
 @final
 @dataclass(slots=True)
 class PeerFound:
-    """The server ``peer`` can be reached: one that is new, or one that was lost."""
+    """The server ``peer`` has become reachable, either for the first time or after a disconnection."""
 
     peer: ServerId
 
@@ -56,7 +56,7 @@ class PeerFound:
 @final
 @dataclass(slots=True)
 class PeerLost:
-    """The server ``peer`` cannot be reached any more, as far as the embedder can tell."""
+    """The embedding application has detected that the server ``peer`` is no longer reachable."""
 
     peer: ServerId
 
@@ -64,7 +64,7 @@ class PeerLost:
 @final
 @dataclass(slots=True)
 class ClusterBootstrapped:
-    """The servers ``members`` have agreed to be a JetStream cluster (``cluster.founding``)."""
+    """The servers in ``members`` have agreed to form a JetStream cluster (see ``cluster.bootstrap``)."""
 
     members: tuple[ServerId, ...]
 
@@ -72,7 +72,7 @@ class ClusterBootstrapped:
 @final
 @dataclass(slots=True)
 class Retiring:
-    """The server will end in a moment: others are to lead what it leads (CLU-REC-005)."""
+    """The server is about to shut down and should transfer leadership of its groups (CLU-REC-005)."""
 
 
 @final

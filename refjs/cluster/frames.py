@@ -1,8 +1,8 @@
-"""The route protocol, sans-IO: two lines of text by which servers meet, and from then on frames.
+"""The sans-IO route protocol, which consists of a text handshake followed by binary frames.
 
-A frame is its length in four bytes (big-endian), and that much of ``cluster.codec``, or one of the few things that
-servers tell each other about themselves.  Whatever bytes come give operations, or one ``RouteViolation``, which is the
-end.
+A frame is a four-byte big-endian length followed by that many bytes. The content is either a ``cluster.codec`` message
+or a control message (ping, pong or hello update). The parser accepts arbitrary bytes. Invalid input produces one
+``RouteViolation``, after which the parser ignores all input.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from refjs.types.units import ServerId
 
 LINE_MAX: Final = 1 << 20
 FRAME_MAX: Final = 1 << 30
-"""In bytes; the largest are snapshots of streams."""
+"""The maximum frame size in bytes. The largest frames carry stream snapshots."""
 
 _HEAD: Final = 4
 _END: Final = b"\r\n"
@@ -31,7 +31,7 @@ _HELLO_UPDATE: Final = 0x72
 
 @final
 class Greeted:
-    """The first line of who was connected to."""
+    """The INFO line, which the server that accepted the connection sends first."""
 
     __slots__ = ("hello",)
 
@@ -41,7 +41,7 @@ class Greeted:
 
 @final
 class Answered:
-    """The first line of who connected."""
+    """The CONNECT line, which the server that opened the connection sends first."""
 
     __slots__ = ("hello",)
 
@@ -51,14 +51,14 @@ class Answered:
 
 @final
 class Welcomed:
-    """The answer was good: frames follow."""
+    """The remote server accepted this server's CONNECT line, and binary frames follow."""
 
     __slots__ = ()
 
 
 @final
 class RouteRefused:
-    """The other side will not have us, and says why."""
+    """The remote server rejected the route for the given reason."""
 
     __slots__ = ("reason",)
 
@@ -68,7 +68,7 @@ class RouteRefused:
 
 @final
 class RouteViolation:
-    """What came is no route protocol; nothing more is read."""
+    """The input violated the route protocol, so the parser reads no further input."""
 
     __slots__ = ("reason",)
 
@@ -78,7 +78,7 @@ class RouteViolation:
 
 @final
 class MessageBatch:
-    """Messages for the node that came in a row, and how many bytes they took."""
+    """Consecutive messages for the node, and their total size in bytes."""
 
     __slots__ = ("messages", "size")
 
@@ -89,7 +89,7 @@ class MessageBatch:
 
 @final
 class HelloUpdate:
-    """What the other side says of itself has changed."""
+    """The remote server sent updated information about itself."""
 
     __slots__ = ("hello",)
 
@@ -99,14 +99,14 @@ class HelloUpdate:
 
 @final
 class RoutePing:
-    """Asks for a ``RoutePong``."""
+    """A keepalive request, to which the receiver responds with a ``RoutePong``."""
 
     __slots__ = ()
 
 
 @final
 class RoutePong:
-    """Answers a ``RoutePing``."""
+    """The response to a ``RoutePing``."""
 
     __slots__ = ()
 
@@ -121,27 +121,27 @@ PONG: Final = b"\x00\x00\x00\x01\x71"
 
 
 def greeting(hello: Hello) -> bytes:
-    """Return the line with which who was connected to begins."""
+    """Return the INFO line that the accepting server sends first."""
     return b"INFO " + hello.encode() + _END
 
 
 def answer(hello: Hello) -> bytes:
-    """Return the line with which who connected answers."""
+    """Return the CONNECT line that the connecting server sends in response to INFO."""
     return b"CONNECT " + hello.encode() + _END
 
 
 def refusal(reason: str) -> bytes:
-    """Return the line that ends a meeting."""
+    """Return the -ERR line that rejects a route handshake."""
     return f"-ERR '{reason}'\r\n".encode()
 
 
 def hello_update(hello: Hello) -> bytes:
-    """Return the frame that tells what we are now."""
+    """Return the frame that carries this server's updated ``Hello``."""
     return _framed(bytes((_HELLO_UPDATE,)) + hello.encode())
 
 
 def frame(message: PeerMessage) -> bytes:
-    """Return the frame of a message."""
+    """Encode ``message`` as a frame."""
     return _framed(codec.encode(message))
 
 
@@ -151,7 +151,7 @@ def _framed(content: bytes) -> bytes:
 
 @final
 class Outgoing:
-    """What one turn has for one server: ``count`` messages, whose frames are ``pieces`` together."""
+    """One turn's output for one remote server: ``count`` messages, whose frames are stored in ``pieces``."""
 
     __slots__ = ("count", "pieces")
 
@@ -161,7 +161,7 @@ class Outgoing:
 
 
 def split(effects: Sequence[NodeEffect]) -> tuple[list[Effect], dict[ServerId, Outgoing]]:
-    """Part what a turn asks for: what is to be done here, and what each server is told."""
+    """Split a turn's effects into local effects and the encoded frames for each remote server."""
     here: list[Effect] = []
     batch: dict[ServerId, Outgoing] = {}
     last_target = codec.LastTarget()
@@ -169,7 +169,7 @@ def split(effects: Sequence[NodeEffect]) -> tuple[list[Effect], dict[ServerId, O
     pieces: list[bytes] = []
     for effect in effects:
         if isinstance(effect, SendPeer):
-            if effect.message is not last:  # else it goes to several servers
+            if effect.message is not last:  # a message for several servers is encoded only once
                 last = effect.message
                 pieces = codec.pieces_of(last, last_target)
                 pieces.insert(0, sum([len(piece) for piece in pieces]).to_bytes(_HEAD, "big"))
@@ -185,18 +185,18 @@ def split(effects: Sequence[NodeEffect]) -> tuple[list[Effect], dict[ServerId, O
 
 @final
 class RouteParser:
-    """Reads what another server sends, however the network cut it."""
+    """An incremental parser for the route protocol, which accepts input split at any byte boundary."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
         self._needed = 0
-        """How long the buffer must be for its first frame to be there."""
+        """The buffer length at which the first buffered frame is complete."""
         self._last_target = codec.LastTarget()
         self._framed = False
         self._over = False
 
     def feed(self, data: bytes) -> list[Operation]:
-        """Take more bytes; return what is complete."""
+        """Consume ``data`` and return the operations that are now complete."""
         if self._over:
             return []
         operations: list[Operation] = []
@@ -216,7 +216,7 @@ class RouteParser:
         return operations
 
     def _line(self) -> Operation | None:
-        """Return the next line, None where it is not there yet."""
+        """Parse the next handshake line, or return None if the line is incomplete."""
         end = self._buffer.find(_END)
         if end < 0 or end > LINE_MAX:
             return self._violated("a line is too long") if len(self._buffer) > LINE_MAX else None
@@ -238,7 +238,7 @@ class RouteParser:
         return self._violated("this is no server of a cluster")
 
     def _frames(self, data: bytes, operations: list[Operation]) -> None:
-        """Read all frames that are whole, and keep the rest."""
+        """Parse all complete frames and buffer the remaining bytes."""
         at, size = 0, len(data)
         batch: MessageBatch | None = None
         self._needed = 0

@@ -1,7 +1,7 @@
-"""One group of servers as one of them takes part in it: its Raft, its log, and how its replica is kept.
+"""One server's part of a Raft group: the Raft instance, the log adapter and the health of the replica.
 
-An entry is proposed to the ``GroupLog``, which encodes it for ``Raft``.  What ``Raft`` has committed waits in the
-``Group`` until the state machine takes it from the log again.
+The state machine proposes entries to ``GroupLog``, which encodes them for ``Raft``. ``Group`` queues committed entries
+until the state machine takes them from the log.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from refjs.types.units import Nanos, ServerId
 E = TypeVar("E")
 
 _LARGE: Final = 64 << 20
-"""How many bytes of entries are many, however few they are."""
+"""The log size in bytes at which a log counts as long, regardless of its number of entries."""
 _LARGE_INDEX: Final = 16 << 20
-"""Where the state that takes their place is small, whatever the stream holds."""
+"""The size threshold for stream logs, which is lower because their snapshots hold only an index."""
 
 
 @final
 class Group:
-    """One Raft group on this server; its ``timer`` rings when Raft wants to go on."""
+    """One Raft group on this server. The group's ``timer`` fires at Raft's next deadline."""
 
     __slots__ = (
         "_all_touched",
@@ -63,45 +63,45 @@ class Group:
         self.timer = Timer(self._on_timeout)
         self.touched = False
         self.snapshot: Snapshot | None = None
-        """The state that the log has yet to hand out, which goes before what is ``committed``."""
+        """The snapshot that the state machine must restore before it applies the entries in ``committed``."""
         self.committed: list[Entry] = []
-        """The state machine's entries that the log has yet to hand out."""
+        """The committed entries that the state machine has not taken yet."""
         self.has_changes = False
-        """Whether Raft had something committed, or a snapshot, when it was last asked what is ready."""
+        """Whether the last call to ``Raft.ready`` returned committed entries or a snapshot."""
         self.applying = 0
-        """The first of the entries that were committed together and are being applied."""
+        """The index of the first entry in the batch that is being applied."""
         self.dropped = False
-        """Whether its stream was deleted: what is under way for it means nothing any more."""
+        """Whether the group's stream was deleted, so that pending work for the group must be ignored."""
         self.led_since: Nanos = 0
-        """Since when this server leads; 0 where it does not."""
+        """The time at which this server became leader, or 0 if it is not the leader."""
         self.led_until: Nanos = 0
-        """When it ceased to lead; 0 where it never led."""
+        """The time at which this server last lost leadership, or 0 if it has never been the leader."""
         self.lacks_quorum = False
-        """Whether so long nothing was heard of a majority that clients should know (``recovery.lost_quorums``)."""
+        """Whether the quorum has been lost for long enough to report it to clients (``recovery.lost_quorums``)."""
         self.rescued_until: Nanos = 0
-        """When an operator's word ends that fewer than a majority will do; 0 where there is none."""
+        """The time at which an operator's quorum override expires, or 0 if no override is active."""
         self.wanted: Peers = ()
-        """The members that the assignment of ``revision`` names, while the group is on its way to them."""
+        """The target members from assignment ``revision`` while a membership change is in progress."""
         self.origin: Peers = ()
-        """Who kept the stream before."""
+        """The servers that held the stream before the current membership change."""
         self.revision = 0
         self.progress: MembershipProgress | None = None
-        """Where that stands."""
+        """The progress of the current membership change."""
         self.body_store: GroupBodies | None = None
-        """Where the messages of a stream are; the metadata have none."""
+        """The store for the stream's message bodies. The meta group has no body store."""
         self.erased: list[StoredMessage] = []
-        """Removed messages that no file may keep."""
+        """Securely deleted messages that must still be erased from every file."""
         self.state_health = ReplicaHealth.WHOLE
-        """What the disk has of the state alone: it is whole, ``INCOMPLETE`` or ``BROKEN``."""
+        """The health of the stored state, ignoring the log: ``WHOLE``, ``INCOMPLETE`` or ``BROKEN``."""
         self.is_damage_logged = False
-        """Whether the operator knows of damage, and not yet that it is healed."""
+        """Whether the server has logged damage to this replica but has not yet logged its repair."""
         self.was_leading = False
-        """Whether it led, with a whole replica, when it was last followed: a change of that is work, too."""
+        """Whether this server was a usable leader when the group was last processed, to detect changes."""
         self._all_touched = all_touched
 
     @property
     def health(self) -> ReplicaHealth:
-        """How this replica is, with its log and its disk."""
+        """The overall health of this replica, which combines the health of its log, state and disk."""
         raft = self.raft
         if raft.halted:
             return ReplicaHealth.HALTED
@@ -110,32 +110,32 @@ class Group:
         return self.state_health
 
     def gives_back(self) -> bool:
-        """Tell whether the next turn is to go on with freeing the disk."""
+        """Return whether the next turn should continue to reclaim disk space."""
         body_store = self.body_store
         return body_store is not None and body_store.gives_back and self.health <= ReplicaHealth.FENCED
 
     def lose(self, damage: ReplicaHealth) -> bool:
-        """Note that the state is ``INCOMPLETE`` or ``BROKEN`` from now on; tell whether it had everything before."""
+        """Mark the state as ``INCOMPLETE`` or ``BROKEN``. Return whether the state was intact before."""
         was_whole = not self.state_health
         self.state_health = max(self.state_health, damage)
         return was_whole
 
     def touch(self) -> None:
-        """Note that there may be something to send, sync or apply."""
+        """Schedule the group for processing, because it may have something to send, fsync or apply."""
         if not self.touched:
             self.touched = True
             self._all_touched.append(self)
 
     def touch_if_changed(self) -> None:
-        """Touch the group after it was told something, unless nothing came of it.
+        """Schedule the group for processing after an event, unless the event produced no work.
 
-        So it is most often when its leader hears that one more disk has what a majority had already.
+        The usual event without work is an acknowledgement for entries that a majority has already stored.
         """
         if self.wanted or not self.raft.is_idle():
             self.touch()
 
     def ready(self) -> tuple[list[Message], int]:
-        """Return, once, what is to be sent and the sync to ask for, and keep what is to be applied."""
+        """Collect Raft's output: queue the entries to apply, and return the messages and the fsync ticket."""
         ready = self.raft.ready()
         self.has_changes = ready.snapshot is not None or len(ready.committed) > 0
         if ready.snapshot is not None:
@@ -145,7 +145,7 @@ class Group:
         return ready.messages, ready.sync
 
     def take_snapshot(self) -> bytes | None:
-        """Return, once, the state that is to be restored, where there is one: it makes the replica whole again."""
+        """Return and clear the pending snapshot, if any. Restoring a snapshot makes a damaged replica intact."""
         snapshot, self.snapshot = self.snapshot, None
         if snapshot is None:
             return None
@@ -153,25 +153,29 @@ class Group:
         return snapshot.data
 
     def entries(self) -> int:
-        """Return how many entries were applied since the last snapshot."""
+        """Return the number of entries applied since the last snapshot."""
         snapshot = self.raft.state.snapshot
         return self.raft.state.applied - (snapshot.index if snapshot is not None else 0)
 
     def is_leaderless(self) -> bool:
-        """Tell whether the group has no leader, as far as a server can tell whose own disk works."""
+        """Return whether the group has lost its quorum and has no leader. A halted server always returns False."""
         return self.lacks_quorum and not self.raft.leader and self.health is not ReplicaHealth.HALTED
 
     def is_long(self, entries_max: int) -> bool:
-        """Tell whether the log has many entries, or large ones, or any where the body store has nothing yet."""
+        """Return whether the log has enough entries or bytes to consider compaction.
+
+        If the body store is still unused, a single applied entry is enough.
+        """
         if self.body_store is not None and self.body_store.is_unused:
             return self.entries() > 0
         large = _LARGE if self.body_store is None else _LARGE_INDEX // 2
         return self.entries() >= entries_max or self.raft.state.store.entries_size >= large
 
     def is_worth_a_snapshot(self, size: int) -> bool:
-        """Tell whether a long log is so beside a state of ``size`` bytes, too, which a snapshot writes as a whole.
+        """Return whether the log is large enough to justify writing a snapshot of ``size`` bytes.
 
-        That way a large state is written seldom.  Each member has its own measure, so that not all are busy at once.
+        Comparing the two sizes ensures that a large state is rarely written. Each member uses a different threshold so
+        that the members do not all compact at the same time.
         """
         if self.body_store is not None and self.body_store.is_unused:
             return True
@@ -181,16 +185,22 @@ class Group:
         return 8 * raft.state.store.entries_size >= (4 + position) * size
 
     def has_others(self) -> bool:
-        """Tell whether another server has all that was committed, too."""
+        """Return whether the group has other voters, which also store the committed entries."""
         peers = self.raft.peers
         return len(peers) != 1 or peers[0] != self.raft.me
 
     def comes_from(self, server: ServerId, members: Peers) -> bool:
-        """Tell whether the stream is still to be had of ``server``, which is no member any more, and of no member."""
+        """Return whether ``server`` held the stream before a move and no original holder is in ``members``.
+
+        In that case, the stream can be copied only from servers that were removed from the cluster.
+        """
         return server in self.origin and not any(each in members for each in self.origin)
 
     def step_aside(self, now: Nanos, *, for_any: bool) -> None:
-        """Let a member lead that is there and whose replica is whole, as far as is known, or else ``for_any``."""
+        """Transfer leadership to a responsive voter whose replica appears to be intact and caught up.
+
+        If no such voter exists and ``for_any`` is set, transfer leadership to any responsive voter.
+        """
         raft, timeout = self.raft, 2 * self.raft.state.config.heartbeat
         others = {peer: each for peer, each in raft.state.progress.items() if now - each.heard_at <= timeout}
         members = [peer for peer in others if peer in raft.peers]
@@ -203,7 +213,7 @@ class Group:
             self.touch()
 
     def silent_since(self) -> Nanos:
-        """Return when a leader was heard of last, or was here."""
+        """Return the last time at which this server was the leader or received a message from a leader."""
         return max(self.raft.state.heard_at, self.led_until)
 
     def _on_timeout(self, now: Nanos) -> None:
@@ -213,13 +223,13 @@ class Group:
 
 @final
 class GroupLog(Log[E], Generic[E]):
-    """The log of a group's state machine, which does not know that it is not alone."""
+    """An adapter that presents a Raft group as a ``Log``, which hides replication from the state machine."""
 
     def __init__(self, group: Group, codec: Codec[E]) -> None:
         self._group = group
         self._codec = codec
         self._own: dict[int, tuple[bytes, E]] = {}
-        """What this server proposed, so that it need not be decoded."""
+        """The entries that this server proposed, cached by index so that they need not be decoded."""
 
     def propose(self, entry: E) -> int:
         if self._group.state_health is ReplicaHealth.BROKEN:

@@ -1,10 +1,12 @@
-"""Where a replica keeps its messages: in a body store beside the log of its group.
+"""The body store that holds a replica's messages, next to the group's Raft log.
 
-The log belongs to Raft: it is cut, replaced, and healed by others.  A message is therefore put down once more when it
-is no longer cached, and the state that the log begins with says where.  That state is written behind what it points
-to, so that the two agree whenever the power fails; what was put down later is made anew from the entries behind it.
+Raft may truncate, replace or repair its log at any time. A message that leaves the cache is therefore written a second
+time, to the body store, and the snapshot records the message's location. The snapshot is written only after the bodies
+that it refers to are durable, so the two are consistent after any power failure. Bodies written after the snapshot are
+recreated from the later log entries.
 
-The files of both bear the name of the key that they are written with; under another key they are written anew.
+The file names of the log and the body store include the name of their encryption key. If the key changes, the files are
+rewritten.
 """
 
 from __future__ import annotations
@@ -26,25 +28,28 @@ from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import Seq
 
 _INDEX_MARK: Final = b"\xff" * 10
-"""How a state begins that has no messages but their places; no whole one does: its first number would be too large."""
+"""The prefix of an index snapshot, which holds message locations instead of messages.
+
+A full snapshot cannot start with this prefix, because its first number would be too large.
+"""
 _VERSION: Final = 1
 _GATHERED_MAX: Final = 1 << 20
 _PAGES: Final = 8
 _MOVED: Final = 256
-"""So many pages of the index, or messages, are written before others have their turn."""
+"""The number of index pages, and the number of messages, that one incremental step writes."""
 _PARTS_MAX: Final = 64
-"""After so many parts the rest is written at once: a log may not wait for ever."""
+"""The maximum number of incremental steps. The remaining work is then done at once to bound the log's growth."""
 WASTE_MAX: Final = 32 << 20
-"""So many bytes may be unused: as many are while messages come and go at one pace."""
+"""The number of unused bytes that is tolerated, because steady publishing and removal leave that much unused."""
 
 
 def is_index(state: bytes) -> bool:
-    """Tell whether ``state`` is one that ``GroupBodies.save`` returned."""
+    """Return whether ``state`` is an index snapshot produced by ``GroupBodies.save``."""
     return state.startswith(_INDEX_MARK)
 
 
 def revision_of(state: bytes) -> int:
-    """Return in which revision a stream was whose ``state`` a log begins with, one of ours or a whole one."""
+    """Return the stream's assignment revision from ``state``, which is an index snapshot or a full snapshot."""
     if not is_index(state):
         return Replica.revision_in(state)
     reader = Reader(state[len(_INDEX_MARK) :])
@@ -54,50 +59,54 @@ def revision_of(state: bytes) -> int:
 
 @final
 class GroupBodies(BodyStore):
-    """The body store in ``directory``; what is there counts only after ``restore``."""
+    """A replica's body store in ``directory``. Existing files are ignored until ``restore`` is called."""
 
     def __init__(self, disk: Disk, directory: str, cipher: Cipher | None) -> None:
         self.is_unused = False
-        """Whether the log begins with all messages still."""
+        """Whether the log's snapshot still contains all messages, so that the body store is not in use yet."""
         self.gives_back = False
-        """Whether so much is unused that a state is written for that alone; ``_to_empty`` are emptied before."""
+        """Whether enough space is unused to justify a snapshot only to reclaim that space.
+
+        The segments in ``_to_empty`` are emptied before the snapshot is written.
+        """
         self._to_empty: list[int] = []
         self._saved: Seq = 0
-        """Up to here the messages are no more in the log."""
+        """The last sequence that the latest snapshot covers. Messages up to this sequence have left the log."""
         self._parts = 0
-        """How much was done ahead for the next state."""
+        """The number of incremental steps already done in preparation for the next snapshot."""
         self._sparse = 0
         self._emptied_to: Seq = 0
-        """The segment that is being emptied ahead, and the first message that may be left in it; 0 where none is."""
+        """The first sequence that may remain in the segment being emptied (``_sparse``), or 0 if there is none."""
         self._disk = disk
         self.segments = Segments(disk, directory, cipher)
         self._body_store = StreamBodies(self.segments)
 
-    # -- states -------------------------------------------------------------------------------------------------
+    # -- snapshots ----------------------------------------------------------------------------------------------
 
     def clear(self) -> None:
-        """Begin with nothing."""
+        """Reset the body store to an empty state."""
         self.segments.resume(None)
         self._saved = 0
 
     def restore(self, state: bytes, profile: Profile) -> Replica:
-        """Return the replica whose state a log begins with: one of ours (``save``), or a whole one."""
+        """Restore a replica from ``state``, which is an index snapshot from ``save`` or a full snapshot."""
         if not is_index(state):
             self.clear()
             self.is_unused = True
             return Replica.restore(state, profile, self)
         reader = Reader(state[len(_INDEX_MARK) :])
         version = reader.u64()
-        if version != _VERSION:  # nothing was changed yet
+        if version != _VERSION:  # no file has been modified yet
             raise DiskError(f"the log of a stream begins with a state of version {version}, known: {_VERSION}")
         index = reader.blob()
-        self.segments.resume(reader)  # first: where a part of the index is lost, its other pages are written anew
+        # Resume the segments first, because loading a partly lost index rewrites its remaining pages.
+        self.segments.resume(reader)
         replica = Replica.from_index(index, profile, self)
         self._saved = replica.stream.store.last_seq
         return replica
 
     def prepare(self, replica: Replica) -> bool:
-        """Do a part of what ``save`` would have to do at once; tell whether it can wait for more of that."""
+        """Do one incremental step of the work for ``save``. Return whether to postpone ``save`` for more steps."""
         store = replica.stream.store
         if self._parts >= _PARTS_MAX:
             return False
@@ -112,7 +121,7 @@ class GroupBodies(BodyStore):
         return self._emptied_to > 0
 
     def save(self, replica: Replica) -> bytes:
-        """Return the state of ``replica`` without its messages, which are durable; the log is to begin with it."""
+        """Make the messages of ``replica`` durable, and return an index snapshot for the Raft log."""
         self._begin()
         sparse = self._sparse if self._parts else self.segments.usage.sparse()
         if sparse and (self._emptied_to or not self._parts):
@@ -130,13 +139,13 @@ class GroupBodies(BodyStore):
         return _INDEX_MARK + writer.done()
 
     def has_waste(self) -> bool:
-        """Tell whether there is work to be done so that space is given back."""
+        """Return whether the body store has disk space to reclaim."""
         if not self.gives_back and self.segments.usage.is_wasteful(WASTE_MAX):
             self.gives_back, self._to_empty = True, self.segments.usage.all_sparse()
         return self.gives_back
 
     def empty_sparse(self, replica: Replica) -> bool:
-        """Do a part of that work; tell whether there was one, or else it is time to ``save`` and ``give_back``."""
+        """Do one step of emptying sparse segments. Return False when it is time for ``save`` and ``give_back``."""
         if not self._emptied_to:
             if not self._to_empty or self.segments.size > WASTE_MAX:
                 return False
@@ -146,25 +155,28 @@ class GroupBodies(BodyStore):
         return True
 
     def give_back(self) -> None:
-        """Remove what the last state does not need; there is none before it any more."""
+        """Delete the files that the latest snapshot does not need. No earlier snapshot may still be in use."""
         self.segments.remove_copies()
         self.segments.usage.put_up_with_waste()
         self.gives_back = bool(self._to_empty)
 
     def clean(self) -> None:
-        """Remove what neither the last state needs nor the one before it."""
+        """Delete the files that neither of the last two snapshots needs."""
         self.segments.clean()
 
     def check(self) -> str:
-        """Read all that is in use; return what is wrong with it, if anything."""
+        """Read all live data and return a description of any damage, or an empty string."""
         return self.segments.check()
 
     def may_have_copies(self, seqs: list[Seq]) -> bool:
-        """Tell whether removed messages may be in the log, or in segments that are to go: then ``save`` comes first."""
+        """Return whether the log or an obsolete segment may hold a copy of any message in ``seqs``.
+
+        If a copy may exist, ``save`` must be called before ``erase``.
+        """
         return max(seqs) > self._saved or self._emptied_to > 0 or self.segments.usage.has_unused()
 
     def erase(self, locations: list[int]) -> None:
-        """Overwrite what was put down before ``save``, and remove at once all of which nothing is in use."""
+        """Overwrite the bodies at ``locations``, and immediately delete all segments without live data."""
         for location in locations:
             self._body_store.erase(location)
         self.segments.remove_copies()
@@ -202,10 +214,10 @@ class GroupBodies(BodyStore):
 
 
 def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
-    """Return where the log of ``group`` is, whichever key it was written with; its messages come with it."""
+    """Return the log file of ``group`` under any known key. Re-encrypting the log also re-encrypts its bodies."""
 
     def moved(former: str, current: str, checkpoint: bytes) -> bytes | None:
-        """Return the state that the log begins with, its messages in another body store; None where one is lost."""
+        """Copy the messages to the new key's body store and return the new snapshot, or None if any is lost."""
         snapshot = decode_snapshot(checkpoint) if checkpoint else None
         if snapshot is None or not is_index(snapshot.data):
             return checkpoint
@@ -221,7 +233,7 @@ def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
 
 
 def bodies_of(disk: Disk, group: str, log: str, cipher: Cipher | None) -> GroupBodies:
-    """Return the body store beside the file ``log``, and remove those of other keys."""
+    """Return the body store that belongs to the file ``log``, and delete the body stores for other keys."""
     key = log.removeprefix(f"{group}/log").removeprefix("~")
     directory = _directory(group, key)
     for name in disk.list(f"{group}/shelf"):

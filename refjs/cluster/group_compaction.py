@@ -1,7 +1,8 @@
-"""What a group has committed is applied, and when its log has grown long the state takes the log's place.
+"""Applying a group's committed entries, and compacting the group's log once it is long.
 
-A replica that finds a part of its state lost, which the others have, does not go on without it, as a lone server does:
-that would take it from all of them.  ``recovery.damaged_replicas`` brings it back.
+A standalone server continues without any data that its disk has lost. A replica does not, because continuing would
+remove the data from the other replicas too. Instead, ``recovery.damaged_replicas`` restores the data from another
+replica.
 """
 
 from __future__ import annotations
@@ -20,16 +21,19 @@ from refjs.types.message import LostMessage
 
 @final
 class GroupCompaction:
-    """Keeps the groups of one server; a log becomes a state after ``entries_max`` entries, or when they are large."""
+    """Applies and compacts the logs of one server's groups.
+
+    A log is considered for compaction once it has ``entries_max`` entries or has grown large.
+    """
 
     def __init__(self, logs: ClusterLogs, entries_max: int) -> None:
         self._logs = logs
         self._entries_max = entries_max
 
     def follow(self, group: Group, jetstream: JetStream) -> None:
-        """Apply what was committed, and shorten a log that has grown long; may raise ``DiskError``.
+        """Apply the committed entries and compact the log if it is long. May raise ``DiskError``.
 
-        Most turns only send or store something: then there is nothing to do here.
+        Most turns only send or store entries, in which case this method returns immediately.
         """
         leads = group.raft.leads() and group.state_health is not ReplicaHealth.BROKEN
         has_work = group.has_changes or group.raft.state.snapshot_wanted or group.gives_back()
@@ -59,7 +63,7 @@ class GroupCompaction:
             self._give_back(group, group.body_store, jetstream)
 
     def _follow_with_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
-        """Apply no entry to something that is lost here: the others come to another result."""
+        """Apply entries in strict mode, because applying an entry to a lost message would make replicas diverge."""
         body_store.is_strict = group.has_others()
         try:
             jetstream.follow_group(group.name)
@@ -67,7 +71,7 @@ class GroupCompaction:
             body_store.is_strict = False
 
     def _shorten(self, group: Group, jetstream: JetStream, *, is_wanted: bool) -> None:
-        """Put the state in the place of the log where that is worth it, or where a follower wants it."""
+        """Compact the log if compaction is worthwhile or if a follower needs a snapshot."""
         size = jetstream.size_of(group.name)
         if is_wanted or (group.is_worth_a_snapshot(size) and not self._postpones(group, jetstream)):
             self._compact(group, jetstream, size)
@@ -75,14 +79,14 @@ class GroupCompaction:
             self._offer(group, jetstream)
 
     def _postpones(self, group: Group, jetstream: JetStream) -> bool:
-        """Write a part of the state ahead, where others wait meanwhile; tell whether the rest has time."""
+        """In incremental mode, do one step of preparing the snapshot. Return whether to postpone compaction."""
         host = jetstream.host_of(group.name)
         if host is None or not host.engine.incremental:
             return False
         return host.is_counting() or (group.body_store is not None and group.body_store.prepare(host.replica))
 
     def _offer(self, group: Group, jetstream: JetStream) -> None:
-        """Let followers have the whole state, unless a part of it is lost here: then another server is to lead."""
+        """Offer a full snapshot to followers. If a message is lost, mark the replica as damaged instead."""
         try:
             whole = jetstream.snapshot_of(group.name)
         except LostMessage as error:
@@ -93,7 +97,7 @@ class GroupCompaction:
             group.touch()
 
     def _give_back(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
-        """Do a part of what frees the disk of removed messages, for which no later entries may come."""
+        """Do one step of reclaiming the disk space of removed messages, without waiting for new log entries."""
         host, raft = jetstream.host_of(group.name), group.raft
         if host is None or group.health > ReplicaHealth.FENCED:
             body_store.gives_back = False
@@ -103,7 +107,7 @@ class GroupCompaction:
                 body_store.give_back()
 
     def _erase(self, group: Group, jetstream: JetStream) -> None:
-        """Remove erased messages from all files: the body store, the log, and what the log was before."""
+        """Erase securely deleted messages from the body store, the log and the retained compacted entries."""
         erased, group.erased = group.erased, []
         host, body_store = jetstream.host_of(group.name), group.body_store
         if host is None or body_store is None:
@@ -114,7 +118,7 @@ class GroupCompaction:
         body_store.erase([message.location for message in erased if message.location])
 
     def _compact(self, group: Group, jetstream: JetStream, size: int) -> None:
-        """Put the state in the place of the log, which followers may read for a while if it is less than the state."""
+        """Replace the log with a snapshot. Compacted entries up to the state's size stay readable for followers."""
         host = jetstream.host_of(group.name)
         if group.name == META:
             group.raft.compact(group.raft.state.applied, jetstream.snapshot())

@@ -1,7 +1,7 @@
-"""How servers of a cluster meet: who each of them is, as JSON, and why one would not have the other.
+"""The route handshake: each server's JSON description, and the reasons for rejecting a remote server.
 
-The one that was connected to greets with ``INFO``, the other answers with ``CONNECT``; both lines look like those of
-nats-server's routes, so that whichever server comes to the wrong door can be told so in words it understands.
+The accepting server sends ``INFO``, and the connecting server responds with ``CONNECT``. Both lines resemble
+nats-server's route handshake, so a nats-server that connects by mistake receives an error that it can parse.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from refjs.lazy_dataclass import dataclass
 from refjs.wire.record import read_record
 
 PROTOCOL: Final = 2
-"""The version of what refjs servers tell each other; those of different versions do not form a cluster."""
+"""The version of the refjs route protocol. Servers with different versions cannot form a cluster."""
 
 NOT_REFJS_TEXT: Final = "refjs forms clusters with refjs servers only, not with nats-server"
 
@@ -21,37 +21,37 @@ NOT_REFJS_TEXT: Final = "refjs forms clusters with refjs servers only, not with 
 @final
 @dataclass(frozen=True, slots=True)
 class Hello:
-    """What a server says of itself when it meets another, and again whenever something of it changes."""
+    """A server's description of itself, sent during the route handshake and again after any change."""
 
     server_id: str
     name: str
     cluster: str = ""
     dynamic: bool = False
-    """Whether the cluster has no configured name, so that it takes that of others."""
+    """Whether the cluster name is not configured, so that the server adopts the name from other servers."""
     protocol: int = PROTOCOL
-    """0: the other side is no refjs."""
+    """The route protocol version, or 0 if the remote server is not refjs."""
     release: str = ""
     route: str = ""
-    """``host:port`` where other servers reach it; empty where it does not say."""
+    """The ``host:port`` of the server's route listener, or an empty string if it is not advertised."""
     connect_urls: tuple[str, ...] = ()
-    """``host:port`` where clients reach it."""
+    """The ``host:port`` addresses at which clients can connect to the server."""
     ws_connect_urls: tuple[str, ...] = ()
     leafnode_urls: tuple[str, ...] = ()
-    """``host:port`` where leaf nodes reach it."""
+    """The ``host:port`` addresses at which leaf nodes can connect to the server."""
     routes: tuple[str, ...] = ()
-    """Where it knows that other servers are."""
+    """The route addresses of the other servers that the sender knows."""
     jetstream: bool = False
     bootstrapped: bool = False
-    """Whether it is a member of a JetStream cluster already."""
+    """Whether the server is already a member of a JetStream cluster."""
     initial_members: tuple[str, ...] = ()
-    """With whom it would found one (``cluster.founding``), sorted."""
+    """The sorted initial members that the server proposes for a new cluster (see ``cluster.bootstrap``)."""
     user: str = ""
     password: str = ""
     auth_required: bool = False
     tls_required: bool = False
 
     def encode(self) -> bytes:
-        """Return the JSON record; what is empty or false is left out."""
+        """Encode the description as JSON, omitting empty and false fields."""
         keys: dict[str, object] = {
             "server_id": self.server_id,
             "server_name": self.name,
@@ -77,7 +77,7 @@ class Hello:
 
 
 def parse_hello(text: bytes) -> Hello | None:
-    """Return what a server says of itself; None where it is no JSON object, or holds a value of the wrong type."""
+    """Parse a server's description. Return None if ``text`` is not a JSON object or a field has the wrong type."""
     given = read_record(text)
     if given is None:
         return None
@@ -105,7 +105,7 @@ def parse_hello(text: bytes) -> Hello | None:
 
 
 def why_not(ours: Hello, theirs: Hello) -> str:
-    """Return why these two do not form a cluster; empty where they do."""
+    """Return the reason why two servers cannot form a cluster, or an empty string if they can."""
     if theirs.protocol == 0:
         return NOT_REFJS_TEXT
     if theirs.protocol != ours.protocol:
@@ -120,6 +120,6 @@ def why_not(ours: Hello, theirs: Hello) -> str:
 
 
 def named_alike(one: Hello, other: Hello) -> str:
-    """Return what the operators of two servers with one name are told: who they are, and what to do."""
+    """Return the error message for two servers with the same name, including their addresses and the fix."""
     positions = " and at ".join(sorted(each.route or f"an unknown address ({each.server_id})" for each in (one, other)))
     return f'Remote server has a duplicate name: "{one.name}" is at {positions}; give one of them another server_name'

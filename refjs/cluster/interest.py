@@ -1,8 +1,9 @@
-"""Interest between servers: each knows what is subscribed to on the others, and routes accordingly.
+"""Interest propagation: each server tracks the subscriptions of the other servers to route messages to them.
 
-Changes are sent as they happen, numbered; who misses a number asks for the whole.  A beacon now and then makes a lost
-last change known, and tells that a server lives: the interest of one that was silent for too long is dropped, so that
-requests to it find no responders instead of silence.
+A server sends each change to its subscriptions as a numbered update. A receiver that misses an update requests a full
+interest snapshot. A periodic heartbeat reveals a lost final update and shows that the sender is alive. If a server is
+silent for too long, its interest is dropped, so that requests to its subscribers fail with "no responders" instead of
+timing out.
 """
 
 from __future__ import annotations
@@ -28,12 +29,12 @@ ASK_INTERVAL: Final[Nanos] = SECOND // 2
 SILENCE_MAX: Final[Nanos] = 5 * SECOND
 
 Key: TypeAlias = tuple[str, Subject, bytes]
-"""What is subscribed to: the account, the subject and the queue group."""
+"""The identity of a subscription interest: the account, the subject and the queue group."""
 
 
 @final
 class Peer:
-    """What is known of another server's interest: its state ``version`` in the life ``birth``, if anything."""
+    """A remote server's interest as of update ``version`` in the server's incarnation ``birth``."""
 
     __slots__ = ("asked_at", "birth", "heard", "known", "subscriptions", "version")
 
@@ -48,7 +49,7 @@ class Peer:
 
 @final
 class ClusterInterest(AccountWatcher):
-    """The interest of this server, told to the others, and theirs, entered into the accounts."""
+    """Advertises this server's interest to other servers, and adds their interest to the local accounts."""
 
     def __init__(
         self,
@@ -59,9 +60,9 @@ class ClusterInterest(AccountWatcher):
         advertised: list[SendPeer],
         now: Nanos,
     ) -> None:
-        """Start with what is subscribed to; no other life of this server may have the same ``birth``.
+        """Start tracking the existing subscriptions.
 
-        What is to be sent is put into ``advertised``.
+        ``birth`` must be unique to this incarnation of the server. Outgoing messages are appended to ``advertised``.
         """
         self._me = me
         self._birth = birth
@@ -69,19 +70,19 @@ class ClusterInterest(AccountWatcher):
         self._observers: dict[str, _Observer] = {}
         self._version = 0
         self._counts: dict[Key, int] = {}
-        self._changed: dict[Key, bool] = {}  # what began (True) or ended since we last told
-        self._weight_changed: dict[Key, None] = {}  # the queue groups that have more or fewer members since then
+        self._changed: dict[Key, bool] = {}  # interest that was added (True) or removed (False) since the last update
+        self._weight_changed: dict[Key, None] = {}  # the queue groups whose size changed since the last update
         self._peers = {other: Peer() for other in others}
         self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
-        """When the next beacon is due."""
+        """The time at which the next interest heartbeat is due."""
         self.has_changed = False
-        """Whether there is something to tell before that."""
+        """Whether there are changes to send before the next heartbeat."""
         self._advertised = advertised
         for account in accounts.values():
             self.account_added(account)
 
     def forget_all(self) -> None:
-        """Let go of all that is subscribed to, and tell no server: this one has ended."""
+        """Discard all subscriptions without notifying other servers, because this server has stopped."""
         self._counts = {}
         self._peers = {}
         for account in self._accounts.values():
@@ -101,7 +102,7 @@ class ClusterInterest(AccountWatcher):
                     account.subscribe(theirs)
 
     def account_changed(self, account: Account) -> None:
-        """Do nothing: what accounts may do does not change what is subscribed to."""
+        """Do nothing, because a change to an account's configuration does not affect its interest."""
 
     def account_removed(self, account: Account) -> None:
         account.observers.remove(self._observers.pop(account.name).changed)
@@ -110,10 +111,13 @@ class ClusterInterest(AccountWatcher):
                 account.unsubscribe(subscription)
             self.local(account, subscription, -subscription.weight)
 
-    # -- ours -----------------------------------------------------------------------------------------------------
+    # -- local interest -------------------------------------------------------------------------------------------
 
     def local(self, account: Account, subscription: Subscription, delta: int) -> None:
-        """Count a subscription of this server; outside queue groups only the first and the last of a kind are told."""
+        """Adjust the count of a local subscription by ``delta``.
+
+        Except for queue groups, only the first subscriber and the last unsubscriber of a subject cause an update.
+        """
         if subscription.peer or subscription.local:
             return
         key = (account.name, subscription.subject, subscription.queue)
@@ -129,14 +133,14 @@ class ClusterInterest(AccountWatcher):
             self._weight_changed[key] = None
 
     def _note(self, key: Key, *, began: bool) -> None:
-        """Note a change, unless it undoes one that was not told yet."""
+        """Record a change, or cancel the opposite change if that has not been sent yet."""
         if self._changed.get(key, began) is not began:
             del self._changed[key]
         else:
             self._changed[key] = began
 
     def send_updates(self, now: Nanos) -> None:
-        """Send what changed since the last call, and the beacon where it is due."""
+        """Send the changes since the last call, and a heartbeat if one is due."""
         self._send_changes()
         if now >= self.heartbeat_at:
             self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
@@ -150,7 +154,7 @@ class ClusterInterest(AccountWatcher):
         changed, weight_changed = self._changed, self._weight_changed
         self._changed, self._weight_changed = {}, {}
         self._version += 1
-        if self._version == 1:  # no server knows anything of this life yet
+        if self._version == 1:  # no server has any state for this incarnation yet
             self._to_all(self._whole())
         else:
             advertised = changed | {key: True for key in weight_changed if key in self._counts}
@@ -162,27 +166,30 @@ class ClusterInterest(AccountWatcher):
         self._advertised += [SendPeer(other, message) for other in self._peers]
 
     def found(self, server: ServerId) -> None:
-        """Tell a server that can be reached our whole interest, before any message whose reply it may have to route."""
+        """Send a full interest snapshot to a newly reachable server.
+
+        The snapshot must precede any message whose reply the remote server may have to route back.
+        """
         self._peers.setdefault(server, Peer())
         self._send_snapshot(server)
 
     def lost(self, server: ServerId) -> None:
-        """Forget the interest of a server that cannot be reached any more."""
+        """Drop the interest of a server that is no longer reachable."""
         peer = self._peers.get(server)
         if peer is not None:
             self._drop(peer)
 
-    # -- theirs ---------------------------------------------------------------------------------------------------
+    # -- remote interest ------------------------------------------------------------------------------------------
 
     def receive(
         self, message: InterestUpdate | InterestHeartbeat | InterestRequest | InterestSnapshot, now: Nanos
     ) -> None:
-        """Take what another server says of its interest, or asks of ours."""
+        """Handle an interest update, heartbeat, snapshot or snapshot request from another server."""
         peer = self._peers.get(message.sender)
         if peer is None:
             return
         peer.heard = now
-        if isinstance(message, InterestUpdate):  # compiled, a match would ask more slowly
+        if isinstance(message, InterestUpdate):  # under mypyc, isinstance is faster than a match statement
             self._update(message.sender, peer, message, now)
         elif isinstance(message, InterestHeartbeat):
             if not peer.known or message.birth != peer.birth or message.version != peer.version:
@@ -195,14 +202,16 @@ class ClusterInterest(AccountWatcher):
             assert_never(message)
 
     def _send_snapshot(self, server: ServerId) -> None:
-        self._send_changes()  # else one of which the whole speaks could be undone, and never be told
+        # Send pending changes first. Otherwise, a change included in the snapshot could later be cancelled without an
+        # update.
+        self._send_changes()
         self._advertised.append(SendPeer(server, self._whole()))
 
     def _whole(self) -> InterestSnapshot:
         return InterestSnapshot(self._me, self._birth, self._version, [self._interest(key) for key in self._counts])
 
     def _interest(self, key: Key) -> PeerInterest:
-        """Return what others are told of a kind of subscription: of a queue group they must know how many there are."""
+        """Return the interest to advertise for ``key``. A queue group's interest includes its member count."""
         name, subject, queue = key
         return PeerInterest(name, subject, queue, self._counts[key] if queue else 1)
 
@@ -219,13 +228,16 @@ class ClusterInterest(AccountWatcher):
         self._add(sender, peer, update.added)
 
     def _ask(self, other: ServerId, peer: Peer, now: Nanos) -> None:
-        """Ask for everything, unless that was done a moment ago."""
+        """Request a full interest snapshot, unless one was requested within the last ``ASK_INTERVAL``."""
         if now - peer.asked_at >= ASK_INTERVAL:
             peer.asked_at = now
             self._advertised.append(SendPeer(other, InterestRequest(self._me)))
 
     def _replace(self, sender: ServerId, peer: Peer, snapshot: InterestSnapshot) -> None:
-        """Take the whole; an old one of another life is put right after the next beacon."""
+        """Replace a server's interest with ``snapshot``.
+
+        If the snapshot is from an earlier incarnation of the server, the next heartbeat triggers a correction.
+        """
         if peer.known and snapshot.birth == peer.birth and snapshot.version < peer.version:
             return
         peer.known, peer.birth, peer.version = True, snapshot.birth, snapshot.version
@@ -237,7 +249,7 @@ class ClusterInterest(AccountWatcher):
         self._add(sender, peer, snapshot.interest)
 
     def _add(self, sender: ServerId, peer: Peer, wanted: list[PeerInterest]) -> None:
-        """Note what a peer subscribed to, also in accounts that are not known here, or not yet."""
+        """Record a remote server's subscriptions, including those in accounts that do not exist locally."""
         new: dict[str, list[Subscription]] = {}
         for interest in wanted:
             key = interest.key()
@@ -280,7 +292,7 @@ class ClusterInterest(AccountWatcher):
 
 @final
 class _Observer:
-    """Binds an account to what watches it."""
+    """Forwards one account's subscription changes to ``ClusterInterest``."""
 
     def __init__(self, interest: ClusterInterest, account: Account) -> None:
         self._interest = interest

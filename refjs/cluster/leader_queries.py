@@ -1,4 +1,4 @@
-"""Questions that only the leaders of streams can answer, asked of all servers at once (CLU-RD-001)."""
+"""Queries for information that only stream leaders have, which are broadcast to all servers (CLU-RD-001)."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from refjs.engine.timers import Timer, Timers
 from refjs.types.units import SECOND, Nanos
 
 TIMEOUT: Final[Nanos] = 4 * SECOND
-"""How long the answers are waited for; what did not come by then is missing."""
+"""How long a query waits for responses. Streams without a response by then are omitted from the result."""
 
 Known: TypeAlias = Callable[[str, str], list[tuple[str, bytes]]]
-"""Returns what this server knows, as the leader of some streams of an account, about a matter."""
+"""A function that returns this server's response for each stream that it leads, given an account and a topic."""
 
 
 @final
 class _Question:
-    """A question under way: which streams are still awaited, and what was told of the others."""
+    """A pending query, with the responses received so far and the streams that have not responded."""
 
     def __init__(self, streams: list[str], callback: ReplyCallback, give_up: Callable[[Nanos], None]) -> None:
         self.awaited = dict.fromkeys(streams)
@@ -30,7 +30,7 @@ class _Question:
         self.timer = Timer(give_up)
 
     def take(self, known: list[tuple[str, bytes]]) -> bool:
-        """Note what was told; tell whether that was the last of it."""
+        """Record the responses in ``known``. Return whether every stream has now responded."""
         for stream, text in known:
             if stream in self.awaited:
                 del self.awaited[stream]
@@ -40,12 +40,18 @@ class _Question:
 
 @final
 class LeaderQueries:
-    """The questions of this server, and its answers to those of others: all is put into ``callback``."""
+    """Sends this server's leader queries and responds to queries from other servers.
+
+    Outgoing messages are appended to the list ``callback``.
+    """
 
     def __init__(
         self, roster: Roster, callback: list[SendPeer], timers: Timers, known: Known, admits: Callable[[int], bool]
     ) -> None:
-        """Begin without questions; ``admits`` tells whether one more may wait beside so many others."""
+        """Start with no pending queries.
+
+        ``admits`` takes the number of pending queries and returns whether another query is allowed.
+        """
         self._known = known
         self._admits = admits
         self._roster = roster
@@ -55,7 +61,10 @@ class LeaderQueries:
         self._on_reply = callback
 
     def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback, now: Nanos) -> None:
-        """Ask all servers, this one first, for what is known of ``streams``; too many questions are dropped."""
+        """Query this server and then all other servers about ``streams``.
+
+        The query is dropped if too many queries are already pending.
+        """
         if not self._admits(len(self._open)):
             return
         self._number += 1
@@ -71,7 +80,7 @@ class LeaderQueries:
         self._timers.set(question.timer, now + TIMEOUT)
 
     def receive(self, message: LeaderQuery | LeaderReply) -> None:
-        """Answer a question, or take an answer to one of ours."""
+        """Respond to another server's query, or record a response to one of this server's queries."""
         if isinstance(message, LeaderQuery):
             known = self._known(message.account, message.about)
             self._on_reply.append(SendPeer(message.sender, LeaderReply(self._roster.me, message.number, known)))

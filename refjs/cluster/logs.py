@@ -1,7 +1,7 @@
-"""The logs of a server that is not alone: every group agrees by Raft, and keeps what it agreed on this server's disk.
+"""The logs of a clustered server. Each log is replicated by a Raft group and stored on the local disk.
 
-Streams in memory are kept on disk all the same: a server that restarts with an empty log and votes could undo
-what was acknowledged (docs/divergences.md).
+The logs of memory streams are also stored on disk. Otherwise, a server could restart with an empty log, vote, and cause
+acknowledged messages to be lost (docs/divergences.md).
 """
 
 from __future__ import annotations
@@ -43,34 +43,37 @@ from refjs.types.units import SECOND, Nanos, ServerId
 E = TypeVar("E")
 
 _CLOCKS_DIFFER: Final[Nanos] = 5 * SECOND
-"""By how much the clocks of two servers may differ for a new stream to be known as one."""
+"""The clock skew between servers that is tolerated when deciding whether a stream is new."""
 
 META: Final = "_meta_"
-"""The group of all servers, which keeps the metadata."""
+"""The name of the meta group, which includes all servers and replicates the JetStream metadata."""
 
 GROUPS_MAX: Final = 1_000
-"""For how many groups vote requests are kept: those for groups that this server has left are never taken."""
+"""The maximum number of groups with buffered vote requests.
+
+A limit is needed because requests for groups that this server has left are never consumed.
+"""
 
 _READY_BYTES: Final = 1 << 18
-"""How much of a stream's log is applied in a turn, at least: as much as a turn can bring."""
+"""The bytes of a stream's log to apply per turn, which is at least as much as one turn can receive."""
 LEFT: Final = "left.d/"
-"""Where it is noted which groups this server has left; no account's files are there, for the dot."""
+"""The directory that records which groups this server has left. The dot prevents a clash with account names."""
 
 
 @final
 class EarlyVotes:
-    """Keeps, for each group that is not there yet, or not on this server's disk, the last vote request of each server.
+    """Buffers each server's latest vote request for groups that are not yet open on this server.
 
-    The first leader of a new group asks for votes as soon as it can, and a group without entries needs those of all its
-    members.  A server that is not so far yet answers a moment later; it might be seconds before it is asked again.
-    Nothing else is said only once.
+    The first candidate of a new group requests votes immediately, and a group with empty logs needs a vote from every
+    member. Buffering lets a slower server respond as soon as it has opened the group, instead of waiting seconds for
+    the next request. Other Raft messages need no buffering, because they are resent promptly.
     """
 
     def __init__(self) -> None:
         self._waiting: dict[str, dict[ServerId, RequestVote]] = {}
 
     def leave(self, group: str, message: Message) -> None:
-        """Keep what was said to a group, if it will be missed."""
+        """Buffer ``message`` for ``group`` if the message is a vote request."""
         if not isinstance(message, RequestVote):
             return
         if group not in self._waiting and len(self._waiting) == GROUPS_MAX:
@@ -78,60 +81,67 @@ class EarlyVotes:
         self._waiting.setdefault(group, {})[message.source] = message
 
     def take(self, group: str) -> list[RequestVote]:
-        """Return, once, what was said to a group."""
+        """Return and clear the buffered vote requests for ``group``."""
         return list(self._waiting.pop(group, {}).values()) if self._waiting else []
 
 
 @final
 class ClusterLogs(Logs):
-    """Opens the logs of this server's groups and keeps the groups."""
+    """Opens the logs of this server's Raft groups and manages the groups."""
 
     def __init__(
         self, options: ClusterOptions, disk: Disk, keys: Keyring, roster: Roster, rng: Rng, now: Nanos
     ) -> None:
-        """Open nothing yet; raise ``WrongKey``, with nothing changed, where a log needs a key that is not there."""
+        """Initialize without opening any group.
+
+        Raise ``WrongKey``, without modifying any file, if a log needs an encryption key that is not available.
+        """
         self._keys = keys
         self._roster = roster
         self._options = options
         self._began = now
         self._metadata_found = 0
-        """Up to which entry the disk had the metadata when this server started."""
+        """The last index of the meta log that was on disk when this server started."""
         self._unapplied: list[Entry] = []
-        """The entries of the metadata that the disk had then, until a snapshot takes their place."""
+        """The meta log entries that were on disk at startup and have not yet been replaced by a snapshot."""
         self._disk = disk
         self._rng = rng
         self.now = now
         self.groups: dict[str, Group] = {}
         self.touched: list[Group] = []
-        """Those that may have something to send, sync or apply; groups share this list: empty it, never replace it."""
+        """The groups that may have something to send, fsync or apply.
+
+        All groups hold a reference to this list, so clear it in place and never replace it.
+        """
         self.timers = Timers()
-        """When each group wants to go on."""
+        """The timers for the Raft deadlines of all groups."""
         self._early_votes = EarlyVotes()
         self._lines: list[LogLine] = []
         self.left_out: set[ServerId] = set()
-        """Where others lead the metadata without this server: who is left out like it."""
+        """If this server has been excluded from a meta group that has a leader, the other excluded servers."""
         self._kept: dict[ServerId, tuple[int, int]] = {}
-        """How many streams each server keeps, and how many of them are replicated."""
+        """For each server, its number of streams and its number of replicated streams."""
         self.short: dict[str, list[ServerId]] = {}
-        """The groups that have fewer servers than their streams ask for, each with the members that it was taken from.
+        """The groups with fewer replicas than configured, each with the servers that the stream was removed from.
 
-        Those are known as far as the metadata that this server has read since its start tell of it.
+        The server lists reflect only the metadata that this server has applied since it started.
         """
         self.fault = ""
-        """Why the disk is lost; empty where it is not."""
+        """The reason why the disk failed, or an empty string if the disk works."""
         self._use_keys()
 
     def _use_keys(self) -> None:
-        """Write everything anew that is not under the current key, so that the others are needed once only."""
+        """Re-encrypt all logs with the current key, so that previous keys are needed for only one startup."""
         try:
             names = [name for name in self._disk.list("") if not name.startswith(LEFT)]
             groups = {name.rpartition("/")[0] for name in names if "/log" in name}
-        except (NotAllowed, Unreadable):  # a stream is hidden: each other log is seen to when it is opened
+        # A stream's directory is inaccessible, so re-encrypt each stream's log when it is opened instead.
+        except (NotAllowed, Unreadable):
             groups = {META}
         logs = [log_of(self._disk, group, self._keys) for group in sorted(groups)]
         for use in (EncryptedFile.check, EncryptedFile.open_with_current_key):
             for log in logs:
-                with suppress(NotAllowed, Unreadable):  # as is seen when it is opened
+                with suppress(NotAllowed, Unreadable):  # the error is reported when the log is opened
                     use(log)
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
@@ -152,7 +162,7 @@ class ClusterLogs(Logs):
             return self._closed(assignment, error), Replica(config, assignment.timestamp, profile)
 
     def _closed(self, assignment: AssignStream, error: Exception) -> Log[GroupEntry]:
-        """Take no part in a group whose files cannot be used, and leave them alone, until the server is restarted."""
+        """Stay out of a group whose files are unusable, and leave the files untouched until the next restart."""
         text = f"JetStream stream {assignment.label} is not kept here as long as its files cannot be used: {error}"
         self.log(Level.ERROR, text)
         return ClosedLog(fault_of(error), hidden=True)
@@ -162,7 +172,7 @@ class ClusterLogs(Logs):
     ) -> tuple[Log[GroupEntry], Replica]:
         files, is_initial_member = self._disk.list(f"{assignment.group}/"), self._is_initial_member(assignment)
         for name in files:
-            with suppress(Unreadable):  # the others have what is damaged
+            with suppress(Unreadable):  # the other replicas can restore damaged data
                 self._disk.read_part(name, 0, 1)
         if not files:
             self._disk.replace(_since(assignment), b"%d" % assignment.revision)
@@ -173,18 +183,19 @@ class ClusterLogs(Logs):
         raft = group.raft
         if (
             not is_initial_member and raft.last_index == 0
-        ):  # whatever files there are: it may have died while it made them
+        ):  # Existing files prove nothing, because the server may have crashed while creating them.
             raft.await_leader(assignment.term)
         begins = is_initial_member and raft.last_index == 0 and self._first_leader(assignment) == self._options.me
-        if begins or not group.has_others():  # a server that is alone has no other to wait for
+        if begins or not group.has_others():  # a group with one voter does not need to wait for an election timeout
             raft.campaign_now(self.now)
         self.follow(assignment)
         return log, Replica(config, assignment.timestamp, profile, group.body_store)
 
     def _is_initial_member(self, assignment: AssignStream) -> bool:
-        """Tell whether this server begins the group with the others, and does not come to one that has gone on.
+        """Return whether this server starts the group with the other initial members, rather than joining later.
 
-        After a restart the metadata may lead back to when we had not left yet, and others have voted and stored since.
+        After a restart, the replayed metadata may date from before this server left the group. The other members may
+        have voted and stored entries since then.
         """
         move, me = assignment.move, self._options.me
         is_past = self._revision(_since(assignment)) > assignment.revision
@@ -192,9 +203,9 @@ class ClusterLogs(Logs):
         return me in assignment.initial_members and not comes
 
     def _is_new(self, assignment: AssignStream) -> bool:
-        """Tell whether the stream was created since this server started, which has therefore lost nothing of it.
+        """Return whether the stream was created after this server started, so that none of its data can be lost.
 
-        Metadata that were on the disk then are sure to be older, and those that are not in them to be younger.
+        Metadata entries that were on disk at startup are certainly older than the startup, and later entries are newer.
         """
         meta = self.groups[META]
         is_younger = 0 < self._metadata_found < meta.applying
@@ -216,7 +227,7 @@ class ClusterLogs(Logs):
         return replica
 
     def note_damage(self, group: Group, damage: str, health: ReplicaHealth = ReplicaHealth.INCOMPLETE) -> None:
-        """Note that the disk has lost a part of a replica that the others have."""
+        """Record that the disk has lost part of a replica that the other replicas can restore."""
         if group.lose(health):
             self.log(Level.ERROR, f"JetStream group {group.name}: {damage}; the others are asked for their state")
             group.is_damage_logged = True
@@ -231,7 +242,7 @@ class ClusterLogs(Logs):
 
     def follow(self, assignment: AssignStream) -> None:
         group = self.groups.get(assignment.group)
-        if group is None:  # its files cannot be used
+        if group is None:  # the group's files are unusable
             return
         group.wanted = () if assignment.move is None else tuple(sorted(_servers(assignment.peers)))
         group.origin = () if assignment.move is None else tuple(_servers(assignment.move.origin))
@@ -239,7 +250,7 @@ class ClusterLogs(Logs):
         group.touch()
 
     def hear(self, message: GroupMessage) -> None:
-        """Let a group have what another server says to it, now or as soon as it is there."""
+        """Deliver a Raft message to its group. Buffer a vote request if the group is not open yet."""
         group = self.groups.get(message.group)
         if self._is_deaf(message.group, group, message.message.source):
             return
@@ -250,12 +261,13 @@ class ClusterLogs(Logs):
             group.touch_if_changed()
 
     def _is_deaf(self, name: str, group: Group | None, server: ServerId) -> bool:
-        """Tell whether what ``server`` says counts for nothing: it was removed, and may lead on as if nothing was.
+        """Return whether to ignore Raft messages from ``server``.
 
-        So it is, too, where this server was removed together with it.
+        A server that was removed from the cluster may still act as a leader, so its messages are ignored. The same
+        applies if this server was removed together with ``server``.
         """
         known = self.groups.get(META)
-        if known is None:  # without JetStream
+        if known is None:  # JetStream is disabled
             return False
         meta = known.raft
         if server in meta.peers or server in meta.members.learners:
@@ -265,9 +277,10 @@ class ClusterLogs(Logs):
         return not group.comes_from(server, meta.members.everybody())
 
     def _is_led(self, meta: Raft) -> bool:
-        """Tell whether a member leads the metadata, or may do so in a moment.
+        """Return whether a known member is the meta leader, or may soon be elected.
 
-        A server that lags may not know the leader as a member, and hears all as soon as those that it knows are silent.
+        A lagging server may not know that the current leader is a member. The lagging server therefore accepts messages
+        from any server once the known members have been silent for an election timeout.
         """
         if not meta.peers or meta.leader == meta.me:
             return len(meta.peers) > 0
@@ -275,21 +288,22 @@ class ClusterLogs(Logs):
         return self.now < meta.state.heard_at + timeout and (not meta.leader or meta.leader in meta.peers)
 
     def group_synced(self, group: Group, ticket: int) -> None:
-        """Let a group go on with what is durable now; a new one begins with what was said to it before."""
+        """Report a completed fsync to a group, and deliver any vote requests that were buffered for the group."""
         group.raft.synced(ticket, self.now)
         for request in self._early_votes.take(group.name):
             group.raft.step(request, self.now)
         group.touch_if_changed()
 
     def _first_leader(self, assignment: AssignStream) -> str:
-        """Return which server campaigns for a new group at once, spread over the servers by the group's name."""
+        """Return the server that starts a new group's first election. Hashing the group name spreads the leaders."""
         return assignment.initial_members[sum(assignment.group.encode()) % len(assignment.initial_members)]
 
     def _open(self, name: str, servers: list[ServerId], codec: Codec[E], *, is_new: bool = False) -> Log[E]:
         file, cipher = log_of(self._disk, name, self._keys).open_with_current_key()
         store = DiskStore(self._disk, name, (file, cipher), state_elsewhere=name != META)
         rules = self._options.rules
-        if self._options.joins:  # whose log is empty may have lost it, and would vote for who lacks what it once had
+        # A server with an empty log may have lost its entries and could vote for a candidate that lacks them.
+        if self._options.joins:
             rules = replace(rules, guard_empty_votes=True)
         config = RaftConfig(
             self._options.me,
@@ -303,7 +317,8 @@ class ClusterLogs(Logs):
             snapshot_part=self._options.snapshot_part,
             retain_entries=self._options.retain_entries,
             ready_bytes=0 if name == META else _READY_BYTES,
-            prompt_commit=name == META,  # so that a new stream's servers know of it before its first election
+            # Prompt commits let a new stream's servers learn of the stream before its first election.
+            prompt_commit=name == META,
             rules=rules,
         )
         recovered = store.recover()
@@ -324,7 +339,7 @@ class ClusterLogs(Logs):
         return GroupLog(group, codec)
 
     def followed(self, group: Group) -> None:
-        """Note that ``group`` was seen to: set when it wants to go on, and say where it cannot."""
+        """Update a group's leadership times, timer and fault status after the group was processed."""
         if group.dropped:
             return
         if not group.raft.leads():
@@ -341,17 +356,17 @@ class ClusterLogs(Logs):
             self.log(Level.INFO, f"JetStream group {group.name} is healed")
 
     def end(self) -> None:
-        """Take part in no group any more: the disk is lost; others lead at once."""
+        """Halt all groups after a disk failure or shutdown, so that other servers take over leadership immediately."""
         for group in self.groups.values():
             group.raft.halt(DiskError(self.fault or "JetStream is shut down"))
             group.touch()
 
     def log(self, level: Level, text: str) -> None:
-        """Tell the operator something about the cluster."""
+        """Queue a line for the server log."""
         self._lines.append(LogLine(level, text))
 
     def take_lines(self) -> list[LogLine]:
-        """Return, once, what the operator must know."""
+        """Return and clear the queued log lines."""
         lines, self._lines = self._lines, []
         return lines
 
@@ -363,7 +378,10 @@ class ClusterLogs(Logs):
         self._remove_files(assignment.group, assignment.revision)
 
     def drop_deleted(self, known: set[str]) -> None:
-        """Remove only what this server's own log had named before the snapshot: other files may be of what follows."""
+        """Delete the files of groups that appear in the replaced meta entries but not in the meta snapshot.
+
+        Files of other groups are kept, because they may belong to streams created after the snapshot.
+        """
         base, codec = self.groups[META].raft.state.memory_log.base_index, MetadataCodec()
         replaced = [each for each in self._unapplied if each.index <= base and each.kind is EntryKind.NORMAL]
         self._unapplied = [each for each in self._unapplied if each.index > base]
@@ -372,22 +390,24 @@ class ClusterLogs(Logs):
             self._remove_files(group, 1)
 
     def _remove_files(self, group: str, revision: int) -> None:
-        with suppress(NotAllowed, Unreadable):  # then they stay, and no stream has them
+        with suppress(NotAllowed, Unreadable):  # inaccessible files remain on disk as orphans
             files = self._disk.list(f"{group}/")
             if files:
                 self._disk.replace(_left(group), b"%d" % revision)
             for name in files:
                 self._disk.remove(name)
-            if files:  # a power failure would bring them back, and the metadata may not name them any more by then
+            # Without an fsync, a power failure could restore the files after the metadata has stopped referring to
+            # them.
+            if files:
                 self._disk.sync_now()
 
     def forget_left(self) -> None:
-        """Forget which groups we left: the metadata on the disk do not lead back to the time before that any more."""
+        """Delete the records of groups that this server left, because the meta log can no longer replay that far."""
         for name in self._disk.list(LEFT):
             self._disk.remove(name)
 
     def _revision(self, name: str) -> int:
-        """Return the revision that a file holds; 0 where it is missing, and 1, the first, where it is damaged."""
+        """Return the revision stored in a file: 0 if the file is missing, or 1 if the file is damaged."""
         try:
             data = self._disk.read(name) or b"0"
         except Unreadable:
@@ -402,7 +422,7 @@ class ClusterLogs(Logs):
         return choose(config, [each for each in everybody if each.server not in without], keep, spread, taken)
 
     def _candidates(self) -> list[Candidate]:
-        """Return the members of the cluster as those that may keep streams."""
+        """Return the cluster's members as candidates for stream placement."""
         candidates = []
         for server in self.groups[META].raft.members.everybody():
             kept, replicated = self._kept.get(server, (0, 0))
@@ -411,12 +431,12 @@ class ClusterLogs(Logs):
         return candidates
 
     def count_assignment(self, assignment: AssignStream, delta: int) -> None:
-        """Count what each server keeps."""
+        """Update the number of streams that each server holds."""
         shared = delta if len(assignment.peers) > 1 else 0
         for peer in map(ServerId, assignment.peers):
             kept, replicated = self._kept.get(peer, (0, 0))
             self._kept[peer] = kept + delta, replicated + shared
-        if delta > 0 and assignment.revision > 1:  # a new stream has all that it asks for
+        if delta > 0 and assignment.revision > 1:  # a new stream always has all of its configured replicas
             self._note_short(assignment)
 
     def _note_short(self, assignment: AssignStream) -> None:
@@ -428,7 +448,7 @@ class ClusterLogs(Logs):
         self.short[assignment.group] = [each for each in members if each in had_it and each not in assignment.peers]
 
     def has_kept(self, assignment: AssignStream) -> bool:
-        with suppress(NotAllowed, Unreadable):  # then it stays, as where the revision is damaged
+        with suppress(NotAllowed, Unreadable):  # treat an unreadable file like a damaged revision
             since = self._disk.read(_since(assignment)) if assignment.revision > 1 else b""
             return since.isdigit() and int(since) < assignment.revision
         return False
@@ -443,10 +463,10 @@ class ClusterLogs(Logs):
 
 
 def _last_revision(group: Group) -> int:
-    """Return the last revision of its stream that a group's log names, behind what is applied; 0 for none.
+    """Return the latest assignment revision in a group's unapplied entries or pending snapshot, or 0.
 
-    After a restart nothing is applied before the group has a leader, though much of it was acknowledged, and the state
-    that the log begins with is not restored yet.
+    After a restart, no entries are applied until the group has a leader, even if they were acknowledged. The snapshot
+    has not been restored at that point either.
     """
     state, codec = group.raft.state, GroupCodec()
     begun_with = 0 if state.restoring is None else revision_of(state.restoring.data)
@@ -456,12 +476,15 @@ def _last_revision(group: Group) -> int:
 
 
 def _since(assignment: AssignStream) -> str:
-    """Return the file that holds the revision in which this server came to keep what stands beside it."""
+    """Return the name of the file that stores the revision at which this server received its replica."""
     return f"{assignment.group}/since"
 
 
 def _left(group: str) -> str:
-    """Return the file that holds the revision in which this server left a group, as long as it may read that again."""
+    """Return the name of the file that stores the revision at which this server left a group.
+
+    The file is kept for as long as a restart could replay the earlier metadata.
+    """
     return f"{LEFT}{group}"
 
 

@@ -1,7 +1,8 @@
-"""How a group comes from the members it has to those that it shall have, while it goes on working.
+"""Changing a Raft group's membership step by step while the group stays available.
 
-Who joins learns first, and votes once it has caught up; then who leaves goes, one at a time; a leader that is to leave
-hands over before.  Each call takes at most one step, and a new leader goes on where the last one stood.
+A new server joins as a learner and is promoted to voter once it has caught up. Departing servers are then removed one
+at a time. A leader that must leave first transfers its leadership. Each call takes at most one step, so a new leader
+can resume the change where the previous leader stopped.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from refjs.raft.node import Raft
 from refjs.types.units import Nanos, ServerId
 
 CAUGHT_UP: Final = 64
-"""A learner that lacks no more entries than this may vote: the group would soon wait for it no longer."""
+"""The maximum lag, in entries, at which a learner is promoted. Such a small lag delays commits only briefly."""
 
 
 @unique
 class Stage(StrEnum):
-    """What a change of members waits for, as STREAM.INFO names it (CLU-INF-003)."""
+    """The stage of a membership change, as reported by STREAM.INFO (CLU-INF-003)."""
 
     CATCHUP = "catchup"
     MEMBERSHIP = "membership"
@@ -29,7 +30,7 @@ class Stage(StrEnum):
 
 @final
 class MembershipProgress:
-    """Where a change of members stands, in words for an operator."""
+    """The stage of a membership change, with a description for the operator."""
 
     __slots__ = ("description", "stage")
 
@@ -39,9 +40,10 @@ class MembershipProgress:
 
 
 def reshape(raft: Raft, wanted: Peers, now: Nanos, *, away: Peers = ()) -> MembershipProgress:
-    """Take the next step of a group that this server leads; ``META`` tells that its members are those ``wanted``.
+    """Take the next step of a membership change in a group that this server leads.
 
-    Learners that are ``away`` get no vote for now.
+    The returned stage is ``META`` once the group has exactly the ``wanted`` members. Learners listed in ``away`` are
+    not promoted yet.
     """
     members = raft.members
     if raft.state.members.last_change > raft.commit:
@@ -58,7 +60,7 @@ def reshape(raft: Raft, wanted: Peers, now: Nanos, *, away: Peers = ()) -> Membe
 
 
 def _promote(raft: Raft, members: Members, joining: Peers, away: Peers) -> MembershipProgress:
-    """Let a learner vote that has caught up, and is sure of what it may vote for: else the group might be stuck."""
+    """Promote a learner that has caught up and is not fenced. A fenced voter could block elections."""
     for peer in joining:
         if peer not in away and _has_caught_up(raft, peer):
             rest = tuple(each for each in joining if each != peer)
@@ -75,16 +77,17 @@ def _has_caught_up(raft: Raft, peer: ServerId) -> bool:
 
 
 def _dismiss(raft: Raft, members: Members, wanted: Peers, now: Nanos) -> MembershipProgress:
-    """Let a member go that is not wanted any more: others first, and this server by handing over."""
+    """Remove one unwanted voter. If only this leader is left to remove, transfer leadership instead."""
     progress = raft.state.progress
     leaving = [peer for peer in members.voters if peer not in wanted and peer != raft.me]
-    if leaving:  # who is away first: those that are left must be able to agree on the next step
+    if leaving:  # Remove the least responsive voter first, so that the remaining voters can commit the next step.
         gone = min(leaving, key=lambda peer: progress[peer].heard_at)
         raft.change_peers(tuple(each for each in members.voters if each != gone))
         return MembershipProgress(Stage.MEMBERSHIP, f"removing peer {gone}")
     last = max(progress[peer].match for peer in wanted)
     successors = [peer for peer in wanted if progress[peer].match == last]
-    turn = now // raft.state.config.transfer_timeout  # each has its own, for one may not take over
+    # Rotate through the successors, because a successor may fail to take over.
+    turn = now // raft.state.config.transfer_timeout
     successor = successors[turn % len(successors)]
     raft.transfer(successor, now)
     return MembershipProgress(Stage.TRANSFER, f"transferring leadership to {successor}")

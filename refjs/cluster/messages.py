@@ -1,4 +1,4 @@
-"""What the servers of a cluster tell each other, besides messages of clients (``broker.routed.RouteTo``)."""
+"""The messages that cluster servers exchange, apart from routed client messages (``engine.router.RouteTo``)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.types.units import ServerId, Subject
 
 @final
 class GroupMessage:
-    """A message of the Raft group ``group``."""
+    """A Raft message for the group named ``group``."""
 
     __slots__ = ("group", "message")
 
@@ -22,7 +22,7 @@ class GroupMessage:
 
 @final
 class PeerInterest:
-    """One subject that is subscribed to on the sender, alone or in a queue group of ``weight`` members there."""
+    """The sender's interest in one subject. For a queue group, ``weight`` is the sender's number of members."""
 
     __slots__ = ("account", "queue", "subject", "weight")
 
@@ -33,15 +33,15 @@ class PeerInterest:
         self.weight = weight
 
     def key(self) -> tuple[str, Subject, bytes]:
-        """Return what tells it from others."""
+        """Return the account, subject and queue group that identify this interest."""
         return self.account, self.subject, self.queue
 
 
 @final
 class InterestUpdate:
-    """What changed on the sender between its versions ``version - 1`` and ``version``.
+    """The changes to the sender's interest between ``version - 1`` and ``version``.
 
-    ``birth`` tells apart the lives of a server, whose versions begin anew.
+    ``birth`` identifies the sender's incarnation, because version numbers start again after a restart.
     """
 
     __slots__ = ("added", "birth", "removed", "sender", "version")
@@ -58,7 +58,7 @@ class InterestUpdate:
 
 @final
 class InterestHeartbeat:
-    """Says that the sender lives and which version its interest has."""
+    """A heartbeat that shows that the sender is alive and carries the current version of its interest."""
 
     __slots__ = ("birth", "sender", "version")
 
@@ -70,7 +70,7 @@ class InterestHeartbeat:
 
 @final
 class InterestRequest:
-    """Asks for the receiver's whole interest: an update was missed."""
+    """A request for the receiver's full interest snapshot, sent after a missed update."""
 
     __slots__ = ("sender",)
 
@@ -80,7 +80,7 @@ class InterestRequest:
 
 @final
 class InterestSnapshot:
-    """The sender's whole interest at ``version``."""
+    """The sender's complete interest at ``version``."""
 
     __slots__ = ("birth", "interest", "sender", "version")
 
@@ -93,16 +93,16 @@ class InterestSnapshot:
 
 @final
 class ServerStatus:
-    """What the sender says of itself now and then, for those who choose servers.
+    """A server's periodic status report, which other servers use for stream placement.
 
-    ``free_storage`` and ``free_memory`` are the bytes left for streams, -1 where there is no bound; ``leaving`` says
-    that it will stop soon and takes nothing new; ``leader`` leads the metadata as far as it knows, if any server does;
-    ``asleep`` are accounts that have streams, and no JetStream there.
+    ``free_storage`` and ``free_memory`` are the bytes available for streams, or -1 if unlimited. ``leaving`` means that
+    the sender is about to stop and accepts no new streams. ``leader`` is the meta leader that the sender knows, if any.
+    ``asleep`` lists the accounts that have streams but do not have JetStream enabled on the sender.
     """
 
     __slots__ = ("asleep", "cluster", "free_memory", "free_storage", "leader", "leaving", "sender", "tags")
 
-    def __init__(  # noqa: PLR0913 - a message's fields
+    def __init__(  # noqa: PLR0913 - one argument per message field
         self,
         sender: ServerId,
         cluster: str,
@@ -126,7 +126,7 @@ class ServerStatus:
 
 @final
 class LeaderQuery:
-    """Asks what only the leaders of streams know of ``account``; ``about`` names the kind of knowledge."""
+    """A query to the leaders of the streams in ``account``. ``about`` selects the information to return."""
 
     __slots__ = ("about", "account", "number", "sender")
 
@@ -139,7 +139,7 @@ class LeaderQuery:
 
 @final
 class LeaderReply:
-    """Answers the query of that ``number``: pairs of a stream that the sender leads and what it knows of it."""
+    """The response to query ``number``, with a (stream name, data) pair for each stream that the sender leads."""
 
     __slots__ = ("known", "number", "sender")
 
@@ -151,7 +151,7 @@ class LeaderReply:
 
 @final
 class GroupMembersFinal:
-    """The leader of ``group`` in ``term`` says that it has exactly the members of ``revision`` of its assignment."""
+    """A group leader's report, in ``term``, that the group's members match assignment ``revision``."""
 
     __slots__ = ("group", "revision", "sender", "term")
 
@@ -164,7 +164,7 @@ class GroupMembersFinal:
 
 @final
 class GroupAbandoned:
-    """The leader of ``group`` says that its stream, which was to be restored, will not be."""
+    """A group leader's report that restoring the group's stream from a backup was abandoned."""
 
     __slots__ = ("group", "sender")
 

@@ -1,7 +1,7 @@
-"""One server of a cluster: a broker whose logs agree with those of other servers, events in, effects out.
+"""One clustered server: a broker with replicated logs, which takes events and returns effects.
 
-The same broker as alone: what is different is where its logs come from (``cluster.logs``), and that interest reaches
-across servers (``cluster.interest``).
+The broker is the same as on a standalone server, with two differences. The broker's logs are replicated
+(``cluster.logs``), and its subscription interest is shared with other servers (``cluster.interest``).
 """
 
 from __future__ import annotations
@@ -78,9 +78,9 @@ from refjs.types.units import ConnId, Nanos, ServerId
 
 @final
 class Node:
-    """A broker in a cluster; the surface is a broker's, with ``PeerReceived`` in and ``SendPeer`` out."""
+    """A clustered broker. The interface is ``Broker``'s plus ``PeerReceived`` events and ``SendPeer`` effects."""
 
-    def __init__(  # noqa: PLR0913 - every seam
+    def __init__(  # noqa: PLR0913 - one argument per injected dependency
         self,
         options: BrokerOptions,
         cluster: ClusterOptions,
@@ -97,7 +97,7 @@ class Node:
         self.cluster = cluster
         others = [server for server in cluster.servers if server != cluster.me]
         self._outgoing: list[SendPeer] = []
-        """What this turn tells other servers, besides what groups and clients do."""
+        """This turn's messages to other servers, apart from Raft messages and routed client messages."""
         self._roster = Roster(cluster.me, others, self._status, self._outgoing, now)
         self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now)
         self._leader_queries = LeaderQueries(
@@ -125,7 +125,7 @@ class Node:
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
         self._compaction = GroupCompaction(self._logs, cluster.compact_entries)
         self.followed = 0
-        """How often some group was seen to: as long as that stays, nothing is new in any."""
+        """The number of times that any group was processed. If the count is unchanged, no group has changed."""
         self._ticket = 0
         self._tickets: dict[int, list[tuple[Group, int]]] = {}
         self._wanted: list[tuple[Group, int]] = []
@@ -133,12 +133,12 @@ class Node:
         self._is_retiring = False
         self._on_members_final: list[GroupMembersFinal] = []
         self._lagging: list[Group] = []
-        """The groups that have more to apply than one turn does."""
+        """The groups that have more committed entries than one turn can apply."""
 
     # -- turns --------------------------------------------------------------------------------------------------
 
     def step(self, event: NodeEvent, now: Nanos) -> list[NodeEffect]:
-        """Handle ``event`` at ``now``, which never falls, and return what is to be done about it."""
+        """Handle ``event`` and return the resulting effects. ``now`` must never decrease between calls."""
         self._logs.now = now
         self._take(event, now)
         if now >= self._logs.timers.quiet_until:
@@ -165,7 +165,7 @@ class Node:
         return effects
 
     def end(self) -> None:
-        """Let go of most of what the node holds, which else waits for the garbage collector; no step may follow."""
+        """Release most of the node's memory without waiting for garbage collection. Do not call ``step`` afterwards."""
         self._interest.forget_all()
         for group in self._logs.groups.values():
             group.raft.state.memory_log.free_memory()
@@ -175,7 +175,7 @@ class Node:
                     host.replica.stream.free_memory()
 
     def next_deadline(self) -> Nanos:
-        """Return when ``DeadlineReached`` is due; a server that has just started has something to do at once."""
+        """Return the time at which ``DeadlineReached`` is next due. A newly started server is due immediately."""
         if self._logs.touched:
             return self._logs.now
         of_peers = min(self._interest.heartbeat_at, self._roster.send_at)
@@ -183,7 +183,7 @@ class Node:
         return min(of_peers, of_timers)
 
     def _take(self, event: NodeEvent, now: Nanos) -> None:
-        if isinstance(event, PeerReceived):  # compiled, a match would ask more slowly
+        if isinstance(event, PeerReceived):  # under mypyc, isinstance is faster than a match statement
             self.broker.begin(now)
             self._receive(event.message, now)
         elif isinstance(event, DiskSynced):
@@ -214,14 +214,14 @@ class Node:
                 self.broker.take(event, now)
             case JetStreamSwitched():
                 raise AssertionError("JetStream of a cluster is not switched on or off")
-            case _:  # the broker's own: it knows them all
+            case _:  # the broker handles all other events
                 self.broker.take(event, now)
 
     def _take_part(self, event: PeerEvent, now: Nanos) -> None:
-        """Follow who belongs to the cluster."""
+        """Handle an event about the cluster's servers: a peer found or lost, bootstrap, or retirement."""
         match event:
             case PeerFound():
-                self._interest.found(event.peer)  # first of all, as that says
+                self._interest.found(event.peer)  # the interest snapshot must precede all other messages
                 self._roster.found(event.peer)
             case PeerLost():
                 self._lose(event.peer, now)
@@ -233,18 +233,21 @@ class Node:
                 assert_never(event)
 
     def _announce(self, event: Announced, now: Nanos) -> None:
-        """Tell clients; others lead what a lame duck has led, while it keeps its part in every group until it ends."""
+        """Pass an announcement on to clients, and transfer leadership if the server enters lame duck mode.
+
+        A server in lame duck mode remains a member of its groups until it stops.
+        """
         self.broker.take(event, now)
         if event.announcement.lame_duck:
             self._retire()
 
     def _retire(self) -> None:
-        """Lead nothing any more that others can lead, and take no new stream."""
+        """Transfer leadership of all groups if possible, and stop accepting new streams."""
         self._is_retiring = True
         self._hand_over()
 
     def _hand_over(self) -> None:
-        """Let others lead what this server leads, as far as there are any."""
+        """Transfer leadership of each group that this server leads, if the group has a suitable successor."""
         for group in self._logs.groups.values():
             if group.raft.leads():
                 self._cluster_view.hand_over(group.name, Placement())
@@ -266,7 +269,7 @@ class Node:
             self._hear(message)
 
     def _hear(self, message: GroupMembersFinal | GroupAbandoned) -> None:
-        """Let the membership manager know what was said of a group."""
+        """Pass a group leader's report to the membership manager."""
         jetstream = self.broker.jetstream
         if jetstream is None:
             return
@@ -276,7 +279,7 @@ class Node:
             self._membership_manager.abandoned(jetstream, message)
 
     def _lose(self, peer: ServerId, now: Nanos) -> None:
-        """Route nothing more to a server that is gone, and find other leaders for the groups that it led."""
+        """Stop routing to an unreachable server, and trigger elections in the groups that it led."""
         self._roster.lost(peer)
         self._interest.lost(peer)
         for group in self._logs.groups.values():
@@ -289,7 +292,7 @@ class Node:
             meta.touch()
 
     def _run_until_idle(self, effects: list[NodeEffect]) -> None:
-        """Let the broker work and the groups send and apply what they have ready, until nothing is left."""
+        """Run the broker and process the Raft groups until neither has work left in this turn."""
         logs = self._logs
         self.broker.run_until_idle()
         while logs.touched:
@@ -302,11 +305,11 @@ class Node:
             self.broker.run_until_idle()
         if self._lagging:
             lagging, self._lagging = self._lagging, []
-            for group in lagging:  # in the next turn, which is due at once
+            for group in lagging:  # continue in the next turn, which is due immediately
                 group.touch()
 
     def _look_at_disk(self) -> None:
-        """Serve JetStream no more where the disk has refused a write: others do (CLU-REC-006)."""
+        """Shut down JetStream on this server if a disk write has failed. Other servers take over (CLU-REC-006)."""
         if not self._logs.fault:
             return
         jetstream = self.broker.jetstream
@@ -316,7 +319,7 @@ class Node:
     # -- groups -------------------------------------------------------------------------------------------------
 
     def _follow(self, group: Group, effects: list[NodeEffect]) -> None:
-        """Send and apply what ``group`` has ready."""
+        """Send the pending messages of ``group`` and apply its committed entries."""
         self.followed += 1
         group.touched = False
         if group.dropped:
@@ -331,12 +334,12 @@ class Node:
         if self.broker.jetstream is not None:
             try:
                 self._compaction.follow(group, self.broker.jetstream)
-            except DiskError as error:  # half applied, and applied anew after a restart
+            except DiskError as error:  # a partly applied entry is applied again after a restart
                 self._logs.fault = str(error)
         if group.raft.lags() or (group.gives_back() and not self._logs.fault):
             self._lagging.append(group)
         if group.wanted and group.has_changes and group.raft.leads():
-            group.touch()  # the log may have come to the revision that names its members
+            group.touch()  # the log may now have reached the revision with the target members
         led_before = group.led_since
         self._logs.followed(group)
         if group.name == META:
@@ -347,7 +350,7 @@ class Node:
                 publish_metadata_leader(self.broker.engine, self.cluster.me, self._cluster_view.members(META))
 
     def _log_leader(self, leader: ServerId) -> None:
-        """Tell the operator who leads the metadata, whenever that is another server."""
+        """Log the meta leader whenever it changes."""
         if leader == self._meta_leader:
             return
         self._meta_leader = leader
@@ -360,10 +363,10 @@ class Node:
     # -- members ------------------------------------------------------------------------------------------------
 
     def _reshape(self, group: Group) -> None:
-        """Bring a group on its way to the members that its assignment names, and note when it is there.
+        """Advance a group's membership change, and queue a report to the meta leader when the change is complete.
 
-        Its log must have the same revision: what a later one has brought about is not undone by a leader that has not
-        heard of it, and the next leader knows of ours.
+        The group's log must be at the same revision as the assignment. This check prevents a leader with an outdated
+        assignment from undoing a later change. The check also ensures that the next leader knows the current revision.
         """
         host = None if self.broker.jetstream is None else self.broker.jetstream.host_of(group.name)
         if host is not None and host.replica.revision != group.revision:
@@ -375,7 +378,7 @@ class Node:
             )
 
     def _report(self, effects: list[NodeEffect]) -> None:
-        """Tell the leader of the metadata which groups have their members, and which have no stream to keep."""
+        """Report completed membership changes and abandoned stream restores to the meta leader."""
         if not self._on_members_final and not self._cluster_view.abandoned:
             return
         said: list[GroupMembersFinal | GroupAbandoned] = list(self._on_members_final)
@@ -389,7 +392,7 @@ class Node:
                 effects.append(SendPeer(leader, message))
 
     def _look_after(self, now: Nanos) -> None:
-        """Let each policy of ``cluster.recovery`` act, in the order in which that tells of them."""
+        """Run each recovery policy, in the order documented in ``cluster.recovery``."""
         jetstream = self.broker.jetstream
         if jetstream is None:
             return
@@ -400,14 +403,14 @@ class Node:
         renew_damaged(self._logs, now)
         hand_over_sleeping(self._logs, jetstream, self._roster, now)
         if self._is_retiring:
-            self._hand_over()  # what it was elected for meanwhile
+            self._hand_over()  # this server may have won elections since it began to retire
         for group in self._logs.groups.values():
             if group.wanted:
-                group.progress = None  # what was said of it may have been lost, and is said again
+                group.progress = None  # resend the completion report in case it was lost
                 group.touch()
 
     def _status(self) -> ServerStatus:
-        """Return what this server says of itself."""
+        """Return this server's current status report."""
         jetstream = self.broker.jetstream
         room = dict.fromkeys(StorageKind, 0) if jetstream is None else jetstream.free_space()
         return ServerStatus(
@@ -422,15 +425,15 @@ class Node:
         )
 
     def _known(self, account: str, about: str) -> list[tuple[str, bytes]]:
-        """Return what this server can tell others about the streams of an account that it leads."""
+        """Return this server's response to a leader query, for each stream of ``account`` that it leads."""
         return [] if self.broker.jetstream is None else self.broker.jetstream.know(account, about)
 
     def _admits_question(self, waiting: int) -> bool:
-        """Tell whether a request of a client may ask the other servers, beside ``waiting`` ones."""
+        """Return whether a client request may start a leader query while ``waiting`` queries are pending."""
         return self.broker.jetstream is None or self.broker.jetstream.queue.admits_question(waiting)
 
     def _sync(self, effects: list[NodeEffect]) -> None:
-        """Ask for one sync for all groups that want one in this turn."""
+        """Request a single fsync on behalf of all groups that need one in this turn."""
         self._ticket += 1
         self._tickets[self._ticket] = self._wanted
         self._wanted = []
@@ -441,7 +444,7 @@ class Node:
             if not group.dropped:
                 self._logs.group_synced(group, wanted)
 
-    # -- looking ------------------------------------------------------------------------------------------------
+    # -- queries ------------------------------------------------------------------------------------------------
 
     @property
     def max_payload(self) -> int:
@@ -450,28 +453,31 @@ class Node:
 
     @property
     def bootstrapped(self) -> bool:
-        """Whether this server is a member of a JetStream cluster, or was."""
+        """Whether this server is, or has been, a member of a JetStream cluster."""
         meta = self._logs.groups.get(META)
         return meta is not None and meta.raft.last_index > 0
 
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
-        """Return a monitoring page as HTTP shows it at ``now``; None where there is none (EVT-MON-001)."""
+        """Return the HTTP response for a monitoring page, or None if the page does not exist (EVT-MON-001)."""
         return self.broker.page(name, query, now)
 
     def label(self, conn: ConnId) -> str:
-        """Return how log lines call a connection, empty for one that is not known."""
+        """Return the label that identifies a connection in log lines, or an empty string if it is unknown."""
         return self.broker.label(conn)
 
     def group(self, name: str) -> Group:
-        """Return the group of that name, which is one of this server's."""
+        """Return the Raft group called ``name``, which must exist on this server."""
         return self._logs.groups[name]
 
     def groups(self) -> list[Group]:
-        """Return the groups of this server, for checkers and pictures."""
+        """Return this server's Raft groups, for checkers and visualizations."""
         return list(self._logs.groups.values())
 
     def digests(self) -> dict[str, bytes]:
-        """Return the digest of every stream kept here, by name: equal on replicas that applied the same (R11)."""
+        """Return the digest of each local stream replica, by stream name.
+
+        Replicas that have applied the same entries must have equal digests (R11).
+        """
         jetstream = self.broker.jetstream
         assert jetstream is not None
         return {

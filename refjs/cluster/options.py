@@ -1,4 +1,4 @@
-"""How a server takes part in its cluster."""
+"""The settings that control how a server takes part in its cluster."""
 
 from __future__ import annotations
 
@@ -14,28 +14,33 @@ from refjs.types.units import SECOND, Nanos, ServerId
 @final
 @dataclass(slots=True)
 class ClusterOptions:
-    """``servers`` names the servers with which the cluster began, ``me`` among them; durations in ns.
+    """A server's cluster settings. Durations are in nanoseconds.
 
-    A server that comes later ``joins``: it names those that it can reach, and has no vote before it was taken in.
+    ``servers`` lists the cluster's initial members, including this server (``me``). A server that joins later sets
+    ``joins`` and lists the servers that it can reach. A joining server cannot vote until the cluster has added it as a
+    member.
     """
 
     me: ServerId
     servers: list[ServerId]
     joins: bool = False
     tags: list[str] = field(default_factory=list)
-    """What streams may ask for in their placement (CLU-PLC-001)."""
+    """The server's tags, which a stream can require in its placement (CLU-PLC-001)."""
     spread: Spread = field(default_factory=Spread)
     election_min: Nanos = 4 * SECOND
     election_max: Nanos = 9 * SECOND
     heartbeat: Nanos = 1 * SECOND
     rules: RaftRules = field(default_factory=RaftRules)
     cautious: bool = True
-    """Servers ask whether they would win before they campaign, and stay with a leader that they hear."""
+    """Whether servers use pre-vote, and ignore vote requests while they have an active leader."""
     compact_entries: int = 10_000
-    """After how many entries a group's log is replaced by a snapshot of the state."""
+    """The number of entries after which a group's log is considered for compaction."""
     retain_entries: int = 256
-    """How many entries before a snapshot are kept in memory for followers that lag a little."""
+    """The number of entries before a snapshot that stay in memory for followers that lag slightly."""
     snapshot_part: int = 64 * 1024
-    """In parts of how many bytes a snapshot is sent."""
+    """The size in bytes of each snapshot chunk."""
     window: int = 8
-    """How many messages with entries may be under way to a follower, which answers when it has synced them."""
+    """The maximum number of non-empty AppendEntries messages in flight to one follower.
+
+    A follower acknowledges a message only after it has fsynced the entries.
+    """

@@ -1,4 +1,4 @@
-"""Which servers keep a stream: those that satisfy what was asked for, the emptiest first (CLU-PLC)."""
+"""Stream placement: choosing the least loaded servers that satisfy a stream's constraints (CLU-PLC)."""
 
 from __future__ import annotations
 
@@ -14,18 +14,19 @@ from refjs.types.config import Placement, StorageKind, StreamConfig
 from refjs.types.units import ServerId
 
 _RESERVED: Final = "!jetstream"
-"""The tag of servers that keep nothing new."""
+"""The tag that excludes a server from new stream placements."""
 _BOUNDLESS: Final = 1 << 63
 _ROUGHLY: Final = 4
-"""How many leading bits of a size count: what is less than an eighth apart is as large."""
+"""The number of significant bits used to compare free space, so sizes within about an eighth count as equal."""
 
 
 @final
 @dataclass(slots=True)
 class Candidate:
-    """A server that might keep a stream; ``status`` None is one never heard.
+    """A candidate server for a stream. ``status`` is None if the server has never reported its status.
 
-    ``kept`` counts the streams that it has, ``replicated`` those of them that others have, too.
+    ``kept`` is the number of streams on the server, and ``replicated`` is the number of those streams that are
+    replicated.
     """
 
     server: ServerId
@@ -38,18 +39,18 @@ class Candidate:
 @final
 @dataclass(slots=True)
 class Spread:
-    """What the operator asks of every placement."""
+    """The placement constraints that the operator has configured for all streams."""
 
     unique_tag: str = ""
-    """Each server of a stream has a tag that begins so, and no two have the same one."""
+    """A tag prefix. Each server of a stream must have a different tag with this prefix."""
     replicated_max: int = 0
-    """How many replicated streams a server keeps at most; 0 for any number."""
+    """The maximum number of replicated streams per server, or 0 for no limit."""
 
 
 @final
 @dataclass(slots=True)
 class _Reasons:
-    """Why servers were passed over (CLU-PLC-002)."""
+    """The reasons why servers were rejected for a placement (CLU-PLC-002)."""
 
     offline: bool = False
     reserved: bool = False
@@ -82,17 +83,18 @@ def choose(
     spread: Spread,
     taken: Sequence[str] = (),
 ) -> list[str] | ApiError:
-    """Return the servers for a stream of ``config``; those of ``keep`` go first, in that order, then who is online.
+    """Choose the servers for a stream. Prefer the servers in ``keep``, in order, and then online servers.
 
-    A server that has the stream already need have no room for it once more.  One that is offline may be chosen as long
-    as most of the others are there: the stream works, and it will catch up.  ``taken`` are unique tags of others.
+    A server that already holds the stream needs no additional free space. An offline server may be chosen if a majority
+    of the chosen servers is online, because the stream is then available and the offline server catches up later.
+    ``taken`` lists the unique tags that other servers of the stream already use.
     """
     if len(candidates) < config.num_replicas:
         return _Reasons().error()
     reasons = _Reasons()
     fit = [each for each in candidates if _fits(each, config, reasons, spread, has_it=each.server in keep)]
     positions = {server: index for index, server in enumerate(keep)}
-    shrinks = len(keep) > config.num_replicas  # then who is away goes first
+    shrinks = len(keep) > config.num_replicas  # when scaling down, drop offline servers first
     fit.sort(
         key=lambda each: (
             each.server not in positions,
@@ -112,7 +114,10 @@ def choose(
 
 
 def _load_rank(each: Candidate, config: StreamConfig) -> tuple[bool, int, int, int, ServerId]:
-    """Return what puts a server behind others: offline, little room, many groups, many streams (CLU-PLC-003)."""
+    """Return a sort key that ranks servers for placement (CLU-PLC-003).
+
+    The key prefers online servers, then more free space, then fewer replicated streams, then fewer streams.
+    """
     free_space = 0 if each.status is None else _free_space(each.status, config)
     free_space = _BOUNDLESS if free_space < 0 else free_space
     small = max(free_space.bit_length() - _ROUGHLY, 0)
@@ -127,7 +132,10 @@ def _free_space(status: ServerStatus, config: StreamConfig) -> int:
 def _apart(
     fit: list[Candidate], config: StreamConfig, spread: Spread, taken: list[str], keep: Sequence[str], reasons: _Reasons
 ) -> list[Candidate]:
-    """Leave out who has no tag of its own, unless the stream asks for such a tag itself; those of ``keep`` stay."""
+    """Filter out the servers whose unique tag is missing or already used, except for the servers in ``keep``.
+
+    No server is filtered out if the stream's own placement requires a tag with the unique prefix.
+    """
     tags = (config.placement or Placement()).tags or []
     if not spread.unique_tag or any(tag.startswith(spread.unique_tag) for tag in tags):
         return fit
@@ -143,13 +151,13 @@ def _apart(
 
 
 def zone_of(each: Candidate, spread: Spread) -> str:
-    """Return the tag that no other server of a stream may have; empty where there is none."""
+    """Return the server's tag with the ``unique_tag`` prefix, or an empty string if it has no such tag."""
     tags = [] if each.status is None else each.status.tags
     return next((tag.lower() for tag in tags if tag.lower().startswith(spread.unique_tag)), "")
 
 
 def _fits(candidate: Candidate, config: StreamConfig, reasons: _Reasons, spread: Spread, *, has_it: bool) -> bool:
-    """Tell whether a server satisfies what is asked for, and note why not."""
+    """Return whether a server satisfies the stream's constraints. If not, record the reason in ``reasons``."""
     status = candidate.status
     if status is None:
         reasons.offline = reasons.offline or not has_it
@@ -175,12 +183,12 @@ def _fits(candidate: Candidate, config: StreamConfig, reasons: _Reasons, spread:
 
 
 def matches_tags(wanted: list[str], tags: list[str]) -> bool:
-    """Tell whether a server with ``tags`` is one that is ``wanted``."""
+    """Return whether a server with ``tags`` satisfies the placement tags in ``wanted``."""
     return _matches(wanted, tags, _Reasons())
 
 
 def _matches(wanted: list[str], tags: list[str], reasons: _Reasons) -> bool:
-    """Tell whether all tags are there, in any case, and none of those with an exclamation mark."""
+    """Return whether ``tags`` has every required tag and no tag excluded with "!", ignoring case."""
     known = {tag.lower() for tag in tags}
     missing = [tag for tag in wanted if not tag.startswith("!") and tag.lower() not in known]
     excluded = [tag[1:] for tag in wanted if tag.startswith("!") and tag[1:].lower() in known]

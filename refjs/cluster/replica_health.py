@@ -1,23 +1,23 @@
-"""How a replica of a group is, and what makes it well again.
+"""The health states of a replica, and the transitions between the states.
 
 ::
 
-                 a message is lost       its index is lost
-     start -> WHOLE -------------> INCOMPLETE -------------> BROKEN
-       |       ^ ^                     |                       |
-       |       | '---------------------+-----------------------'
-       |       |              the leader's whole state is here
-       |       |
-       |       |  the log has again what it had acknowledged,
-       |       |  or no other member has it
-       '--> FENCED
-      the log has a hole
+                    a message is lost       its index is lost
+        start -> WHOLE -------------> INCOMPLETE -------------> BROKEN
+          |       ^ ^                     |                       |
+          |       | '---------------------+-----------------------'
+          |       |              the leader's snapshot is installed
+          |       |
+          |       |  the acknowledged entries are restored,
+          |       |  or the group has no other member
+          '--> FENCED
+            the log has a gap
 
-     any ---- the disk refuses a write ----> HALTED ---- restart ----> start
+        any ---- a disk write fails ----> HALTED ---- restart ----> start
 
-Raft knows whether its log has a hole or its disk has refused something, and the group what its state has lost;
-``Group.health`` is the worst of it.  A stream whose files cannot be used has no group, but a ``ClosedLog``, until the
-server is restarted.  Whether a group has a quorum says nothing of this replica: see ``recovery.lost_quorums``.
+Raft detects log gaps and disk failures, and ``Group`` records damage to the stored state. ``Group.health`` reports the
+worst of these conditions. A stream whose files are unusable has a ``ClosedLog`` instead of a group until the server
+restarts. A replica's health is independent of whether its group has a quorum (see ``recovery.lost_quorums``).
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ from enum import IntEnum, unique
 
 @unique
 class ReplicaHealth(IntEnum):
-    """What a replica has of its group's state, from the best to the worst."""
+    """The health of a replica, ordered from best to worst."""
 
     WHOLE = 0
-    """It has all that it ever acknowledged: it votes, applies, and may lead."""
+    """The replica has all data that it acknowledged, so it can vote, apply entries and lead."""
     FENCED = 1
-    """Its log has lost something that it had acknowledged: it follows, and neither votes nor campaigns."""
+    """The replica's log has lost acknowledged entries, so the replica follows but does not vote or start elections."""
     INCOMPLETE = 2
-    """Messages are lost that others have: it applies entries, asks for the whole state, and lets others lead."""
+    """The replica has lost messages. It still applies entries, but it requests a snapshot and gives up leadership."""
     BROKEN = 3
-    """More is lost than messages: it applies and proposes nothing, and asks for the whole state."""
+    """The replica has lost more than messages. It requests a snapshot and neither applies nor proposes entries."""
     HALTED = 4
-    """What is in memory may not be on the disk: it takes part in nothing."""
+    """The replica's in-memory state may not match the disk, so the replica has stopped taking part in the group."""

@@ -1,1 +1,1 @@
-"""One turn of a server: events, routing, timers, effects."""
+"""The machinery of one server turn, which handles an event: events, routing, timers and effects."""

@@ -1,6 +1,7 @@
-"""The accounts of a server: the global one, the system's, and those that are configured or claimed (PRO-ACC-001).
+"""A server's accounts: the global account, the system account, and configured or JWT accounts (PRO-ACC-001).
 
-Accounts can come, change and go while the server runs; a part that keeps something for each of them watches.
+Accounts can be added, changed and removed while the server runs. A component that keeps per-account state registers an
+``AccountWatcher``.
 """
 
 from __future__ import annotations
@@ -17,21 +18,21 @@ _SYSTEM: Final = AccountConfig(SYSTEM)
 
 
 class AccountWatcher(Protocol):
-    """Is told which accounts there are."""
+    """An observer that is notified when accounts are added, changed or removed."""
 
     def account_added(self, account: Account) -> None:
-        """Note that ``account`` exists now."""
+        """Handle the addition of ``account``."""
 
     def account_changed(self, account: Account) -> None:
-        """Note that ``account.config`` is another one."""
+        """Handle a change to ``account.config``."""
 
     def account_removed(self, account: Account) -> None:
-        """Note that ``account`` exists no more; it has no connections."""
+        """Handle the removal of ``account``, which no longer has any connections."""
 
 
 @final
 class Accounts:
-    """The registry; ``by_name`` holds every account in order of its coming."""
+    """The account registry. ``by_name`` holds all accounts in the order in which they were added."""
 
     def __init__(self, security: SecurityConfig) -> None:
         self.by_name: dict[str, Account] = {}
@@ -41,26 +42,26 @@ class Accounts:
             self.by_name[config.name] = Account(config.name, config)
         self.default = self.by_name[GLOBAL]
         self.system = self.by_name[security.system_account]
-        """Carries ``$SYS.>`` and no JetStream (PRO-ACC-007)."""
+        """The system account, which carries ``$SYS.>`` traffic and never has JetStream (PRO-ACC-007)."""
 
     def get(self, name: str) -> Account | None:
-        """Return the account ``name``, None where there is none."""
+        """Return the account called ``name``, or None if it does not exist."""
         return self.by_name.get(name)
 
     def watch(self, watcher: AccountWatcher) -> None:
-        """Tell ``watcher`` of every account that exists, and of all that happens to accounts from now on."""
+        """Notify ``watcher`` of every existing account and of all future account changes."""
         self.watchers.append(watcher)
         for account in self.by_name.values():
             watcher.account_added(account)
 
     def unwatch(self, watcher: AccountWatcher) -> None:
-        """Tell ``watcher`` of nothing any more; for it, every account goes."""
+        """Unregister ``watcher`` after reporting every account to it as removed."""
         for account in self.by_name.values():
             watcher.account_removed(account)
         self.watchers.remove(watcher)
 
     def put(self, config: AccountConfig) -> Account:
-        """Add the account of ``config``, or put the new configuration of one that exists in force; return it."""
+        """Add the account that ``config`` describes, or update the account if it exists. Return the account."""
         account = self.by_name.get(config.name)
         if account is None:
             account = self._retired.pop(config.name, None)
@@ -77,7 +78,10 @@ class Accounts:
         return account
 
     def remove(self, name: str) -> None:
-        """Remove the account ``name``, which has no connections any more; what it stored returns when it does."""
+        """Remove the account ``name``, which must have no connections.
+
+        If the account is added again later, it regains its stored data.
+        """
         account = self.by_name.pop(name)
         self._retired[name] = account
         for watcher in reversed(self.watchers):
@@ -85,10 +89,10 @@ class Accounts:
 
 
 def configured_accounts(security: SecurityConfig) -> list[AccountConfig]:
-    """Return every account that a configuration makes, with JetStream where it belongs (PRO-ACC-008, CFG-JS-004).
+    """Return all accounts that a configuration defines, with their JetStream settings (PRO-ACC-008, CFG-JS-004).
 
-    ``$G`` has JetStream without limits unless some account is configured to have it, or claims tell who has it
-    (PRO-AUT-010); the system account never has it.
+    The global account ``$G`` has unlimited JetStream unless the configuration enables JetStream for a specific account
+    or the server is in operator mode (PRO-AUT-010). The system account never has JetStream.
     """
     configs = {config.name: config for config in security.accounts}
     explicit = security.trust is not None or any(config.jetstream is not None for config in security.accounts)

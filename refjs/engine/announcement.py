@@ -1,4 +1,4 @@
-"""What INFO says about how this server is reached: by listener, and while that changes (PRO-INF-007)."""
+"""The connection details that the server advertises in INFO for each listener (PRO-INF-007)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from refjs.lazy_dataclass import dataclass
 @final
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """A listener, as those who came by it are told: its address and whether TLS is needed, verified or on offer."""
+    """A listener's advertised address, and whether TLS is required, verified or available."""
 
     host: str = ""
     port: int = 0
@@ -24,20 +24,20 @@ class Endpoint:
 @final
 @dataclass(frozen=True, slots=True)
 class Announcement:
-    """What all clients, and leaf nodes, are told; ``lame_duck`` asks to go elsewhere (PRO-LIV-003)."""
+    """The addresses advertised to clients and leaf nodes. ``lame_duck`` asks them to move away (PRO-LIV-003)."""
 
     client: Endpoint = field(default_factory=Endpoint)
     websocket: Endpoint = field(default_factory=Endpoint)
     connect_urls: tuple[str, ...] = ()
     ws_connect_urls: tuple[str, ...] = ()
     leafnode_urls: tuple[str, ...] = ()
-    """Where leaf nodes may come to; empty: as before."""
+    """The addresses at which leaf nodes can connect. An empty tuple leaves the previous addresses unchanged."""
     lame_duck: bool = False
 
     def endpoint(self, kind: ConnectionKind) -> Endpoint:
-        """Return the listener that a connection of ``kind`` came by."""
+        """Return the listener that accepts connections of type ``kind``."""
         return self.websocket if kind is ConnectionKind.WEBSOCKET else self.client
 
     def elsewhere(self, kind: ConnectionKind) -> tuple[str, ...]:
-        """Return where a connection of ``kind`` may come to as well."""
+        """Return the alternative addresses to advertise to a connection of type ``kind``."""
         return self.ws_connect_urls if kind is ConnectionKind.WEBSOCKET else self.connect_urls

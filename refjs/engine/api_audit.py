@@ -1,6 +1,7 @@
-"""Advisories about requests to the JetStream API: who asked what, and what the answer was (EVT-ADV-001).
+"""JetStream API audit advisories, which report each request, its client and the response (EVT-ADV-001).
 
-A request is noted when it is taken up, where there is a subscriber, and told when it is answered.
+A request is recorded only if the advisory subject has a subscriber. The advisory is published when the server responds
+to the request.
 """
 
 from __future__ import annotations
@@ -19,14 +20,14 @@ from refjs.types.units import Nanos, Subject
 _SUBJECT: Final = b"$JS.EVENT.ADVISORY.API"
 _KIND: Final = "io.nats.jetstream.advisory.v1.api_audit"
 _OPEN_MAX: Final = 1024
-"""How many requests may be open; what is never answered here is forgotten with the rest."""
+"""The maximum number of recorded requests. At the limit, all are discarded so that unanswered ones cannot leak."""
 
 _Asked: TypeAlias = "tuple[str, str, str]"
 
 
 @final
 class ApiAudit:
-    """The requests of one server that are taken up and not answered yet, by account and reply subject."""
+    """The API requests that this server has received but not yet responded to, by account and reply subject."""
 
     def __init__(self, options: BrokerOptions, router: Router, rng: Rng, time: Callable[[], Nanos]) -> None:
         self._options = options
@@ -36,7 +37,7 @@ class ApiAudit:
         self._open: dict[tuple[str, Subject], _Asked] = {}
 
     def asked(self, account: Account, subject: str, reply: Subject, body: bytes) -> None:
-        """Note a request, with the client whose turn it is."""
+        """Record an API request together with the client that sent it."""
         if not account.has_interest(_SUBJECT):
             return
         if len(self._open) >= _OPEN_MAX:
@@ -44,7 +45,11 @@ class ApiAudit:
         self._open[account.name, reply] = (subject, body.decode(errors="replace"), self.client_of(account))
 
     def client_of(self, account: Account) -> str:
-        """Return the client that asks in ``account``; of one behind an import what that shares (PRO-ACC-003)."""
+        """Return the requesting client's details as JSON.
+
+        For a request that came through an import, the details are limited to those that the import shares
+        (PRO-ACC-003).
+        """
         requester = self._router.requester
         if requester is not None:
             return requester.through(account.name, share=True).json()
@@ -52,12 +57,12 @@ class ApiAudit:
         return "" if speaker is None else client_json(speaker, self._options.server_name)
 
     def forget(self, account: Account, reply: Subject) -> None:
-        """Forget a request whose answer is not told."""
+        """Discard a recorded request without publishing an advisory."""
         if self._open:
             self._open.pop((account.name, reply), None)
 
     def answered(self, account: Account, reply: Subject, response: bytes) -> None:
-        """Tell of a request that was answered."""
+        """Publish the audit advisory for a request that has received its response."""
         asked = self._open.pop((account.name, reply), None) if self._open else None
         if asked is None:
             return

@@ -1,4 +1,4 @@
-"""A client as events and advisories show it (EVT-GEN-006)."""
+"""The client details that appear in system events and advisories (EVT-GEN-006)."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ _TYPES: Final = {ConnectionKind.CLIENT: "nats", ConnectionKind.WEBSOCKET: "webso
 
 
 def client_type(kind: ConnectionKind) -> str:
-    """Return by which protocol a client speaks; empty for what is no client."""
+    """Return the name of a client's protocol, or an empty string if the connection is not a client."""
     return _TYPES.get(kind, "")
 
 
 def user_of(connection: Connection) -> str:
-    """Return who connected, or tried to; a token is not shown."""
+    """Return the user that logged in or tried to log in. An authentication token is redacted."""
     if connection.admitted is not None and connection.admitted.user:
         return connection.admitted.user
     options = connection.options
@@ -25,7 +25,7 @@ def user_of(connection: Connection) -> str:
 
 
 def claims_of(connection: Connection) -> tuple[str, str]:
-    """Return the token that let a connection in, and the key that signed it; both empty but in operator mode."""
+    """Return the connection's user JWT and the JWT's issuer key. Both are empty outside operator mode."""
     admitted = connection.admitted
     if admitted is None or admitted.claims is None:
         return "", ""
@@ -33,18 +33,18 @@ def claims_of(connection: Connection) -> tuple[str, str]:
 
 
 def tags_of(connection: Connection) -> list[str]:
-    """Return the tags that the token of a connection has."""
+    """Return the tags in the connection's user JWT."""
     admitted = connection.admitted
     return [] if admitted is None or admitted.claims is None else list(admitted.claims.claims.tags)
 
 
 def certificates_json(tls: TlsState) -> str:
-    """Return what is told of the certificate that the other side showed; nothing where it showed none."""
+    """Return the peer's TLS certificate details as JSON, or an empty string if the peer sent no certificate."""
     if not tls.certificates:
         return ""
     members = Members()
     members.text("subject", tls.subject)
-    from hashlib import sha256  # noqa: PLC0415 - brings OpenSSL, which a server without TLS does not need
+    from hashlib import sha256  # noqa: PLC0415 - loads OpenSSL, which a server without TLS does not need
 
     members.text("spki_sha256", tls.key_pin)
     members.text("cert_sha256", sha256(tls.certificates[0]).hexdigest())
@@ -52,7 +52,11 @@ def certificates_json(tls: TlsState) -> str:
 
 
 def client_json(connection: Connection, server: str = "", *, rtt: bool = True) -> str:
-    """Return the object: for an advisory with the name of its server, for an event with its account's name instead."""
+    """Return a client's details as a JSON object.
+
+    For an advisory, pass ``server`` to include the server name. Without ``server``, the object has the form used in
+    system events, which includes the account's name tag and the JWT details.
+    """
     members = Members()
     members.time("start", connection.started)
     members.text("host", connection.host)

@@ -1,4 +1,4 @@
-"""Connections that are gone: why, and what monitoring still shows of them (EVT-MON-010)."""
+"""Records of closed connections and the reasons why they closed, for monitoring (EVT-MON-010)."""
 
 from __future__ import annotations
 
@@ -35,16 +35,16 @@ _REASONS: Final = {
 
 
 def reason_of(text: str) -> str:
-    """Return monitoring's word for a connection that was closed with ``-ERR 'text'`` (EVT-MON-010)."""
+    """Return the reason that monitoring shows for a connection closed with ``-ERR 'text'`` (EVT-MON-010)."""
     return _REASONS.get(text, text)
 
 
 _SUBSCRIPTIONS_MAX: Final = 64
-"""How many subscriptions of one connection are remembered; their number always is."""
+"""The maximum number of subscriptions recorded per closed connection. The total count is always recorded."""
 
 
 def remember(connection: Connection) -> bytes:
-    """Return the record of ``connection``, which is about to be gone, and whose subscriptions have not ended yet."""
+    """Encode a record of a closing connection. Call this before the connection's subscriptions are removed."""
     options, tls, account = connection.options, connection.tls, connection.account
     out = Writer()
     out.u64(connection.id)
@@ -89,13 +89,13 @@ def remember(connection: Connection) -> bytes:
 
 
 def is_of(record: bytes, conn: ConnId) -> bool:
-    """Tell whether a record is that of ``conn``, without reading all of it."""
+    """Return whether ``record`` belongs to the connection ``conn``, without decoding the whole record."""
     return Reader(record).u64() == conn
 
 
 @final
 class ClosedConnection:
-    """A connection that ended at ``stopped`` because of ``reason``, as its record tells (EVT-MON-010)."""
+    """The decoded record of a connection that closed at time ``stopped`` because of ``reason`` (EVT-MON-010)."""
 
     __slots__ = (
         "account",
@@ -130,7 +130,7 @@ class ClosedConnection:
     )
 
     def __init__(self, record: bytes) -> None:
-        """Read what ``remember`` wrote."""
+        """Decode a record that ``remember`` encoded."""
         given = Reader(record)
         self.id = ConnId(given.u64())
         self.kind = ConnectionKind(given.text())
@@ -164,17 +164,20 @@ class ClosedConnection:
         ) = given.texts()
         self.tags = given.texts()
         self.has_account = given.flag()
-        """Whether an account was chosen for it."""
+        """Whether the connection was bound to an account other than the global account."""
         self.lines = given.blob()
-        """The first of its ``num_subs`` subscriptions, a line each."""
+        """The recorded subscriptions, one per line, which may be fewer than ``num_subs``."""
 
     def subscriptions(self) -> list[Subscription]:
-        """Return the subscriptions that are remembered, which have no connection any more."""
+        """Return the recorded subscriptions, which are not attached to any connection."""
         return [_subscription(line) for line in self.lines.split(b"\n")] if self.lines else []
 
 
 def _line(subscription: Subscription) -> bytes:
-    """Return a subscription as text; only the id (of one behind a leaf) has blanks, and nothing line ends."""
+    """Encode a subscription as one line of text.
+
+    The subscription ID comes last because it can contain spaces on a leaf node connection. No field contains a newline.
+    """
     s = subscription
     return b"%b %b %d %d %b" % (s.subject, s.queue, s.delivered, s.max_msgs, s.sid)
 
@@ -189,27 +192,27 @@ def _subscription(line: bytes) -> Subscription:
 
 @final
 class ClosedConnections:
-    """The last ``limit`` connections that ended, the oldest first."""
+    """The last ``limit`` closed connections, oldest first."""
 
     def __init__(self, limit: int) -> None:
         self._kept: deque[bytes] = deque(maxlen=limit)
         self.tally = Tally()
-        """Of all clients, ``leaf_tally`` of all leaf node connections."""
+        """The traffic totals of all closed client connections. ``leaf_tally`` has the totals for leaf nodes."""
         self.leaf_tally = Tally()
 
     def __len__(self) -> int:
         return len(self._kept)
 
     def all(self) -> list[ClosedConnection]:
-        """Return those that are remembered, the oldest first."""
+        """Return all recorded connections, oldest first."""
         return [ClosedConnection(record) for record in self._kept]
 
     def find(self, conn: ConnId) -> ClosedConnection | None:
-        """Return the connection that was ``conn``, where it is remembered; quick for who went last."""
+        """Return the record of the connection ``conn``, or None. The search starts with the newest record."""
         return next((ClosedConnection(record) for record in reversed(self._kept) if is_of(record, conn)), None)
 
     def add(self, connection: Connection, reason: str, now: Nanos) -> None:
-        """Remember a connection that ended at ``now``, before its subscriptions end."""
+        """Record a connection that closed at ``now``. Call this before the connection's subscriptions are removed."""
         connection.stopped = now
         connection.reason = reason
         account = connection.account

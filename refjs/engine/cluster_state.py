@@ -1,6 +1,6 @@
-"""What monitoring shows of other servers: the routes to them, and the Raft groups shared with them.
+"""Monitoring data about other servers: route connections, leaf node remotes and Raft groups.
 
-A broker knows neither: the process around it keeps the routes, and a server of a cluster the groups.
+The broker does not own this data. The server process manages the routes, and the cluster node manages the Raft groups.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from refjs.types.units import Nanos
 @final
 @dataclass(slots=True)
 class RemoteView:
-    """A hub that this server is to be a leaf of; ``urls`` without passwords."""
+    """A hub to which this server is configured to connect as a leaf node. ``urls`` contains no passwords."""
 
     account: str
     urls: tuple[str, ...]
@@ -25,7 +25,7 @@ class RemoteView:
 @final
 @dataclass(slots=True)
 class RouteView:
-    """A connection to another server; times in ns since the Unix epoch, sizes in bytes."""
+    """A route connection to another server. Times are nanoseconds since the Unix epoch, and sizes are bytes."""
 
     number: int
     server_id: str
@@ -34,10 +34,10 @@ class RouteView:
     port: int
     started: Nanos = 0
     active: Nanos = 0
-    """When a message last passed."""
+    """The time at which a message was last sent or received on the route."""
     rtt: Nanos = 0
     solicited: bool = False
-    """Whether this server made the connection."""
+    """Whether this server initiated the connection."""
     configured: bool = False
     pending: int = 0
     in_msgs: int = 0
@@ -49,29 +49,29 @@ class RouteView:
 @final
 @dataclass(slots=True)
 class MemberView:
-    """Another member of a group, as the leader sees it; elsewhere only the leader is known to be there."""
+    """Another member of a Raft group, as the leader sees it. A follower has liveness data only for the leader."""
 
     name: str
     heard_at: Nanos = 0
-    """0: never, or not by this server."""
+    """The time of the last message from the member, or 0 if this server has no record of one."""
     match: int = 0
-    """How much of the log it has."""
+    """The highest log index that the member is known to have stored."""
     current: bool = False
 
 
 @final
 @dataclass(slots=True)
 class GroupView:
-    """A Raft group of this server."""
+    """The monitoring view of a Raft group on this server."""
 
     name: str
     state: str
-    """``LEADER``, ``FOLLOWER`` or ``CANDIDATE``."""
+    """This server's role in the group: ``LEADER``, ``FOLLOWER`` or ``CANDIDATE``."""
     leader: str = ""
     size: int = 0
     quorum: int = 0
     rescued: bool = False
-    """Whether the quorum is what an operator has lowered it to."""
+    """Whether an operator has lowered the group's quorum."""
     term: int = 0
     vote: str = ""
     committed: int = 0
@@ -80,11 +80,11 @@ class GroupView:
     last_index: int = 0
     last_term: int = 0
     is_member: bool = True
-    """Whether the group has let this server in; until then it follows at most."""
+    """Whether this server is a voting member of the group. A non-voting server can only follow."""
     has_quorum: bool = False
-    """Whether a leader heard of a majority a moment ago, or a follower of its leader."""
+    """On a leader, whether a majority has responded recently. On a follower, whether a leader is known."""
     heals: bool = False
-    """Whether this server has lost what it had, and may not lead before the others have brought it."""
+    """Whether this server has lost log entries and cannot lead until other members have restored them."""
     fault: str = ""
-    """Why this server takes no part; empty where it does."""
+    """The reason why this server has halted in the group, or an empty string if it is running."""
     members: list[MemberView] = field(default_factory=list)

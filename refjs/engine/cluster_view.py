@@ -1,8 +1,8 @@
-"""The other servers of a cluster, as JetStream's API needs them (CLU).
+"""The interface through which the JetStream API inspects and changes the cluster (CLU).
 
-What is asked here is answered from what this server knows at the moment, or later, by a call.  A ``SingleServer`` is
-asked the same as a cluster, so that the services do not have to know which of the two they belong to.  The few that do
-ask whether this server ``is_standalone`` say why.
+Each method either returns this server's current knowledge or delivers its result later through a callback.
+``SingleServer`` implements the same interface, so most services do not need to know whether the server is clustered.
+The few services that check ``is_standalone`` document their reason.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
     from refjs.types.records import GroupInfo, PeerInfo
 
 ReplyCallback: TypeAlias = Callable[[dict[str, bytes]], None]
-"""Called with what is known, by stream; what is missing was not told in time."""
+"""A callback that receives the responses by stream name. Streams that did not respond in time are omitted."""
 
 
 class ClusterView(ABC):
-    """What a cluster tells of itself, and does on request."""
+    """The queries and operations that a cluster provides to the JetStream API."""
 
     is_standalone: bool = False
-    """Whether there is no cluster."""
+    """Whether the server runs without a cluster."""
 
     @abstractmethod
     def groups(self) -> list[GroupView]:
@@ -36,82 +36,86 @@ class ClusterView(ABC):
 
     @abstractmethod
     def describe(self, assignment: AssignStream) -> GroupInfo | None:
-        """Return where a stream is kept, as far as this server can tell (CLU-INF-001); None on a lone server."""
+        """Return a stream's cluster info as this server sees it, or None on a standalone server (CLU-INF-001)."""
 
     @abstractmethod
     def members(self, group: str) -> list[PeerInfo]:
-        """Return the members of a group that this server belongs to, sorted, as it sees them."""
+        """Return the sorted members of one of this server's groups, as this server sees them."""
 
     @abstractmethod
     def leader_of(self, assignment: AssignStream) -> str:
-        """Return the leader of a stream as far as it is known here, else nothing."""
+        """Return the name of a stream's leader, or an empty string if this server knows of no leader."""
 
     @abstractmethod
     def leaderless(self, assignment: AssignStream) -> bool:
-        """Tell whether a stream that is kept here had no leader for so long that clients should know (CLU-RD-002)."""
+        """Return whether a local stream has been leaderless long enough to report it to clients (CLU-RD-002)."""
 
     @abstractmethod
     def damaged(self, assignment: AssignStream) -> bool:
-        """Tell whether the log of a stream that only this server keeps has lost something, so that it has no leader."""
+        """Return whether a stream has no leader because its only replica, on this server, has a damaged log."""
 
     @abstractmethod
     def all_offline(self, assignment: AssignStream) -> bool:
-        """Tell whether no server that keeps a stream is there (CLU-RD-004)."""
+        """Return whether all servers that hold a stream are offline (CLU-RD-004)."""
 
     @abstractmethod
     def without_leader(self) -> bool:
-        """Tell whether the metadata had no leader for so long that clients should know (CLU-MET-003, CLU-MET-005)."""
+        """Return whether the meta group has been leaderless long enough to report it (CLU-MET-003, CLU-MET-005)."""
 
     @abstractmethod
     def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback) -> None:
-        """Ask the leaders of ``streams`` for what only they know; what there is, is told within a few seconds."""
+        """Query the leaders of ``streams``, and pass their responses to ``callback`` within a few seconds."""
 
     @abstractmethod
     def hand_over(self, group: str, wish: Placement) -> ApiError | None:
-        """Let another server lead a group that this one leads; return why none can (CLU-CHG-006)."""
+        """Transfer leadership of a group that this server leads. Return an error on failure (CLU-CHG-006)."""
 
     @abstractmethod
     def hand_over_meta(self, wish: Placement) -> ApiError | None:
-        """Let another server lead the metadata (CLU-MET-006)."""
+        """Transfer leadership of the meta group to another server (CLU-MET-006)."""
 
     @abstractmethod
     def quorum_override(self, quorum: int) -> int | ApiError:
-        """Let ``quorum`` servers decide on the metadata for a while; return how many it took before (CLU-MET-010)."""
+        """Temporarily lower the meta group's quorum to ``quorum``, and return the previous quorum (CLU-MET-010)."""
 
     @abstractmethod
     def find(self, server: str) -> str:
-        """Return the member that has this name or this id, nothing where none has."""
+        """Return the name of the cluster member with the given name or peer ID, or an empty string."""
 
     @abstractmethod
     def check_replicas(self, replicas: int) -> ApiError | None:
-        """Return why a consumer cannot have so many ``replicas`` at all."""
+        """Return an error if this deployment cannot support a consumer with ``replicas`` replicas."""
 
     @abstractmethod
     def why_it_stays(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
-        """Return why an update to ``wanted`` may not bring a stream to other servers now (CLU-CHG-003)."""
+        """Return an error if the update to ``wanted`` cannot move or scale the stream now (CLU-CHG-003)."""
 
     @abstractmethod
     def peers_after(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
-        """Return which servers keep a stream after an update to ``wanted``, none where it stays: its leader first."""
+        """Return the stream's servers after an update to ``wanted``, leader first.
+
+        The result is empty if the stream stays on its current servers.
+        """
 
     @abstractmethod
     def abandon(self, assignment: AssignStream) -> None:
-        """Ask for a stream to be forgotten whose backup came to nothing; that may get lost (STR-RST-004)."""
+        """Request the deletion of a stream whose restore failed. The request may be lost (STR-RST-004)."""
 
     @abstractmethod
     def dismiss(self, server: str, done: Callable[[], None]) -> ApiError | None:
-        """Let a member leave the cluster for good, and call ``done`` when that is committed (CLU-MET-007).
+        """Permanently remove a server from the cluster, and call ``done`` once the removal commits (CLU-MET-007).
 
-        Returns why it may not: it is the last one, or another change of members is under way.
+        Return an error if the server is the last member or if another membership change is in progress.
         """
 
 
 @final
 class SingleServer(ClusterView):
-    """The view of a server that is alone.
+    """The cluster view of a standalone server.
 
-    It keeps every stream and decides on the metadata itself.  So a service that asks about a stream or about metadata
-    which this server does not lead hears that no server does: the log is damaged, and there is no other.
+    A standalone server holds every stream and manages the metadata itself. Services ask about leadership only if this
+    server does not lead a stream or the metadata. On a standalone server, that happens only if the log is damaged, so
+    this view always reports that there is no leader.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""A client connection as the broker knows it: what it asked for, what it subscribed to, what waits to be written."""
+"""The broker's state for a client connection: its options, its subscriptions and its pending output."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _PROTOCOL_VIOLATION: Final = "Protocol Violation"
 
 @final
 class Connection(Client):
-    """The state of one connection; ``out`` becomes one write at the end of the turn."""
+    """The state of one connection. The buffers in ``out`` are combined into one write at the end of the turn."""
 
     __slots__ = (
         "account",
@@ -65,7 +65,7 @@ class Connection(Client):
         "tls",
     )
 
-    def __init__(  # noqa: PLR0915 - the record's fields
+    def __init__(  # noqa: PLR0915 - one statement per field
         self, conn: ConnId, host: str, port: int, account: Account, now: Nanos
     ) -> None:
         self.id = conn
@@ -81,63 +81,66 @@ class Connection(Client):
         self.out: list[bytes] = []
         self.connected = False
         self.admitted: Admitted | None = None
-        """What was decided about it at its last CONNECT."""
+        """The result of authenticating the connection's last CONNECT."""
         self.barred = False
-        """Whether it must not do anything: CONNECT has not come, or nothing is decided yet."""
+        """Whether the connection is blocked because it has not sent CONNECT or authentication is still pending."""
         self.held_size = 0
         self.held: list[Operation] | None = None
-        """What waits while it is undecided who this is, and ``asked`` with which options (PRO-AUT-006)."""
+        """The operations queued while authentication is pending (PRO-AUT-006).
+
+        ``asked`` holds the CONNECT options that are being authenticated.
+        """
         self.asked: ConnectOptions | None = None
         self.rights: CompiledPermissions | None = None
-        """What it may publish and subscribe to, None for everything (PRO-PRM)."""
+        """The connection's publish and subscribe permissions, or None if it is unrestricted (PRO-PRM)."""
         self.responder: CompiledPermissions | None = None
-        """Its rights, where they depend on the requests it receives (PRO-PRM-006)."""
+        """The connection's permissions if they allow responses to the requests that it receives (PRO-PRM-006)."""
         self.max_payload = 0
-        """In bytes."""
+        """The largest payload that the connection may publish, in bytes."""
         self.max_subscriptions = NO_LIMIT
         self.label = f"{f'[{host}]' if ':' in host else host}:{port} - cid:{conn}"
-        """How log lines name it; ``named`` says whether its CONNECT is in there."""
+        """The connection's label in log lines. ``named`` is true once the label includes details from CONNECT."""
         self.named = False
         self.nonce = ""
-        """The challenge in our INFO, empty for none (PRO-INF-005)."""
+        """The nonce that the server sent in INFO, or an empty string if it sent none (PRO-INF-005)."""
         self.literal: Subject = b""
-        """What a pedantic client last published on that is no pattern."""
+        """The last subject from a pedantic client that was validated as a literal publish subject."""
         self.greeted = False
-        """Whether the INFO that follows CONNECT and PING was sent (PRO-INF-006)."""
+        """Whether the server has sent the INFO that follows the client's CONNECT and PING (PRO-INF-006)."""
         self.closing = ""
         self.pings_out = 0
         self.pinged: Nanos = 0
         self.rtt: Nanos = 0
-        """How long the other side took to answer; 0 where that is not known yet."""
+        """The connection's round-trip time, or 0 if it has not been measured yet."""
         self.active: Nanos = now
-        """When it last published, subscribed, or was given a message."""
+        """The time at which the connection last published, subscribed or received a message."""
         self.in_msgs = 0
         self.in_bytes = 0
         self.out_msgs = 0
         self.out_bytes = 0
         self.out_seen = 0
-        """``out_msgs`` at the last write."""
+        """The value of ``out_msgs`` at the last write."""
         self.ended = False
-        """Whether its end was seen to, because of ``closing``."""
+        """Whether the broker has already closed the connection in response to ``closing``."""
         self.stopped: Nanos = 0
-        """When it ended; ``reason`` says why."""
+        """The time at which the connection closed. ``reason`` holds the cause."""
         self.reason = ""
 
     def error(self, text: str) -> None:
-        """Send ``-ERR 'text'``; the connection stays (PRO-OPS-015)."""
+        """Send ``-ERR 'text'`` and keep the connection open (PRO-OPS-015)."""
         self.out.append(encode.err(text))
 
     def fail(self, text: str) -> None:
-        """Send ``-ERR 'text'``, nothing where ``text`` is empty, and close (PRO-OPS-003)."""
+        """Close the connection, first sending ``-ERR 'text'`` unless ``text`` is empty (PRO-OPS-003)."""
         if text:
             self.error(text)
         self.closing = text or _PROTOCOL_VIOLATION
 
     def answered(self, elapsed: Nanos) -> None:
-        """Note how long the other side took to answer; below a millisecond that is told in microseconds."""
+        """Record the round-trip time. A time below one millisecond is rounded down to whole microseconds."""
         self.rtt = elapsed if elapsed >= MILLISECOND else elapsed - elapsed % MICROSECOND
 
     def acknowledge(self) -> None:
-        """Send ``+OK`` to a client that wants it (PRO-OPS-009)."""
+        """Send ``+OK`` if the client is in verbose mode (PRO-OPS-009)."""
         if self.options.verbose:
             self.out.append(encode.OK)

@@ -1,4 +1,4 @@
-"""What the services of one broker share during a turn: the time, the router, the timers, who has work to do."""
+"""The state that a broker's services share: the current time, the router, the timers and the work queue."""
 
 from __future__ import annotations
 
@@ -33,43 +33,43 @@ if TYPE_CHECKING:
 
 _LOG_INTERVAL: Final[Nanos] = 10 * SECOND
 _FREED_PER_TURN: Final = 2048
-"""How many messages of a purged stream are freed before others have their turns."""
+"""The number of messages from a purged stream that are freed per turn, so that other work is not delayed."""
 
 
 class Worker(ABC):
-    """Something that does a bounded piece of work at the end of a turn in which it was woken."""
+    """A component that does a bounded amount of work at the end of each turn in which it is woken."""
 
     awake: bool = False
 
     @abstractmethod
     def work(self) -> None:
-        """Do the work that is there."""
+        """Do the pending work."""
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hooks:
-    """What the parts of a server ask of the whole; ``broker.Broker`` says what runs."""
+    """The callbacks through which components invoke the broker. ``broker.Broker`` provides the implementations."""
 
     write_logs: Callable[[], None]
-    """Writes what the turn has changed, before anything is told of it."""
+    """Writes the turn's changes to the logs before any message reports those changes."""
     lose_disk: Callable[[DiskError], None]
-    """Ends JetStream where the disk refuses a write."""
+    """Shuts down JetStream after a disk write fails."""
     describe: Callable[[], str]
-    """Tells who this server is, as events show it (EVT-SYS-007)."""
+    """Returns the description of this server that system events include (EVT-SYS-007)."""
     connected: Callable[[Connection], None]
-    """Takes notice that a connection became one of its account."""
+    """Called when a connection has joined its account."""
     disconnected: Callable[[Connection], None]
-    """Takes notice that a connection ended, of which ``reason`` and ``stopped`` tell why and when."""
+    """Called when a connection has closed. The connection's ``reason`` and ``stopped`` give the cause and time."""
     decide: Callable[[ConnId, Admitted | LoginRefused], None]
-    """Takes the verdict on a connection that was undecided."""
+    """Receives the authentication result for a connection whose login was pending."""
 
 
 @final
 class Engine:
-    """The shared parts; ``now`` is the time of the turn."""
+    """The components that all services of a broker share. ``now`` is the time of the current turn."""
 
-    def __init__(  # noqa: PLR0913, PLR0917 - what everything else is made of
+    def __init__(  # noqa: PLR0913, PLR0917 - one argument per shared dependency
         self,
         hooks: Hooks,
         options: BrokerOptions,
@@ -85,7 +85,7 @@ class Engine:
         self.accounts = Accounts(options.security)
         self.crypto = crypto
         self.zones: TimeZones = OnlyUtc()
-        """What the clocks of the world show (STR-SCH-002)."""
+        """The time zone database for message schedules (STR-SCH-002)."""
         self.profile = options.profile
         self.logs = logs
         self.cluster_view = cluster_view
@@ -97,55 +97,55 @@ class Engine:
         self.audit = ApiAudit(options, self.router, rng, self.time)
         self.timers = Timers()
         self.lines: list[LogLine] = []
-        """What the operator is told at the end of the turn."""
+        """The log lines to emit at the end of the turn."""
         self.shutdown_hooks: list[Callable[[ConnId], None]] = []
-        """Called when a client is gone."""
+        """Callbacks that run when a client disconnects."""
         self._last_logged: dict[str, Nanos] = {}
-        """When what is told seldom was last told."""
+        """The time at which each rate-limited message was last logged."""
         self.checks: list[CheckPassword] = []
-        """The passwords that are to be checked."""
+        """The pending password checks to emit as effects."""
         self.batches_open = 0
-        """How many atomic batches are gathered, of all streams (STR-BAT-004)."""
+        """The number of open atomic batches across all streams (STR-BAT-004)."""
         self.fast_batches_open = 0
-        """How many batches of fast ingest are under way, of all streams (STR-FST-003)."""
+        """The number of open fast-ingest batches across all streams (STR-FST-003)."""
         self.awake: list[Worker] = []
-        """What is to work at the end of the turn."""
+        """The workers to run at the end of the turn."""
         self._listeners: dict[Subject, dict[Worker, None]] = {}
         self._discarded: list[Discarded[SubjectChain]] = []
         self._freeing = Timer(self._free)
 
     def time(self) -> Nanos:
-        """Return the time of the turn."""
+        """Return the time of the current turn."""
         return self.now
 
     def log(self, level: Level, text: str) -> None:
-        """Tell the operator something."""
+        """Queue a line for the server log."""
         self.lines.append(LogLine(level, text))
 
     def take_lines(self) -> list[LogLine]:
-        """Return, once, what the operator is told."""
+        """Return and clear the queued log lines."""
         lines, self.lines = self.lines, []
         return lines
 
     def log_rate_limited(self, level: Level, text: str, about: str = "") -> None:
-        """Tell the operator what may be so again and again, but of one matter only every ten seconds."""
+        """Log a message at most once every ten seconds per topic. The topic is ``about``, or else the text."""
         last = self._last_logged.get(about or text)
         if last is None or self.now - last >= _LOG_INTERVAL:
             self._last_logged[about or text] = self.now
             self.log(level, text)
 
     def log_client_error(self, connection: Connection, text: str) -> None:
-        """Tell the operator what a client did wrong."""
+        """Log an error that a client caused, prefixed with the connection's label."""
         self.log(Level.ERROR, f"{connection.label} - {text}")
 
     def wake(self, worker: Worker) -> None:
-        """Let ``worker`` work at the end of this turn."""
+        """Schedule ``worker`` to run at the end of this turn."""
         if not worker.awake:
             worker.awake = True
             self.awake.append(worker)
 
     def free(self, discarded: Discarded[SubjectChain]) -> None:
-        """Free what a stream has discarded, and let others have their turns in between."""
+        """Free a stream's discarded messages. In incremental mode, the work is spread over several turns."""
         if not self.incremental:
             discarded.clear()
         elif not discarded.is_empty():
@@ -160,18 +160,18 @@ class Engine:
             self.timers.set(self._freeing, now + 1)
 
     def listen_for_interest(self, subject: Subject, worker: Worker) -> None:
-        """Wake ``worker`` whenever interest in ``subject`` begins or ends."""
+        """Wake ``worker`` whenever ``subject`` gains or loses interest."""
         self._listeners.setdefault(subject, {})[worker] = None
 
     def stop_listening(self, subject: Subject, worker: Worker) -> None:
-        """Undo ``listen_for_interest``."""
+        """Stop waking ``worker`` for interest changes on ``subject``."""
         workers = self._listeners[subject]
         del workers[worker]
         if not workers:
             del self._listeners[subject]
 
     def interest_changed(self, pattern: Subject) -> None:
-        """Wake those who listen for interest in what ``pattern`` matches."""
+        """Wake the workers that listen for interest in a subject that ``pattern`` matches."""
         if pattern in self._listeners:
             for worker in self._listeners[pattern]:
                 self.wake(worker)

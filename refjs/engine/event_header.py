@@ -1,4 +1,4 @@
-"""How every event begins that a server tells: of itself, its clients, or its streams (EVT-GEN-001)."""
+"""The common fields at the start of every system event and advisory (EVT-GEN-001)."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ _ID_SIZE: Final = 22
 
 
 def begin_event(kind: str, rng: Rng, now: Nanos) -> Members:
-    """Return the members of an event of ``kind`` at ``now``, to which the others are added."""
+    """Start a JSON event of type ``kind`` with a new ID and the timestamp ``now``. The caller adds other fields."""
     return continue_event(kind, new_event_id(rng), now)
 
 
 def new_event_id(rng: Rng) -> str:
-    """Return what tells one event from all others."""
+    """Generate a unique event ID."""
     return rng.token(_ID_SIZE).decode()
 
 
 def continue_event(kind: str, number: str, now: Nanos) -> Members:
-    """Return the members of an event that is told more than once, with the id that it has."""
+    """Start a JSON event with the existing ID ``number``, for an event that is published more than once."""
     members = Members()
     members.text("type", kind)
     members.text("id", number)

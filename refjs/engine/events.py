@@ -1,6 +1,6 @@
-"""What can happen to a broker, and what it asks for: the closed unions that ``Broker.step`` takes and returns.
+"""The events that ``Broker.step`` accepts and the effects that it returns, as closed unions.
 
-What happens all the time are hot records (docs/decisions/0005).
+Frequent events and effects are written to be cheap to construct (docs/decisions/0005).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from refjs.wire.operations import Operation
 @final
 @dataclass(slots=True)
 class ConnectionOpened:
-    """A client connected from ``host:port``; ``tls`` is there where the handshake came first (PRO-AUT-012)."""
+    """A client connected from ``host:port``. ``tls`` is set if the TLS handshake preceded INFO (PRO-AUT-012)."""
 
     conn: ConnId
     host: str
@@ -39,7 +39,7 @@ class ConnectionOpened:
 @final
 @dataclass(slots=True)
 class TlsEstablished:
-    """The TLS handshake that followed our INFO is done."""
+    """The TLS handshake that followed the server's INFO has completed."""
 
     conn: ConnId
     tls: TlsState
@@ -48,7 +48,10 @@ class TlsEstablished:
 @final
 @dataclass(slots=True)
 class ConnectionClosed:
-    """The client, or the embedder after ``CloseConnection``, closed the connection; ``reason`` is monitoring's word."""
+    """A connection was closed, either by the client or by the application in response to ``CloseConnection``.
+
+    ``reason`` is the text that monitoring shows.
+    """
 
     conn: ConnId
     reason: str = "Client Closed"
@@ -68,7 +71,10 @@ class Received:
 @final
 @dataclass(slots=True)
 class Announced:
-    """How the server is reached has changed; a lame duck's JetStream ends first (PRO-INF-007, PRO-LIV-003)."""
+    """The server's advertised addresses or lame duck status changed (PRO-INF-007, PRO-LIV-003).
+
+    A server that enters lame duck mode shuts down JetStream first.
+    """
 
     announcement: Announcement
 
@@ -76,7 +82,7 @@ class Announced:
 @final
 @dataclass(slots=True)
 class SecurityChanged:
-    """Another configuration of users and accounts was loaded (PRO-AUT-008); not in operator mode."""
+    """The users and accounts were reloaded (PRO-AUT-008). This event does not occur in operator mode."""
 
     security: SecurityConfig
 
@@ -84,7 +90,7 @@ class SecurityChanged:
 @final
 @dataclass(slots=True)
 class LimitsChanged:
-    """Another configuration of what clients may take was loaded: sizes in bytes, the interval in ns (CFG-RLD-003)."""
+    """The server's limits were reloaded (CFG-RLD-003). Sizes are in bytes, and the interval is in nanoseconds."""
 
     max_payload: int
     max_control_line: int
@@ -97,9 +103,9 @@ class LimitsChanged:
 @final
 @dataclass(slots=True)
 class JetStreamSwitched:
-    """JetStream begins to serve what ``disk`` holds, under ``keys``, or, without a disk, serves nothing any more.
+    """JetStream was enabled with ``disk`` and the encryption ``keys``, or disabled if ``disk`` is None.
 
-    Only for a server that is alone (CFG-RLD-007).
+    Only a standalone server supports this event (CFG-RLD-007).
     """
 
     disk: Disk | None
@@ -109,13 +115,13 @@ class JetStreamSwitched:
 @final
 @dataclass(slots=True)
 class Stopping:
-    """The server is about to end, and tells those who watch it (EVT-SYS-006)."""
+    """The server is about to stop and should publish its shutdown event (EVT-SYS-006)."""
 
 
 @final
 @dataclass(slots=True)
 class PasswordChecked:
-    """The effect ``CheckPassword`` of a connection is carried out."""
+    """The result of a connection's ``CheckPassword`` effect."""
 
     conn: ConnId
     matches: bool
@@ -124,7 +130,7 @@ class PasswordChecked:
 @final
 @dataclass(slots=True)
 class Reloaded:
-    """The configuration was read again, as ``Reload(ticket)`` asked; ``error`` says why it was not taken, if so."""
+    """The result of a ``Reload(ticket)`` effect. ``error`` is the reason if the configuration was rejected."""
 
     ticket: int
     error: str
@@ -132,14 +138,14 @@ class Reloaded:
 
 @final
 class DeadlineReached:
-    """``Broker.next_deadline()`` has come."""
+    """The time returned by ``Broker.next_deadline()`` has been reached."""
 
     __slots__ = ()
 
 
 @final
 class DiskSynced:
-    """All that was appended before the effect ``SyncDisk(ticket)`` is durable."""
+    """All data written before the effect ``SyncDisk(ticket)`` is now durable."""
 
     __slots__ = ("ticket",)
 
@@ -150,7 +156,7 @@ class DiskSynced:
 @final
 @dataclass(slots=True)
 class DiskFailed:
-    """What was written could not be made durable, for ``reason``: there is no ``DiskSynced`` for it, nor any later."""
+    """An fsync failed because of ``reason``. No ``DiskSynced`` event follows for this or any later fsync."""
 
     reason: str
 
@@ -158,7 +164,7 @@ class DiskFailed:
 @final
 @dataclass(slots=True)
 class LeafOpened:
-    """A server connected to the leaf node port; ``tls`` is there where the handshake came first."""
+    """A server connected to the leaf node port. ``tls`` is set if the TLS handshake preceded INFO."""
 
     conn: ConnId
     host: str
@@ -170,7 +176,7 @@ class LeafOpened:
 @final
 @dataclass(slots=True)
 class HubReached:
-    """We connected as a leaf, and the hub greeted with ``info``; ``remote`` says what to answer."""
+    """This server connected to a hub as a leaf node and received ``info``. ``remote`` configures the response."""
 
     conn: ConnId
     host: str
@@ -211,7 +217,7 @@ Event: TypeAlias = Received | DeadlineReached | DiskSynced | RareEvent
 @final
 @dataclass(slots=True, init=False)
 class Send:
-    """Write ``data`` to the connection; at most one per connection and step."""
+    """Write ``data`` to the connection. Each step returns at most one ``Send`` per connection."""
 
     conn: ConnId
     data: bytes
@@ -224,9 +230,10 @@ class Send:
 @final
 @dataclass(slots=True)
 class CloseConnection:
-    """Flush and close the connection, then report ``ConnectionClosed``; ``reason`` is monitoring's word for it.
+    """Flush and close the connection, and then report ``ConnectionClosed``.
 
-    A hub that we connected to is tried again no earlier than ``retry_after`` from now.
+    ``reason`` is the text that monitoring shows. If the connection leads to a hub, wait at least ``retry_after`` before
+    reconnecting.
     """
 
     conn: ConnId
@@ -237,7 +244,7 @@ class CloseConnection:
 @final
 @dataclass(slots=True, init=False)
 class SyncDisk:
-    """Make durable all that was appended so far, then report ``DiskSynced(ticket)``, or ``DiskFailed``."""
+    """Fsync all data written so far, and then report ``DiskSynced(ticket)`` or ``DiskFailed``."""
 
     ticket: int
 
@@ -248,9 +255,9 @@ class SyncDisk:
 @final
 @dataclass(slots=True)
 class CheckPassword:
-    """Find out, without holding others up, whether ``password`` has the hash, then report ``PasswordChecked``.
+    """Check ``password`` against the hash ``digest`` in the background, and then report ``PasswordChecked``.
 
-    Only where ``BrokerOptions.passwords_outside`` says so (PRO-AUT-002).
+    The broker emits this effect only if ``BrokerOptions.passwords_outside`` is set (PRO-AUT-002).
     """
 
     conn: ConnId
@@ -261,7 +268,7 @@ class CheckPassword:
 @final
 @dataclass(slots=True)
 class Reload:
-    """Read the configuration again, then report ``Reloaded(ticket)`` (EVT-REQ-004)."""
+    """Reload the configuration, and then report ``Reloaded(ticket)`` (EVT-REQ-004)."""
 
     ticket: int
 

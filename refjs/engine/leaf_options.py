@@ -1,4 +1,4 @@
-"""What a configuration says of leaf nodes, as far as the core obeys it (CFG-LEAF-001)."""
+"""The leaf node settings that the core uses (CFG-LEAF-001)."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from refjs.types.units import SECOND, Nanos
 @final
 @dataclass(frozen=True, slots=True)
 class LeafOptions:
-    """The listener, as it presents itself, and who may come."""
+    """The advertised address and the authentication settings of the leaf node listener."""
 
     host: str = ""
     port: int = 0
     urls: tuple[str, ...] = ()
-    """Where leaf nodes can connect: ``host:port`` each (LEAF-RMT-001)."""
+    """The ``host:port`` addresses at which leaf nodes can connect (LEAF-RMT-001)."""
     security: SecurityConfig | None = None
-    """The users of the listener's own; None: those of the server (LEAF-AUT-001)."""
+    """The listener's own users, or None to use the server's users (LEAF-AUT-001)."""
     account: str = ""
-    """Whose a leaf is where there are no users at all; empty: ``$G``."""
+    """The account for incoming leaf nodes if no users are configured. An empty string means ``$G``."""
     auth_timeout: Nanos = 2 * SECOND
     min_version: str = ""
     isolate: bool = False
@@ -32,20 +32,20 @@ class LeafOptions:
 @final
 @dataclass(frozen=True, slots=True)
 class LeafRemoteOptions:
-    """One connection to a hub: the account here, what may cross, and the credentials, signed already."""
+    """The settings of one connection to a hub: the local account, subject restrictions and signed credentials."""
 
     account: str = ""
-    """Empty: ``$G``."""
+    """The local account to bind to the hub. An empty string means ``$G``."""
     deny_imports: tuple[str, ...] = ()
     deny_exports: tuple[str, ...] = ()
     is_hub: bool = False
-    """Whether this side is the hub, although it connected."""
+    """Whether this server acts as the hub even though it initiated the connection."""
     isolate: bool = False
-    """Whether the other side is not told of other leaf nodes' interest."""
+    """Whether to withhold the interest of other leaf nodes from the remote server."""
     request_isolation: bool = False
-    """Whether to ask the other side for the same."""
+    """Whether to ask the remote server to withhold the interest of its other leaf nodes."""
     address: str = ""
-    """Host and port as configured, for the log."""
+    """The configured host and port, for use in log lines."""
     user: str = ""
     password: str = ""
     token: str = ""

@@ -1,9 +1,10 @@
-"""Where a broker's logs come from: its own disk and memory here, groups of servers in ``refjs.cluster``.
+"""The interface through which a broker opens its logs, and the implementation for a standalone server.
 
-What a log consists of is loaded when one is opened: a server without JetStream has none.
+``refjs.cluster`` provides the replicated implementation. The storage modules are imported only when a log is opened, so
+a server without JetStream never loads them.
 """
 
-# ruff: noqa: PLC0415 - see above
+# ruff: noqa: PLC0415 - the storage modules are imported lazily
 
 from __future__ import annotations
 
@@ -31,93 +32,98 @@ if TYPE_CHECKING:
 
 
 class Logs(ABC):
-    """Opens the log of the metadata and those of the groups; what a log held before is returned beside it."""
+    """Opens the metadata log and the stream logs, and returns each log together with its recovered contents."""
 
     gathers: bool = False
-    """Whether what is proposed is written by ``flush``, and not at once."""
+    """Whether proposed entries are buffered until ``flush`` instead of being written immediately."""
 
     @abstractmethod
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
-        """Return the metadata log and what it holds."""
+        """Open the metadata log, and return the log and its recovered entries."""
 
     @abstractmethod
     def open_group(
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
     ) -> tuple[Log[GroupEntry], Replica]:
-        """Return the log of a stream's group and the state that it leads to."""
+        """Open a stream's log, and return the log and the replica recovered from it."""
 
     def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:
-        """Return the state that a log has handed out (``take_snapshot``); nothing stands for that of a new stream."""
+        """Build a replica from a snapshot that the log returned from ``take_snapshot``."""
         from refjs.replica.replica import Replica
 
         return Replica.restore(snapshot, profile)
 
     def gives_up(self, assignment: AssignStream) -> bool:
-        """Tell whether others have what the disk has lost of a stream; then they bring it back, and lead meanwhile."""
+        """Report lost stream data, and return whether other servers will restore the data and lead meanwhile."""
         return False
 
-    def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only a lone server restores streams
-        """Note that a log is filled whose stream is not assigned yet."""
+    def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only standalone servers need the mark
+        """Mark a log that is being restored before its stream has been added to the metadata."""
 
-    def clear_unassigned(self, known: set[str]) -> None:  # noqa: B027 - as above
-        """Remove what is left of logs that were announced so and whose groups are not ``known``: the server ended."""
+    def clear_unassigned(self, known: set[str]) -> None:  # noqa: B027 - only standalone servers need the mark
+        """Delete the logs of restores that a shutdown interrupted: marked logs whose groups are not in ``known``."""
 
     def has_kept(self, assignment: AssignStream) -> bool:
-        """Tell whether the disk has a replica that this server came to keep in an earlier revision of the stream."""
+        """Return whether the disk holds a replica that this server received in an earlier assignment revision."""
         return False
 
-    def drop_deleted(self, known: set[str]) -> None:  # noqa: B027 - a lone server misses no deletion
-        """Remove the logs of streams that were deleted while this server was down: a snapshot has ``known`` groups."""
+    def drop_deleted(self, known: set[str]) -> None:  # noqa: B027 - a standalone server misses no deletion
+        """Delete the logs of streams that were deleted while this server was down.
+
+        ``known`` contains the groups in the latest metadata snapshot.
+        """
 
     @abstractmethod
     def drop_group(self, assignment: AssignStream) -> None:
-        """Remove a group's log: its stream was deleted."""
+        """Delete the log of a deleted stream."""
 
     @abstractmethod
     def choose(
         self, config: StreamConfig, keep: list[str], without: Sequence[str] = (), beside: Sequence[str] = ()
     ) -> list[str] | ApiError:
-        """Return the servers, ``without`` some, that would keep a stream: ``keep`` first; or why there are too few.
+        """Choose the servers for a stream, or return an error if too few servers are suitable.
 
-        They join those ``beside``, if any.
+        Servers in ``keep`` are preferred, and servers in ``without`` are excluded. The chosen servers will hold the
+        stream together with the servers in ``beside``.
         """
 
     @abstractmethod
     def count_assignment(self, assignment: AssignStream, delta: int) -> None:
-        """Note that a stream was assigned to its servers (+1) or removed from them (-1)."""
+        """Record that a stream was assigned to its servers (``delta`` is +1) or removed from them (-1)."""
 
     @abstractmethod
     def follow(self, assignment: AssignStream) -> None:
-        """Give the group of a stream that is kept here the members that its new ``assignment`` names."""
+        """Start changing a local stream's group to the members in its new ``assignment``."""
 
     @abstractmethod
     def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
-        """Tell whether this server is one of those that keep the stream.
+        """Return whether this server holds a replica of the stream.
 
-        So it is, too, where the metadata are late, as its log can tell: that has ``adopted`` a later revision, or begun
-        in one.  A server that has no log yet cannot know.
+        The result is also True if the stream's log shows that ``assignment`` is out of date, because the log has
+        ``adopted`` a later revision or was created in a later revision. A server that has no log for the stream cannot
+        detect an outdated assignment.
         """
 
     @abstractmethod
     def take_lines(self) -> list[LogLine]:
-        """Return, once, what the operator must know."""
+        """Return and clear the queued lines for the server log."""
 
-    def flush(self) -> None:  # noqa: B027 - most logs write at once
-        """Write what was proposed and not written yet; no client is told of it before.  May raise ``DiskError``."""
+    def flush(self) -> None:  # noqa: B027 - most logs write immediately
+        """Write the buffered entries, which must happen before clients receive responses. May raise ``DiskError``."""
 
     def take_sync(self) -> bool:
-        """Tell, once, whether a sync is wanted earlier than usual."""
+        """Return whether an fsync is needed before the regular interval, and clear the request."""
         return False
 
-    def synced(self) -> None:  # noqa: B027 - nothing waits for it
-        """Take notice that everything is durable that was written when the last sync was asked for."""
+    def synced(self) -> None:  # noqa: B027 - by default, no work waits for an fsync
+        """Handle the completion of the most recently requested fsync."""
 
-    def end(self) -> None:  # noqa: B027 - groups halt themselves
-        """Take no entry any more: the disk is lost."""
+    def end(self) -> None:  # noqa: B027 - Raft groups halt themselves
+        """Stop accepting entries because the disk has failed."""
 
 
 def fault_of(error: Exception) -> str:
-    """Return what clients are told of a stream that cannot be opened; the log says more."""
+    """Return the reason that clients see for a stream that cannot be opened. The server log has the details."""
     if isinstance(error, NotAllowed):
         return "its files may not be read and written"
     if isinstance(error, Unreadable):
@@ -126,14 +132,15 @@ def fault_of(error: Exception) -> str:
 
 
 _UNASSIGNED: Final = "unborn/"
-"""Where it is noted which logs have no stream yet."""
+"""The directory of markers for logs whose streams are not in the metadata yet."""
 
 
 @final
 class LocalLogs(Logs):
-    """The logs of a single server: file streams on ``disk``, memory streams in memory.
+    """The logs of a standalone server, which keeps file streams on ``disk`` and memory streams in memory.
 
-    With ``sync_always`` what is promised is durable when ``flush`` returns, by one sync for all streams (CFG-JS-002).
+    With ``sync_always``, ``flush`` makes all data that is about to be acknowledged durable, using one fsync for all
+    streams (CFG-JS-002).
     """
 
     gathers = True
@@ -147,16 +154,16 @@ class LocalLogs(Logs):
         self._streams: dict[str, StreamLog] = {}
         self._touched: list[StreamLog] = []
         self._has_dropped = False
-        """Whether a stream was deleted of which the disk may still know."""
+        """Whether a stream was deleted and the deletion is not yet durable."""
         self._rolled: list[StreamLog] = []
         self._cleaning: list[tuple[StreamLog, list[int]]] = []
-        """Whose files a sync is under way for, and which of them can go after it."""
+        """The logs that are waiting for an fsync, each with the files that can be deleted after the fsync."""
         self._unassigned: dict[str, str] = {}
         self._known: set[str] = set()
-        """The groups of the streams that were there at the start."""
+        """The groups of the streams that existed at startup."""
         self._encrypted: Container[str] | None = None
         self._emptied: dict[str, str] = {}
-        """The names of streams that were there and have no files, by group, until the operator knows."""
+        """The names of existing streams whose files are missing, by group, kept until the loss has been logged."""
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         from refjs.replica.metadata_entries import AssignStream, MetadataCodec, read_assignments
@@ -204,7 +211,7 @@ class LocalLogs(Logs):
         return log, log.replica
 
     def _encrypted_groups(self) -> Container[str]:
-        """Return the groups of which there were encrypted files at the start; it is looked for once, not for each."""
+        """Return the groups that had encrypted files at startup. The disk is scanned only once."""
         from refjs.replica.stream_files import encrypted_groups
 
         if self._encrypted is None:
@@ -219,13 +226,14 @@ class LocalLogs(Logs):
         for note in self._disk.list(_UNASSIGNED):
             with suppress(Unreadable):
                 group = self._disk.read(note).decode(errors="replace")
-                if group not in known and _note_of(group) == note:  # else it is damaged, and may name all there are
+                # A damaged marker is ignored, because its name could match the files of every stream.
+                if group not in known and _note_of(group) == note:
                     for name in self._disk.list(f"streams/{group}"):
                         self._disk.remove(name)
             self._disk.remove(note)
 
     def _clear_unassigned_mark(self, group: str) -> None:
-        """Take back what ``mark_unassigned`` noted, if it did."""
+        """Delete the marker that ``mark_unassigned`` wrote for ``group``, if there is one."""
         note = self._unassigned.pop(group, "")
         if note:
             self._disk.remove(note)
@@ -234,7 +242,7 @@ class LocalLogs(Logs):
         from refjs.replica.stream_files import StreamFiles
 
         self._clear_unassigned_mark(assignment.group)
-        self._emptied.pop(assignment.group, None)  # of what was deleted later the metadata tells, too
+        self._emptied.pop(assignment.group, None)  # a deleted stream is expected to have no files
         log = self._streams.pop(assignment.group, None)
         if log is not None:
             log.end()
@@ -262,7 +270,8 @@ class LocalLogs(Logs):
 
     def synced(self) -> None:
         cleaning, self._cleaning = self._cleaning, []
-        for log, unneeded in cleaning:  # it may have written a newer state since, which is not durable
+        # Delete only the files listed before the fsync, because a newer checkpoint may not be durable yet.
+        for log, unneeded in cleaning:
             log.clean(unneeded)
 
     def end(self) -> None:
@@ -278,7 +287,7 @@ class LocalLogs(Logs):
         self._clear_unassigned_mark(assignment.group)
 
     def follow(self, assignment: AssignStream) -> None:
-        """Nothing to do: there is one server."""
+        """Do nothing, because a standalone server has no membership to change."""
 
     def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
         return True
@@ -287,7 +296,7 @@ class LocalLogs(Logs):
         for name in self._emptied.values():
             text = f"JetStream stream {name} has no files: what it held is lost, and it begins anew"
             self._lines.append(LogLine(Level.ERROR, text))
-        if not self._lines:  # as in almost every turn
+        if not self._lines:  # the common case
             return []
         self._emptied = {}
         lines, self._lines = self._lines, []
@@ -295,5 +304,5 @@ class LocalLogs(Logs):
 
 
 def _note_of(group: str) -> str:
-    """Return the file that holds the name of a group whose stream is not born yet."""
+    """Return the name of the marker file for a group whose stream is not in the metadata yet."""
     return f"{_UNASSIGNED}{group.rpartition('-')[2]}"

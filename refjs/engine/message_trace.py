@@ -1,7 +1,7 @@
-"""Message tracing: where one message went, told to a subject that its headers name (PRO-TRC-001, ADR-41).
+"""Message tracing, which reports a message's path to a subject named in its headers (PRO-TRC-001, ADR-41).
 
-While a traced message is on its way, its trace hangs on the router; a part that does something with the message adds an
-event.  A message that is *only* traced goes the same way and reaches no receiver.
+While a traced message is being routed, the router holds its trace. Each component that handles the message adds an
+event to the trace. A trace-only message follows the normal path but is not delivered.
 """
 
 from __future__ import annotations
@@ -25,16 +25,19 @@ _YES: Final = (b"1", b"true", b"on")
 _PARENT_PARTS: Final = 4
 _SAMPLED: Final = 1
 ALWAYS: Final = 100
-"""A share of a hundred messages that leaves none out."""
+"""The sampling percentage that traces every message."""
 
 
 def may_be_traced(block: bytes) -> bool:
-    """Tell, cheaply, whether headers may ask for a trace."""
-    return block.find(b"race") >= 0  # as both have it; far faster than ``in``
+    """Return whether a header block might request a trace. This fast check allows false positives."""
+    return block.find(b"race") >= 0  # both header names contain "race", and ``find`` is much faster than ``in``
 
 
 def destination(block: bytes, of_account: str) -> Subject:
-    """Return where the trace that headers ask for goes, empty where they ask for none; the account may name a place."""
+    """Return the subject to which the trace is sent, or empty bytes if the headers request no trace.
+
+    A message with a sampled ``traceparent`` header is traced to the account's destination, ``of_account``.
+    """
     found = (headers.get(block, DEST) or b"").strip()
     if found:
         return b"" if found == _DISABLED else found
@@ -42,7 +45,7 @@ def destination(block: bytes, of_account: str) -> Subject:
 
 
 def _is_sampled(parent: bytes | None) -> bool:
-    """Tell whether a W3C trace context asks that it be followed."""
+    """Return whether a W3C ``traceparent`` header has the sampled flag set."""
     parts = (parent or b"").split(b"-")
     if len(parts) != _PARENT_PARTS:
         return False
@@ -53,7 +56,7 @@ def _is_sampled(parent: bytes | None) -> bool:
 
 
 def without_trace(block: bytes) -> bytes:
-    """Return the headers of a message that is stored: it is not traced again when it is read."""
+    """Return the headers with tracing disabled, so that a stored message is not traced again on delivery."""
     if not headers.has(block, DEST):
         return block
     return headers.replaced(block, DEST, _DISABLED)
@@ -67,7 +70,7 @@ class MessageTrace:
         self.target = target
         self.only = (headers.get(block, ONLY) or b"").lower() in _YES
         self.hidden = 0
-        """How many borders the message has crossed behind which nothing is told of it."""
+        """The number of account boundaries crossed. Events are not recorded while the count is nonzero."""
         self._account = ""
         self._block = block
         self._size = size
@@ -77,7 +80,7 @@ class MessageTrace:
     # -- events -------------------------------------------------------------------------------------------------
 
     def ingress(self, cid: int, name: str, account: str, subject: Subject, error: str = "") -> None:
-        """Note who published, or why that was refused."""
+        """Record the publishing client, and the error if the publish was rejected."""
         self._account = account
         members = self._event("in")
         self._client(members, cid, name)
@@ -87,13 +90,13 @@ class MessageTrace:
         self._add(0, members)
 
     def mapped(self, subject: Subject) -> None:
-        """Note that the account maps the subject."""
+        """Record that a subject mapping changed the message's subject."""
         members = self._event("sm")
         members.text("to", _text(subject))
         self._add(1, members)
 
     def imported(self, account: str, subject: Subject, there: Subject) -> None:
-        """Note that the message goes to a service of ``account``."""
+        """Record that a service import forwarded the message to ``account``."""
         members = self._event("si")
         members.text("acc", account)
         members.text("from", _text(subject))
@@ -101,14 +104,14 @@ class MessageTrace:
         self._add(2, members)
 
     def exported(self, account: str, there: Subject) -> None:
-        """Note that ``account`` imports the message."""
+        """Record that a stream export forwarded the message to ``account``."""
         members = self._event("se")
         members.text("acc", account)
         members.text("to", _text(there))
         self._add(2, members)
 
     def egress(self, cid: int, name: str, account: str, subscription: Subscription) -> None:
-        """Note who received; the account is told where it is another than the publisher's."""
+        """Record delivery to a client. The event includes the account only if it differs from the publisher's."""
         pattern, queue = subscription.subject, subscription.queue
         members = self._event("eg")
         self._client(members, cid, name)
@@ -119,14 +122,14 @@ class MessageTrace:
         self._add(3, members)
 
     def note_outcome(self, stream: str, subject: Subject, outcome: GroupOutcome) -> None:
-        """Note the ``outcome`` of storing the message, where it is known while the message is on its way."""
-        from refjs.stream.entries import Refused, Skipped  # noqa: PLC0415 - there once a stream judges
+        """Record the ``outcome`` of storing the message, if the outcome is known while the message is being routed."""
+        from refjs.stream.entries import Refused, Skipped  # noqa: PLC0415 - needed only with JetStream
 
         error = outcome.error.text if isinstance(outcome, Refused) else ""
         self.stored(stream, subject, interest=not isinstance(outcome, Skipped), error=error)
 
     def stored(self, stream: str, subject: Subject, *, interest: bool = True, error: str = "") -> None:
-        """Note what a stream made of the message."""
+        """Record whether a stream stored, skipped or rejected the message."""
         members = self._event("js")
         members.text("stream", stream)
         if error:
@@ -151,10 +154,10 @@ class MessageTrace:
         if not self.hidden:
             self._events.append((rank, members.done()))
 
-    # -- telling ------------------------------------------------------------------------------------------------
+    # -- output -------------------------------------------------------------------------------------------------
 
     def message(self, server: str) -> bytes:
-        """Return the trace as JSON; ``server`` is the object that tells who traced it."""
+        """Return the trace as JSON. ``server`` is the JSON object that describes the tracing server."""
         request = Members()
         request.raw("header", self._headers())
         request.number("msgsize", self._size)

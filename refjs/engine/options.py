@@ -1,4 +1,4 @@
-"""How a broker was started: what flags and configuration decide, as plain values."""
+"""A broker's startup options, as plain values derived from the command line and the configuration file."""
 
 from __future__ import annotations
 
@@ -17,52 +17,52 @@ from refjs.types.units import MINUTE, Nanos
 @final
 @dataclass(slots=True)
 class BrokerOptions:
-    """Sizes in bytes, durations in ns."""
+    """The broker's options. Sizes are in bytes, and durations are in nanoseconds."""
 
     server_name: str = "refjs"
     server_id: str = ""
-    """The 56 characters that INFO announces (PRO-INF-002); the server name where empty."""
+    """The 56-character server ID in INFO (PRO-INF-002). If the ID is empty, the server name is used."""
     xkey: str = ""
-    """The key of sealed boxes that INFO announces (PRO-AUT-006)."""
-    host: str = "0.0.0.0"  # noqa: S104 - what nats-server announces by default
+    """The public encryption key (xkey) that the server advertises in INFO (PRO-AUT-006)."""
+    host: str = "0.0.0.0"  # noqa: S104 - nats-server advertises this address by default
     port: int = 4222
     announcement: Announcement | None = None
-    """What INFO tells instead of ``host`` and ``port``."""
+    """The addresses to advertise in INFO instead of ``host`` and ``port``."""
     cluster_name: str = ""
     jetstream: bool = True
     domain: str = ""
     default_js_domains: tuple[tuple[str, str], ...] = ()
-    """Pairs of account and the domain that its JetStream requests go to (CFG-TOP-008)."""
+    """Pairs of an account and the domain to which the account's JetStream requests are sent (CFG-TOP-008)."""
     new_reply_subjects: bool = False
-    """Whether the subjects of acks and flow control that clients get name domain and account (CON-DLV-002)."""
+    """Whether ack and flow control reply subjects include the domain and the account (CON-DLV-002)."""
     profile: Profile = field(default_factory=lambda: DEFAULT)
     max_payload: int = 1 << 20
     max_control_line: int = 4096
     max_connections: int = 65_536
     max_closed_clients: int = 10_000
-    """How many connections are remembered that are gone (EVT-MON-010)."""
+    """The maximum number of closed connections to keep for monitoring (EVT-MON-010)."""
     max_subscriptions: int = 0
-    """Of one connection; 0: any number (PRO-LIV-004)."""
+    """The maximum number of subscriptions per connection, or 0 for no limit (PRO-LIV-004)."""
     max_sub_tokens: int = 0
-    """How many tokens a subscription may have; 0: any number (PRO-SUB-005)."""
+    """The maximum number of tokens in a subscription's subject, or 0 for no limit (PRO-SUB-005)."""
     headers: bool = True
     """Whether messages may have headers (CFG-TOP-008)."""
     ping_interval: Nanos = 2 * MINUTE
     websocket_ping_interval: Nanos = 0
-    """For those who come by WebSocket; 0: the same (CFG-WS-001)."""
+    """The ping interval for WebSocket clients, or 0 to use ``ping_interval`` (CFG-WS-001)."""
     ping_max: int = 2
     sync_interval: Nanos = 2 * MINUTE
     sync_always: bool = False
-    """Whether what is acknowledged is durable before (CFG-JS-002)."""
+    """Whether the server fsyncs data before acknowledging it (CFG-JS-002)."""
     passwords_outside: bool = False
-    """Whether hashed passwords are checked by ``CheckPassword``, and not within the turn (docs/decisions/0014)."""
+    """Whether password hashes are checked outside the turn, by a ``CheckPassword`` effect (docs/decisions/0014)."""
     in_parts: bool = False
-    """The former name of ``incremental``.  Either one turns the option on."""
+    """The former name of ``incremental``. Setting either field enables incremental mode."""
     bounds: JetStreamBounds = field(default_factory=JetStreamBounds)
-    """What JetStream may take on this server (CFG-JS-002)."""
+    """The server-wide JetStream resource limits (CFG-JS-002)."""
     security: SecurityConfig = field(default_factory=SecurityConfig)
     websocket_security: SecurityConfig | None = None
-    """Who may connect by WebSocket; None: as by any other listener (CFG-WS-005)."""
+    """The authentication settings for WebSocket clients, or None to use ``security`` (CFG-WS-005)."""
     leaf: LeafOptions = field(default_factory=LeafOptions)
     incremental: bool = False
     """Whether large work is split into steps, so that other clients are served in between (docs/decisions/0030)."""

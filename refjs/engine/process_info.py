@@ -1,6 +1,6 @@
-"""What only the process around a broker knows, and monitoring shows: a seam, since the core sees no machine.
+"""The interface through which monitoring reads process information, which the sans-IO core cannot access.
 
-Without a process everything is as in a server that was just started on a machine with one core.
+Without a real process, the values describe a newly started server on a single-core machine.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from refjs.types.units import ConnId, Nanos
 @final
 @dataclass(frozen=True, slots=True)
 class ServerFacts:
-    """What was configured, or is so for as long as the process runs; times in ns since the Unix epoch."""
+    """The server's configured and static properties. Times are nanoseconds since the Unix epoch."""
 
     started: Nanos = 0
     loaded: Nanos = 0
-    """When the configuration was read."""
+    """The time at which the configuration was last loaded."""
     digest: str = ""
-    """Of the configuration file (``sha256:...``), empty without one."""
+    """The digest of the configuration file (``sha256:...``), or an empty string if there is no file."""
     build: str = ""
-    """What stands in the place of nats-server's git commit."""
+    """The build identifier that refjs reports in place of nats-server's git commit."""
     runtime: str = ""
-    """What stands in the place of the version of Go."""
+    """The runtime version that refjs reports in place of nats-server's Go version."""
     cores: int = 1
     tags: tuple[str, ...] = ()
     metadata: tuple[tuple[str, str], ...] = ()
     feature_flags: tuple[tuple[str, bool], ...] = ()
     not_served: tuple[str, ...] = ()
-    """What was asked for and the server does without."""
+    """The configured features that this server does not provide."""
     http_host: str = ""
     http_port: int = 0
     http_base_path: str = ""
@@ -41,7 +41,7 @@ class ServerFacts:
     tls_verify: bool = False
     tls_timeout: Nanos = 2_000_000_000
     certificate_ends: Nanos = 0
-    """When the certificate of the clients' listener expires; 0 without one."""
+    """The expiry time of the client listener's TLS certificate, or 0 if there is no certificate."""
     max_pending: int = 64 << 20
     max_subscriptions: int = 0
     write_deadline: Nanos = 10_000_000_000
@@ -49,44 +49,44 @@ class ServerFacts:
     max_storage: int = 0
     store_dir: str = ""
     compress_ok: bool = False
-    """Whether JetStream was configured by a file, which is all that this flag of nats-server tells."""
+    """Whether JetStream was configured in a file, which is the only meaning of this flag in nats-server."""
     blocks: tuple[tuple[str, str], ...] = ()
-    """What ``/varz`` shows of ``cluster``, ``leaf`` and ``websocket``: pairs of name and JSON, for those configured."""
+    """The configured ``cluster``, ``leaf`` and ``websocket`` blocks of ``/varz``, as pairs of name and JSON."""
 
     def block(self, name: str) -> str:
-        """Return the JSON of a block, an empty object where it is not configured."""
+        """Return the JSON of a ``/varz`` block, or an empty object if the block is not configured."""
         return dict(self.blocks).get(name, "{}")
 
 
 @final
 @dataclass(slots=True)
 class ProcessFigures:
-    """What the process uses at this moment."""
+    """The current resource usage of the server process."""
 
     memory: int = 0
-    """In bytes."""
+    """The process's memory usage in bytes."""
     cpu: int = 0
-    """In tenths of a percent of one core."""
+    """The process's CPU usage, in tenths of a percent of one core."""
     requests: dict[str, int] = field(default_factory=dict)
-    """How often each monitoring page was asked for by HTTP."""
+    """The number of HTTP requests for each monitoring page."""
     stalled: int = 0
-    """How often a writer had to wait for its readers."""
+    """The number of times that a publisher was stalled by slow subscribers."""
 
 
 class ProcessInfo(Protocol):
-    """The process a broker runs in."""
+    """Information about the process in which a broker runs."""
 
     def facts(self) -> ServerFacts:
-        """Return what is configured."""
+        """Return the server's configured and static properties."""
 
     def figures(self) -> ProcessFigures:
-        """Return what is used now."""
+        """Return the process's current resource usage."""
 
     def pending(self, conn: ConnId) -> int:
-        """Return how many bytes wait for a connection to take them."""
+        """Return the number of bytes that are waiting to be written to a connection."""
 
     def routes(self) -> list[RouteView]:
-        """Return the connections to the other servers of the cluster."""
+        """Return the route connections to the other servers of the cluster."""
 
     def remotes(self) -> list[RemoteView]:
         """Return the hubs that this server is configured to connect to."""
@@ -94,7 +94,7 @@ class ProcessInfo(Protocol):
 
 @final
 class NoProcessInfo(ProcessInfo):
-    """Nothing is known."""
+    """Default process information for a broker that does not run in a server process."""
 
     def __init__(self, started: Nanos) -> None:
         self._started = started

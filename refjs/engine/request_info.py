@@ -1,4 +1,4 @@
-"""What a service learns of who asks it: the header ``Nats-Request-Info`` (PRO-ACC-003)."""
+"""The ``Nats-Request-Info`` header, which identifies the requester to an imported service (PRO-ACC-003)."""
 
 from __future__ import annotations
 
@@ -16,43 +16,46 @@ _LINE: Final = b"\r\nNats-Request-Info:"
 
 @final
 class RequestInfo:
-    """A requester, as far as the imports on the way share it."""
+    """The details of a requester, limited to those that the request's service imports share."""
 
     __slots__ = ("_connection", "_importer", "_includes_server", "_server", "_shared", "account")
 
     def __init__(self, origin: Client | None, importer: str, server: str, *, share: bool) -> None:
-        """Begin at the import of ``importer`` on ``server`` (its name); ``origin`` is None where no client asks."""
+        """Describe a request at its first import, in the account ``importer`` on the server named ``server``.
+
+        ``origin`` is None if the request did not come from a client.
+        """
         self._connection = origin if isinstance(origin, Connection) else None
         self.account = importer
-        """From which the request first came."""
+        """The account in which the request originated."""
         self._importer = ""
         self._server = server
         self._shared = share
         self._includes_server = share
 
     def through(self, importer: str, *, share: bool) -> RequestInfo:
-        """Return the same behind one more import, that of ``importer``."""
+        """Return a copy for a request that has passed through another import, in the account ``importer``."""
         further = RequestInfo(self._connection, self.account, self._server, share=self._shared)
         further._importer = importer
         further._includes_server = self._includes_server or share
         return further
 
     def include_server(self) -> None:
-        """Tell also on which server the request came."""
+        """Include the name of the server that received the request."""
         self._includes_server = True
 
     @property
     def connection(self) -> Connection | None:
-        """The client that asks, if one does."""
+        """The requesting client's connection, or None if the request did not come from a client."""
         return self._connection
 
     @property
     def rtt(self) -> int:
-        """The round trip between the server and the requester, in ns, as far as it is known."""
+        """The round-trip time between the server and the requester in nanoseconds, or 0 if it is unknown."""
         return 0 if self._connection is None else self._connection.rtt
 
     def json(self) -> str:
-        """Return the members in nats-server's order; what is empty is left out."""
+        """Return the header value as JSON, in nats-server's field order and without empty fields."""
         members = Members()
         who = self._connection if self._shared else None
         if who is not None:
@@ -76,7 +79,7 @@ class RequestInfo:
 
 
 def client_json(connection: Connection, server: str) -> str:
-    """Return all that is known of a client of ``server``."""
+    """Return the full details of a client of ``server`` as JSON."""
     return RequestInfo(connection, connection.account.name, server, share=True).json()
 
 
@@ -86,5 +89,5 @@ def with_request_info(info: RequestInfo, block: bytes) -> bytes:
 
 
 def without_request_info(block: bytes) -> bytes:
-    """Undo ``with_request_info``."""
+    """Return the header block without its ``Nats-Request-Info`` header."""
     return block if block.find(_LINE) < 0 else headers.without(block, [HEADER])

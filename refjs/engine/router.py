@@ -1,16 +1,16 @@
-"""From a published message to all that receives it: clients, services of this server, other servers.
+"""Routing of published messages to clients, internal services and other servers.
 
-Each message takes the ``Route`` that its account has for its target.  A ``Distribution`` walks it where there are queue
-groups or other servers, wherever the message comes from; where all receivers are plain subscriptions of this server,
-``Router.publish`` hands it out itself.
+Each message follows the ``Route`` that its account has for the message's target subject. If the route includes queue
+groups or other servers, a ``Distribution`` delivers the message. If all receivers are plain local subscriptions,
+``Router.publish`` delivers the message directly.
 
-What the server itself publishes goes through ``post``: it is delivered after the operation at hand, in order, so that
-no service is entered while another is half-way through its work.
+The server publishes its own messages through ``post``. Posted messages are delivered in order after the current
+operation, so no service is called while another service is in the middle of its work.
 
-**Deferring.**  An entry of a log has its price, in memory, on disk and above all between servers, however little it
-says.  So a stream takes the plain messages that come in a row as one entry, and a consumer the plain acknowledgements.
-Each may ``defer`` its proposal until something else happens; since nothing may see that it is missing, it is made
-before any other service gets a message, and before anything that was posted is delivered.
+**Deferred proposals.** Every log entry has a fixed cost in memory, on disk and especially in replication. A stream
+therefore combines consecutive plain messages into one entry, and a consumer does the same with plain acknowledgements.
+A stream or consumer can ``defer`` its proposal to collect such a batch. To keep the delay unobservable, the router
+submits the proposal before another service receives a message and before any posted message is delivered.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _Post: TypeAlias = "tuple[Account, Message]"
 
 @final
 class RouteTo:
-    """Give a message of ``account`` to its subscribers on the server ``peer``; ``queues`` names the groups to serve."""
+    """A message in ``account`` for the subscribers on the server ``peer``, including the groups in ``queues``."""
 
     __slots__ = ("account", "message", "peer", "queues")
 
@@ -50,21 +50,21 @@ class RouteTo:
 
 @final
 class Distribution:
-    """One message on its way to all on a route: every plain subscription, and one member of each queue group.
+    """The delivery of one message to every plain subscription on a route and to one member of each queue group.
 
-    Of a group, a member behind a leaf node connection gets it only where no other takes it (LEAF-MSG-002).
-    Say where it comes from, where that is not this server, before it is distributed.
+    A queue member on a leaf node connection receives the message only if no other member accepts it (LEAF-MSG-002). If
+    the message came from another server, set ``link`` or ``from_peer`` before calling ``run``.
     """
 
     __slots__ = ("_account", "_links", "_message", "_peers", "_router", "from_peer", "link", "queues")
 
     def __init__(self, router: Router, account: str, message: Message) -> None:
         self.link: AccountLink | None = None
-        """The leaf node connection that the message came over."""
+        """The leaf node connection on which the message arrived, if any."""
         self.queues: list[bytes] | None = None
-        """The groups that it is for; None means all of them."""
+        """The queue groups that should receive the message, or None for all queue groups."""
         self.from_peer = False
-        """Whether another server of the cluster sent it, which has told the others itself."""
+        """Whether the message came from another cluster server, which has already routed it to the other servers."""
         self._router = router
         self._account = account
         self._message = message
@@ -72,7 +72,7 @@ class Distribution:
         self._links: dict[AccountLink, list[bytes]] = {}
 
     def run(self, route: Route) -> bool:
-        """Deliver to all on ``route``; return whether anything received the message."""
+        """Deliver the message to the receivers on ``route``. Return whether any receiver got the message."""
         received = False
         for subscription in route.plain:
             if subscription.link is not None or subscription.peer:
@@ -91,7 +91,7 @@ class Distribution:
                 received = True
         if self._peers:
             message = self._message.sent_to(self._message.target)
-            message.origin = None  # which no other server knows
+            message.origin = None  # a local connection is meaningless on another server
             for peer, queues in self._peers.items():
                 self._router.routed.append(RouteTo(peer, self._account, message, queues))
         for link, queues in self._links.items():
@@ -99,7 +99,7 @@ class Distribution:
         return received or bool(self._peers or self._links)
 
     def _give_to_one(self, members: list[Subscription]) -> bool:
-        """Give the message to a random one of ``members``, wherever in the cluster it is (PRO-DLV-002)."""
+        """Deliver the message to one randomly chosen queue member, on any server in the cluster (PRO-DLV-002)."""
         for member in self._router.in_turn(members):
             if member.peer:
                 self._queues_for(member).append(member.queue)
@@ -109,7 +109,7 @@ class Distribution:
         return False
 
     def _forward(self, members: list[Subscription]) -> bool:
-        """Let the message go to one of ``members``, which are elsewhere; return whether it can."""
+        """Forward the message to one of the remote ``members``. Return whether any member was reachable."""
         able = [member for member in members if self._reaches(member)]
         if not able:
             return False
@@ -132,39 +132,42 @@ class Distribution:
 
 @final
 class Router:
-    """Delivers messages; collects, for one turn, which connections have something to be written."""
+    """Delivers messages, and tracks which connections have output to write in the current turn."""
 
     def __init__(self, rng: Rng, write_logs: Callable[[], None]) -> None:
-        """Write what the turn has changed, by ``write_logs``, before anything that was posted tells of it."""
+        """Create a router that calls ``write_logs`` to store the turn's changes before it delivers posted messages."""
         self.connections: dict[ConnId, Connection] = {}
         self.dirty: list[Connection] = []
         self.routed: list[RouteTo] = []
-        """What is for the subscribers of other servers."""
+        """The messages to forward to subscribers on other servers."""
         self._rng = rng
         self.posts: list[_Post] = []
-        """What is to be published at the next ``deliver_posts``."""
+        """The messages that the next call to ``deliver_posts`` will publish."""
         self._write_logs = write_logs
         self.deferred: Callable[[], None] | None = None
-        """Proposes what a service has deferred."""
+        """The callback that submits a service's deferred proposal, if a proposal is pending."""
         self.requester: RequestInfo | None = None
-        """Who asked, where the message at hand came through an import (PRO-ACC-003)."""
+        """The requester's details if the current message came through a service import (PRO-ACC-003)."""
         self.trace: MessageTrace | None = None
-        """The trace of the message at hand, where it is traced (PRO-TRC-001)."""
+        """The trace of the current message if the message is being traced (PRO-TRC-001)."""
         self.speaker: Connection | None = None
-        """Whose operations are handled, where it is a client's turn: services may ask who asks them."""
+        """The client whose operations are being processed, if any. Services use it to identify the requester."""
 
-    # -- what the server publishes --------------------------------------------------------------------------------
+    # -- internal publishing --------------------------------------------------------------------------------------
 
     def post(self, account: Account, target: Subject, reply: Subject, header_size: int, body: bytes) -> None:
-        """Publish on ``target`` from inside the server, once the operation at hand is done."""
+        """Queue a message from the server itself, to be published on ``target`` after the current operation."""
         self.posts.append((account, Message(target, reply, header_size, body)))
 
     def post_message(self, account: Account, message: Message) -> None:
-        """Publish ``message`` from inside the server, once the operation at hand is done."""
+        """Queue ``message`` from the server itself, to be published after the current operation."""
         self.posts.append((account, message))
 
     def deliver_posts(self) -> None:
-        """Deliver everything posted, and what is posted meanwhile; what it tells of is written to disk before."""
+        """Deliver all posted messages, including messages that are posted during delivery.
+
+        The logs are written first, so a message never reports a change that has not been written.
+        """
         if self.deferred is not None:
             self.propose_deferred()
         while self.posts:
@@ -176,16 +179,16 @@ class Router:
                 self.propose_deferred()
 
     def drop_posts(self) -> None:
-        """Deliver nothing of what was posted: it was not to be."""
+        """Discard all posted messages without delivering them."""
         self.posts.clear()
 
     def defer(self, propose: Callable[[], None]) -> None:
-        """Have ``propose`` called later, as the module says; what another service has deferred is proposed first."""
+        """Defer a proposal by storing the callback ``propose``. Any earlier deferred proposal is submitted first."""
         self.propose_deferred()
         self.deferred = propose
 
     def propose_deferred(self) -> None:
-        """Have proposed what a service has deferred."""
+        """Submit the deferred proposal, if there is one."""
         propose, self.deferred = self.deferred, None
         if propose is not None:
             propose()
@@ -193,12 +196,13 @@ class Router:
     # -- routing --------------------------------------------------------------------------------------------------
 
     def publish(self, account: Account, message: Message) -> bool:
-        """Give ``message`` to all that receive on its target; return whether anything did."""
+        """Deliver ``message`` to all receivers of its target subject. Return whether any receiver got the message."""
         route = account.route(message.target)
         if route.spreads:
             received = Distribution(self, account.name, message).run(route)
             return self.publish_cross_account(route, message) or received
-        if len(route.plain) > 1 and not message.reply and not message.header_size:  # the same for all of them
+        # All receivers share the same end of the frame, so encode it once.
+        if len(route.plain) > 1 and not message.reply and not message.header_size:
             message.frame_end = encode.tail(b"", message.body)
         received = False
         for subscription in route.plain:
@@ -207,9 +211,10 @@ class Router:
         return received
 
     def publish_cross_account(self, route: Route, message: Message) -> bool:
-        """Give a message to all on ``route`` that are in other accounts; return whether anything received it.
+        """Deliver a message to the receivers in other accounts. Return whether any receiver got the message.
 
-        A request that another account has sent is for the service alone, and no message of a stream (PRO-ACC-016).
+        A request from another account goes only to the service and is not forwarded through stream exports
+        (PRO-ACC-016).
         """
         cross_account = route.cross_account
         if cross_account is None:
@@ -230,7 +235,7 @@ class Router:
         return received
 
     def _publish_in(self, receivers: AccountReceivers, message: Message) -> bool:
-        """Give a message to those of another account, of which its trace says only that it went there."""
+        """Deliver a message to the receivers in another account. A trace records only that the message was exported."""
         message = message.sent_to(receivers.subject)
         trace, route = self.trace, receivers.route
         if trace is None:
@@ -243,10 +248,10 @@ class Router:
         return received
 
     def receive_routed(self, account: Account, routed: RouteTo) -> None:
-        """Deliver what another server routed here: to local receivers only, and one member of each named group."""
+        """Deliver a message from another server to local subscribers and to one member of each listed queue group."""
         message = routed.message
         route = account.route(message.target)
-        if not route.spreads:  # then all are here, and none in a group
+        if not route.spreads:  # all subscriptions are local, and none is in a queue group
             for subscription in route.plain:
                 self.give(subscription, message)
             return
@@ -260,7 +265,7 @@ class Router:
         distribution.run(route)
 
     def in_turn(self, members: list[Subscription]) -> list[Subscription]:
-        """Return the members of a group, first the one to receive: each is as likely as it stands for many."""
+        """Return a queue group's members, rotated so that a weighted random choice comes first."""
         if len(members) <= 1:
             return members
         chosen = self._rng.below(sum([member.weight for member in members]))
@@ -271,7 +276,7 @@ class Router:
         return members
 
     def _shuffled(self, parts: list[AccountReceivers]) -> list[AccountReceivers]:
-        """Return the parts of a group, first the one that has the member to receive: each is as likely."""
+        """Return a queue group's receivers per account, with a random account first, weighted by member count."""
         chosen = self._rng.below(sum(receivers.route.size() for receivers in parts))
         for index, receivers in enumerate(parts):
             chosen -= receivers.route.size()
@@ -280,14 +285,14 @@ class Router:
         return parts
 
     def take_routed(self) -> list[RouteTo]:
-        """Return, once, what is for the subscribers of other servers."""
+        """Return and clear the messages to forward to other servers."""
         routed, self.routed = self.routed, []
         return routed
 
     # -- delivering -----------------------------------------------------------------------------------------------
 
     def give(self, subscription: Subscription, message: Message) -> bool:
-        """Give a message to a client or a service; return whether it counts as received."""
+        """Deliver a message to a client or an internal service. Return whether the message counts as received."""
         sink = subscription.sink
         if sink is not None:
             if self.deferred is not None and not subscription.defers:
@@ -319,7 +324,7 @@ class Router:
         return True
 
     def _write_plain(self, out: list[bytes], subscription: Subscription, message: Message) -> None:
-        """Write a frame without headers, from parts that are there already wherever that is possible."""
+        """Write a MSG frame without headers, reusing cached parts of the frame when possible."""
         subject = message.subject
         if subject is not subscription.head_subject and subject != subscription.head_subject:
             subscription.head_subject = subject
@@ -336,7 +341,7 @@ class Router:
             out.append(encode.CRLF)
 
     def end(self, connection: Connection, subscription: Subscription) -> None:
-        """End a client's subscription."""
+        """Remove a client's subscription."""
         if connection.subs.get(subscription.sid) is subscription:
             del connection.subs[subscription.sid]
             connection.account.unsubscribe(subscription)

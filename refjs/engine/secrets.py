@@ -1,8 +1,9 @@
-"""What an attacker must not guess: challenges, the inboxes of questions and answers, keys made for one use.
+"""Random values that an attacker must not be able to guess: nonces, reply inboxes and single-use keys.
 
-A server takes it from its cryptography, that is, from the operating system: who has seen other draws, or knows the seed
-of everything else that is random, knows nothing.  A broker without cryptography (in memory, in virtual time, in the
-simulator) takes it from its seeded generator, so that its runs can be repeated, and must not face hostile clients.
+A real server gets these values from the operating system through its ``Crypto`` provider. Knowing earlier values or the
+server's random seed therefore does not help an attacker. A broker without a ``Crypto`` provider (in memory, in virtual
+time or in the simulator) uses its seeded generator so that runs are reproducible. Such a broker must not be exposed to
+untrusted clients.
 """
 
 from __future__ import annotations
@@ -15,19 +16,22 @@ from refjs.types.rng import ALPHABET, Rng
 
 _NONCE_BYTES: Final = 11
 _NONCE_SIZE: Final = 15
-"""As many characters as the bytes have in base 64."""
+"""The length of a nonce in base64 characters, without padding."""
 
 _WORD: Final = 8
-"""How many bytes the generator gives at once; as many are taken beyond need, so that no character is more likely."""
+"""The number of bytes that the seeded generator produces per call.
+
+Token generation also requests this many extra random bytes to make modulo bias negligible.
+"""
 
 
 TOKEN_SIZE: Final = 8
-"""Of what tells the answers to one question from those to others."""
+"""The length of the random subject token that matches responses to their request."""
 
 
 @final
 class Secrets:
-    """Draws from ``crypto``, or from ``rng`` where that has no randomness."""
+    """Generates secrets from ``crypto``, or from ``rng`` if ``crypto`` provides no randomness."""
 
     __slots__ = ("_crypto", "_rng")
 
@@ -36,12 +40,12 @@ class Secrets:
         self._rng = rng
 
     def nonce(self) -> str:
-        """Return a fresh challenge: 15 characters of base 64 (PRO-INF-005)."""
+        """Return a new nonce of 15 base64 characters (PRO-INF-005)."""
         raw = self._crypto.random(_NONCE_BYTES)
         return base64.urlsafe_b64encode(raw).decode().rstrip("=") if raw else self._rng.token(_NONCE_SIZE).decode()
 
     def token(self, length: int) -> bytes:
-        """Return ``length`` characters of base 62, as a token of a subject."""
+        """Return a random subject token of ``length`` base62 characters."""
         raw = self._crypto.random(length + _WORD)
         if not raw:
             return self._rng.token(length)
@@ -53,6 +57,6 @@ class Secrets:
         return bytes(drawn)
 
     def key(self, size: int) -> bytes:
-        """Return ``size`` bytes, a multiple of eight."""
+        """Return a random key of ``size`` bytes. The size must be a multiple of eight."""
         words = size // _WORD
         return self._crypto.random(size) or b"".join([self._rng.next64().to_bytes(_WORD, "big") for _ in range(words)])

@@ -1,7 +1,7 @@
-"""What JetStream may take on this server, in all accounts together and in each request (CFG-JS-002).
+"""Server-wide JetStream limits, which apply across all accounts and to individual requests (CFG-JS-002).
 
-What the ``max_bytes`` of streams promise is reserved, whatever the accounts that they are in may have: the limits of
-accounts are weighed against the server's only when it starts.  Where nothing is configured, the machine counts.
+Each stream's ``max_bytes`` is reserved against the server's limit, regardless of the account's own limits. Account
+limits are compared with the server's limits only at startup. If no limit is configured, the machine's capacity applies.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ from refjs.types.units import Nanos
 @final
 @dataclass(frozen=True, slots=True)
 class BatchLimits:
-    """Bounds of atomic and of fast batches alike; 0 or less says nothing."""
+    """The limits for atomic batches and fast-ingest batches. A value of 0 or less selects the default."""
 
     per_stream: int = 0
     total: int = 0
     messages: int = 0
-    """How many messages an atomic batch may have."""
+    """The maximum number of messages in an atomic batch."""
     idle: Nanos = 0
     """How long a batch may wait for its next message."""
 
 
 DEFAULT_BATCH_LIMITS: Final = BatchLimits()
-"""What a configuration says that does not mention them."""
+"""The batch limits of a configuration that sets none."""
 
 
 def bound(configured: int, default: int) -> int:
-    """Return what counts of a ``configured`` limit and its ``default``."""
+    """Return the ``configured`` limit if it is positive, or ``default`` otherwise."""
     return configured if configured > 0 else default
 
 
@@ -44,15 +44,16 @@ REQUEST_QUEUE_LIMIT: Final = 10_000
 _KINDS: Final = tuple(StorageKind)
 _EVER: Final = 1 << 62
 _STEPS: Final = 64
-"""Into how many parts a limit is divided between two looks at what is used."""
+"""Usage is measured again each time that 1/64 of a storage limit has been consumed."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class JetStreamBounds:
-    """In bytes and ns; what bounds nothing is ``NO_LIMIT`` where it is a size of the store, and 0 elsewhere.
+    """The server's JetStream limits, in bytes and nanoseconds.
 
-    ``own_memory`` and ``own_storage`` are what the machine has for us: the bounds where the others are not set.
+    An unlimited store size is ``NO_LIMIT``, and any other unset limit is 0. ``own_memory`` and ``own_storage`` are the
+    machine's available capacity, which applies if ``max_memory`` or ``max_storage`` is not set.
     """
 
     max_memory: int = NO_LIMIT
@@ -64,54 +65,57 @@ class JetStreamBounds:
     duplicate_window: Nanos = 0
     batches: BatchLimits = DEFAULT_BATCH_LIMITS
     request_queue_limit: int = REQUEST_QUEUE_LIMIT
-    """How many requests that change something may wait for the cluster (STR-API-017)."""
+    """The maximum number of mutating API requests that may wait for the cluster (STR-API-017)."""
     info_queue_limit: int = 0
-    """How many others may (STR-API-018); 0: as many."""
+    """The maximum number of waiting read-only API requests, or 0 to use ``request_queue_limit`` (STR-API-018)."""
 
 
 class Member(Protocol):
-    """What is asked of the quota of an account."""
+    """The interface of an account's quota that the server quota uses."""
 
     def reserved(self, storage: StorageKind, without: str) -> int:
-        """Return what is promised to streams other than ``without``."""
+        """Return the bytes reserved by the account's streams, excluding the stream named ``without``."""
 
     def used(self, storage: StorageKind) -> int:
-        """Return what is stored."""
+        """Return the number of bytes that the account stores."""
 
     def refresh(self) -> None:
-        """Find out anew whether messages have to be weighed before they are stored."""
+        """Recompute whether each message must be checked against the limits before it is stored."""
 
 
 @final
 class ServerQuota:
-    """The bounds of one server; ``members`` are the quotas of the accounts that have JetStream."""
+    """Enforces one server's JetStream limits across the quotas of all JetStream-enabled accounts."""
 
     def __init__(self, bounds: JetStreamBounds, *, is_placing: bool = True) -> None:
-        """Start without members; in a cluster not this server ``is_placing`` streams on itself, and looks for room."""
+        """Start with no accounts.
+
+        ``is_placing`` is False in a cluster, because stream placement checks for free space instead of this quota.
+        """
         self.bounds = bounds
         self._is_placing = is_placing
         self._members: list[Member] = []
         self._free_space: dict[StorageKind, int] = {}
         self._unmeasured = 0
-        """How many bytes may be stored before what is used is weighed against what the machine has."""
+        """The number of bytes that may be stored before usage is next compared with the machine's capacity."""
         self.is_bounded = True
-        """Whether the machine has an end, as far as that was looked at."""
+        """Whether the machine's capacity was limited at the last check."""
 
     def join(self, member: Member) -> None:
-        """Count an account in."""
+        """Add an account's quota to the server-wide totals."""
         self._members.append(member)
 
     def leave(self, member: Member) -> None:
-        """Count an account no more."""
+        """Remove an account's quota from the server-wide totals."""
         self._members.remove(member)
 
     @property
     def bounds_bytes(self) -> bool:
-        """Whether there is anything to ask before each message is stored."""
+        """Whether a memory or storage limit is configured, which must be checked before each message is stored."""
         return self.bounds.max_memory > NO_LIMIT or self.bounds.max_storage > NO_LIMIT
 
     def check_reserved(self, member: Member, config: StreamConfig) -> ApiError | None:
-        """Return why the bytes that ``config`` asks for are not to be had; without ``max_bytes`` that is one."""
+        """Return an error if the stream's ``max_bytes`` cannot be reserved. An unlimited stream needs one byte."""
         limit = self._promised_at_most(config.storage)
         if limit == NO_LIMIT or not self._is_placing:
             return None
@@ -123,7 +127,7 @@ class ServerQuota:
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
 
     def free_space(self, kept: list[StreamConfig]) -> dict[StorageKind, int]:
-        """Return what is left for streams beside those ``kept`` here, ``NO_LIMIT`` where nothing bounds it."""
+        """Return the unreserved space for each storage type, or ``NO_LIMIT``, given the local streams in ``kept``."""
         promised = dict.fromkeys(_KINDS, 0)
         for config in kept:
             promised[config.storage] += max(config.max_bytes, 0)
@@ -131,10 +135,10 @@ class ServerQuota:
         return {kind: bound if bound == NO_LIMIT else max(0, bound - promised[kind]) for kind, bound in bounds.items()}
 
     def is_exhausted(self, storage: StorageKind, size: int) -> bool:
-        """Tell whether more is stored than may be, before ``size`` bytes are added.
+        """Return whether usage already exceeds the limit, before ``size`` more bytes are stored.
 
-        What is used is looked at again whenever a part of the limit has been given away: the cost of one message does
-        not depend on the number of streams.
+        Usage is measured again only after a fraction of the limit has been consumed, so the cost per message does not
+        depend on the number of streams.
         """
         limit = self._limit(storage)
         if limit == NO_LIMIT:
@@ -146,12 +150,12 @@ class ServerQuota:
         return free_space < 0
 
     def is_due(self, size: int) -> bool:
-        """Tell whether ``is_exhausted`` is to be asked before about ``size`` bytes are added, though not each time."""
+        """Count about ``size`` new bytes, and return whether the periodic call to ``is_exhausted`` is due."""
         self._unmeasured -= size
         return self._unmeasured < 0
 
     def _fills_machine(self, storage: StorageKind) -> bool:
-        """Tell whether more is stored than the machine has for us, and for how long that need not be asked again."""
+        """Return whether usage exceeds the machine's capacity, and schedule the next check."""
         left = {kind: self._promised_at_most(kind) - self._used(kind) for kind in self._bounded()}
         self.is_bounded = bool(left)
         for member in self._members:
@@ -165,12 +169,12 @@ class ServerQuota:
         return [kind for kind in _KINDS if self._promised_at_most(kind) != NO_LIMIT]
 
     def has_room(self, storage: StorageKind, size: int) -> bool:
-        """Tell whether ``size`` bytes more would not be more than may be stored."""
+        """Return whether ``size`` more bytes fit within the limit."""
         limit = self._promised_at_most(storage)
         return limit == NO_LIMIT or self._used(storage) + size <= limit
 
     def check_window(self, config: StreamConfig, asked: Nanos) -> ApiError | None:
-        """Bound the default duplicate window; return why one that was ``asked`` for is too long."""
+        """Cap a default duplicate window at the server's limit. Return an error if the window ``asked`` exceeds it."""
         limit = self.bounds.duplicate_window
         if not 0 < limit < config.duplicate_window:
             return None

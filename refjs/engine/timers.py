@@ -1,7 +1,8 @@
-"""Timers as deadlines: who wants to be woken when.
+"""Timers, implemented as a heap of deadlines.
 
-An alarm has one place in the heap.  When its deadline moves on it keeps the place that it has, and moves when it comes
-to the front: most deadlines move on again and again, and are never reached.
+Each timer has at most one live entry in the heap. If a deadline is postponed, the entry stays in place and is moved
+only when it reaches the top of the heap. This lazy update is cheap because most deadlines are postponed repeatedly and
+never reached.
 """
 
 from __future__ import annotations
@@ -13,14 +14,14 @@ from typing import Final, final
 from refjs.types.units import Nanos
 
 FAR: Final[Nanos] = (1 << 62) - 1
-"""In 2116: what is due then or later is not due at all."""
+"""A time in the year 2116. A deadline at or after this time never fires."""
 _SHORT: Final = 16
-"""A heap that is no longer is never swept."""
+"""The heap size below which stale entries are never swept."""
 
 
 @final
 class Timer:
-    """Something with at most one deadline at a time; ``ring`` is called with the time once it is reached."""
+    """A timer with at most one deadline. ``on_timeout`` is called with the current time at the deadline."""
 
     __slots__ = ("deadline", "dropped", "heap_deadline", "heap_order", "on_timeout", "order")
 
@@ -28,32 +29,35 @@ class Timer:
         self.on_timeout = on_timeout
         self.deadline: Nanos | None = None
         self.dropped = False
-        """Whether it never rings again."""
+        """Whether the timer has been cancelled permanently."""
         self.order = 0
-        """When the deadline was set, among all that ever were."""
+        """A sequence number that orders timers by when their deadlines were set."""
         self.heap_order = 0
-        """The number of its place in the heap, which is at ``heap_deadline``; 0 for none."""
+        """The sequence number of the timer's live heap entry, or 0 if it has none.
+
+        ``heap_deadline`` is the entry's key.
+        """
         self.heap_deadline: Nanos = 0
 
 
 @final
 class Timers:
-    """All alarms of a broker; those due at the same time ring in the order in which they were set."""
+    """A collection of timers. Timers with the same deadline fire in the order in which they were set."""
 
     def __init__(self) -> None:
         self._heap: list[tuple[Nanos, int, Timer]] = []
         self.quiet_until = FAR
-        """Nothing is due before."""
+        """A lower bound on the earliest deadline. No timer fires before this time."""
         self._is_sure = True
-        """Whether something is due just then: asked more often than deadlines change."""
+        """Whether ``quiet_until`` is exactly the earliest deadline, which is read more often than it changes."""
         self._count = 0
         self._dropped = 0
-        """How many alarms were dropped since the heap was last swept."""
+        """The number of timers dropped since the last sweep of the heap."""
         self._longest = _SHORT
-        """How long the heap may grow before it is swept again."""
+        """The heap size that triggers the next sweep."""
 
     def set(self, timer: Timer, deadline: Nanos | None) -> None:
-        """Give ``timer`` the deadline ``deadline``, or none; one that was dropped stays so."""
+        """Set the deadline of ``timer``, or clear it if ``deadline`` is None. A dropped timer is not affected."""
         if deadline == timer.deadline or timer.dropped:
             return
         timer.deadline = deadline
@@ -66,7 +70,7 @@ class Timers:
             self._push(timer, deadline)
 
     def drop(self, timer: Timer) -> None:
-        """Forget an alarm for good, and whom it would have woken: its deadline may lie far in the future."""
+        """Cancel a timer permanently and release its callback, which a distant deadline would keep in memory."""
         self._doubt(timer)
         timer.deadline = None
         timer.on_timeout = _wake_nobody
@@ -76,7 +80,7 @@ class Timers:
             self._sweep()
 
     def _sweep(self) -> None:
-        """Give up the places of alarms without a deadline: far ones never come first, and hold whom they wake."""
+        """Remove stale heap entries. A stale entry with a distant deadline would keep its callback in memory."""
         for _, _, timer in self._heap:
             if timer.deadline is None:
                 timer.heap_order = 0
@@ -85,7 +89,7 @@ class Timers:
         self._dropped, self._longest = 0, max(_SHORT, 2 * len(self._heap))
 
     def _doubt(self, timer: Timer) -> None:
-        """Look anew for what is due next where that may have been ``timer``."""
+        """Invalidate the cached earliest deadline if that deadline may belong to ``timer``."""
         if timer.heap_order and timer.heap_deadline <= self.quiet_until:
             self._is_sure = False
 
@@ -99,12 +103,12 @@ class Timers:
             self.quiet_until, self._is_sure = deadline, True
 
     def next_deadline(self) -> Nanos | None:
-        """Return the earliest deadline of all."""
+        """Return the earliest deadline, or None if no timer is set."""
         soonest = self.soonest()
         return None if soonest == FAR else soonest
 
     def soonest(self) -> Nanos:
-        """Return the earliest deadline of all, or ``FAR``."""
+        """Return the earliest deadline, or ``FAR`` if no timer is set."""
         if not self._is_sure:
             self.quiet_until, self._is_sure = self._look(), True
         return self.quiet_until
@@ -122,7 +126,7 @@ class Timers:
         return FAR
 
     def fire_due(self, now: Nanos) -> None:
-        """Ring every alarm due at or before ``now``."""
+        """Fire every timer whose deadline is at or before ``now``."""
         while now >= self.quiet_until:
             if self.soonest() > now:
                 return
@@ -134,4 +138,4 @@ class Timers:
 
 
 def _wake_nobody(_now: Nanos) -> None:
-    """Stand in for what is gone."""
+    """Do nothing. This function replaces the callback of a dropped timer."""

@@ -1,9 +1,17 @@
-"""Raft, a replicated log as a sans-IO state machine; docs/embedding.md says what its embedder has to do.
+"""The Raft consensus algorithm as a sans-IO state machine.
 
-``messages`` and ``encoding`` say what servers tell each other, ``config`` what can be chosen, ``state`` is the paper's
-Figure 2, and each rule that changes the state has its module: ``election``, ``leader``, ``follower``, ``membership``.
-``outbox`` holds back what must not be told before it is durable, ``durable_state`` keeps it on the ``Disk`` seam.
-``node.Raft`` is the whole; ``cluster.group.GroupLog`` puts it behind the ``Log`` seam.
+The application that embeds Raft provides the network, the disk and the clock, as docs/embedding.md describes. "The
+paper" in this package is Ongaro and Ousterhout's "In Search of an Understandable Consensus Algorithm", and "the thesis"
+is Ongaro's dissertation.
+
+- ``messages`` defines the messages between servers, and ``encoding`` serializes them.
+- ``config`` defines the settings of a group.
+- ``state`` holds the per-server state from Figure 2 of the paper.
+- ``election``, ``leader`` and ``follower`` implement the rules that change the state.
+- ``quorum`` tracks the group's membership and quorum size.
+- ``outbox`` holds each message back until the state that the message depends on is durable.
+- ``durable_state`` stores the persistent state through the ``Disk`` interface.
+- ``node.Raft`` is the entry point, and ``cluster.group.GroupLog`` adapts it to the ``Log`` interface.
 """
 
 from refjs.raft.config import RaftConfig, RaftRules

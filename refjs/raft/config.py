@@ -1,6 +1,6 @@
-"""What can be chosen about a group: its timing, its flow, and which of Raft's rules it breaks.
+"""Settings of a Raft group: timeouts, flow control and deliberate deviations from the algorithm.
 
-The defaults are the times of nats-server's groups (CLU-MET-004) and every rule kept.
+By default, a group uses the same timeouts as nats-server (CLU-MET-004) and follows all of Raft's rules.
 """
 
 from __future__ import annotations
@@ -16,73 +16,80 @@ from refjs.types.units import SECOND, Nanos, ServerId
 @final
 @dataclass(frozen=True, slots=True)
 class RaftRules:
-    """Deviations from Raft, each a switch; all are off in a safe group.
+    """Switches that make a server deviate from Raft. All switches are off by default, which is safe.
 
-    A switch is for what is chosen for a server or a run: the profiles of releases (``sim.cluster.profiles``) consist of
-    them, and the models explore what each one brings about.  Any other fault needs no switch: ``sim.mutants`` replaces
-    a function of the core, for a whole process.
+    A deviation has a switch if it must be selectable per server or per simulation run. The profiles of nats-server
+    releases (``sim.cluster.profiles``) are sets of these switches, and the model checker explores the effect of each
+    switch. Other bugs need no switch, because ``sim.mutants`` injects them by replacing a core function for the whole
+    process.
     """
 
     vote_before_sync: bool = False
-    """Terms and votes are told before they are durable: after a crash a server may vote twice in a term."""
+    """Send terms and votes before they are durable, so a server may vote twice in one term after a crash."""
     ack_before_sync: bool = False
-    """Entries are acknowledged before they are durable, as nats-server does unless ``sync_interval: always``."""
+    """Acknowledge entries before they are durable, as nats-server does without ``sync_interval: always``."""
     double_vote: bool = False
-    """A server votes for each candidate that asks in a term."""
+    """Allow a server to vote for several candidates in the same term, which can elect two leaders."""
     blind_vote: bool = False
-    """A server votes without comparing logs."""
+    """Grant votes without checking that the candidate's log is up to date, which can lose committed entries."""
     count_old_terms: bool = False
-    """A leader commits entries of earlier terms by counting their copies (Figure 8 of the paper)."""
+    """Let a leader commit entries from earlier terms by counting replicas (Figure 8 of the Raft paper)."""
     vote_with_hole: bool = False
-    """A server whose log is damaged goes on with what it can read, voting and campaigning."""
+    """Let a server with a damaged log keep the readable entries and continue to vote and start elections."""
     truncate_committed: bool = False
-    """A follower removes what it had committed where its leader has something else (NRG D7)."""
+    """Let a follower delete committed entries that conflict with the leader's log (NRG D7)."""
     hasty_changes: bool = False
-    """Members change at once: any number of them, and before the last change is committed."""
+    """Allow a membership change to affect several voters, or to start before the previous change commits."""
     guard_empty_votes: bool = False
-    """As nats-server: votes of servers with empty logs count only when every server has granted its vote."""
+    """Count votes from servers with empty logs only if every server has granted its vote, as nats-server does."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class RaftConfig:
-    """One server's view of its group; durations are in ns.
+    """One server's configuration for a Raft group. Durations are in nanoseconds.
 
-    ``peers`` are the members at the group's birth, ``me`` one of them, or empty for a server that joins later and
-    learns them from the leader.
+    ``peers`` lists the group's initial members, including this server (``me``). A server that joins later starts with
+    an empty ``peers`` and learns the membership from the leader.
     """
 
     me: ServerId
     peers: Peers
     election_min: Nanos = 4 * SECOND
     election_max: Nanos = 9 * SECOND
-    """A follower campaigns after this long without a leader, drawn anew for each leader and each campaign."""
+    """The upper bound of the election timeout, which is randomized for each new leader and each election."""
     heartbeat: Nanos = 1 * SECOND
     quorum_check: Nanos = 10 * SECOND
-    """A leader that has not heard from a quorum for so long steps down; 0 turns this off."""
+    """A leader steps down if no quorum has responded within this interval. A value of 0 disables the check."""
     transfer_timeout: Nanos = 1 * SECOND
-    """A transfer of leadership that has not happened by then is given up."""
+    """A leader abandons a leadership transfer that has not completed within this time."""
     prevote: bool = True
-    """A server asks whether it would be elected before it disturbs the term (thesis 9.6)."""
+    """Whether a server runs a pre-vote round before it increments its term (Raft thesis, section 9.6)."""
     sticky: bool = True
-    """A server that has heard from its leader within ``election_min`` votes for no other (thesis 4.2.3)."""
+    """Whether a server ignores vote requests for ``election_min`` after a message from its leader (thesis 4.2.3)."""
     prompt_commit: bool = False
-    """Followers learn of a commit at once, not with the next entry or heartbeat."""
+    """Whether the leader sends a new commit index immediately instead of with the next entry or heartbeat."""
     batch_entries: int = 256
     batch_bytes: int = 256 * 1024
-    """The most that one message carries; a larger entry travels alone."""
+    """The maximum bytes of entry data per AppendEntries message. A larger entry is sent in its own message."""
     ready_bytes: int = 0
-    """How many bytes of committed entries are handed out at a time, so that answers leave in between; 0: all."""
+    """The maximum bytes of committed entries that one ``Raft.ready`` call returns, or 0 for no limit.
+
+    The limit lets the server send responses while it applies a long backlog of entries.
+    """
     window: int = 8
-    """How many messages with entries may be under way to a follower."""
+    """The maximum number of non-empty AppendEntries messages in flight to one follower."""
     snapshot_part: int = 64 * 1024
-    """Snapshots travel in parts of so many bytes."""
+    """The size in bytes of each snapshot chunk."""
     snapshot_window: int = 4
-    """How many parts may be under way to a follower: what else it must hear waits behind them."""
+    """The maximum number of snapshot chunks in flight to one follower.
+
+    The limit matters because other messages to the follower queue up after the chunks.
+    """
     snapshot_beats: int = 10
-    """After so many heartbeats without an answer the parts that were under way are sent again."""
+    """The leader resends unacknowledged snapshot chunks after this many heartbeats without progress."""
     retain_entries: int = 256
-    """How many entries before a snapshot stay in memory for followers that lag a little."""
+    """The number of entries before a snapshot that stay in memory for followers that lag slightly."""
     rules: RaftRules = field(default_factory=RaftRules)
 
     def __post_init__(self) -> None:

@@ -1,14 +1,19 @@
-"""What a server must not forget: its term and vote, its log, its snapshot.
+"""Raft's persistent state: the current term, the vote, the log and the snapshot.
 
-One log file holds the entries, and in its preface the snapshot before them, so that both change together.  Term and
-vote are a record of a few bytes, appended to two files, so that one flipped bit is outvoted, and hundreds of groups
-that vote together wait for one sync.
+One file holds the log entries, and the file's checkpoint holds the snapshot that precedes them. The snapshot and the
+entries are therefore replaced atomically.
 
-An empty log does not say whether there ever was one.  A server that is as young as its group therefore notes that
-before its first ballot: it has lost nothing, however late it stores its first entry.
+The term and the vote (the hard state) form a small record that is appended to two files. If a bit flips in one file,
+the other file still has a valid copy. Because the records are appended, hundreds of groups that vote at the same time
+can share one fsync.
 
-What a power failure or a bad disk took is found when the store is opened and told in ``Recovered``: a torn tail was
-never acknowledged and is gone; a hole where entries were acknowledged is ``damage``.
+An empty log may be new, or it may have been lost. To distinguish the two cases, a server that starts together with its
+group writes a marker before its first hard state. The marker proves that the server has lost no entries, however late
+it stores its first entry.
+
+Opening the store detects data lost to a power failure or a faulty disk, and ``Recovered`` reports the result. A torn
+write at the end of the log was never acknowledged, so it is discarded. A gap among acknowledged entries is reported as
+``damage``.
 """
 
 from __future__ import annotations
@@ -30,28 +35,35 @@ from refjs.types.digits import U64_MAX
 from refjs.types.units import ServerId
 
 NOBODY: Final = ServerId("")
-"""No server: no vote given, no leader known."""
+"""The empty server ID, which means that no vote was cast or that no leader is known."""
 NO_PAST: Final = -1
-"""What was before a snapshot did not lead to it."""
+"""The ``past_max`` value that discards all log entries before a snapshot.
+
+The entries must be discarded if the snapshot was not built from them.
+"""
 UNTIL_CAUGHT_UP: Final = U64_MAX - 1
-"""The fence of a server that began with nothing, until it holds all that was committed without it."""
+"""The fence value of a server that started with an empty log and is still missing committed entries."""
 _VERSION: Final = 1
 _CHECKSUM_SIZE: Final = 4
 _HARD_STATES_MAX: Final = 4096
-"""How many bytes of ballots a file may hold before it begins anew."""
+"""The maximum size in bytes of a hard state file. A file that would exceed the limit is rewritten."""
 _FLIPS_MAX: Final = 8
-"""In so many bits the copies of a ballot may differ that is damaged in both, and is mended.  Each doubles the work."""
+"""If both copies of the hard state are damaged, repair is attempted only if they differ in at most this many bits.
+
+Each additional bit doubles the cost of the repair.
+"""
 _RECENT: Final = 1 << 20
-"""How many bytes of entries stay in memory for followers that lag a little; up to twice as many may be there."""
+"""The bytes of recent entries that stay in memory for lagging followers. Actual use can be twice this size."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class HardState:
-    """The term a server is in and its vote there.
+    """A server's current term and its vote in that term.
 
-    With ``fence`` not 0 it has no vote until a leader of that term or a later one has healed it, or with
-    ``UNTIL_CAUGHT_UP`` any leader (see ``following``).
+    A nonzero ``fence`` marks a server that may have lost acknowledged entries. The server's voting rights are
+    restricted until a leader of term ``fence`` or later has restored its log. If the fence is ``UNTIL_CAUGHT_UP``, a
+    leader of any term can restore the log. The ``follower`` module explains fencing.
     """
 
     term: int = 0
@@ -60,13 +72,19 @@ class HardState:
 
 
 _NEW_GROUP: Final = HardState(0, ServerId("newborn"))
-"""Stands before the ballots of a server that is as young as its group; there are no votes in term 0."""
+"""The marker at the start of the hard state files of a server that started together with its group.
+
+The marker cannot be mistaken for a real vote, because no votes are cast in term 0.
+"""
 
 
 @final
 @dataclass(slots=True)
 class Recovered:
-    """What the store remembers; ``fresh`` where nothing was ever kept, ``damage`` where something is missing."""
+    """The state that a store read from disk at startup.
+
+    ``fresh`` is true if nothing was ever stored. ``damage`` describes any missing data.
+    """
 
     hard_state: HardState = field(default_factory=HardState)
     snapshot: Snapshot | None = None
@@ -75,84 +93,90 @@ class Recovered:
     damage: str = ""
     hard_state_lost: bool = False
     is_new_group: bool = False
-    """Whether the log is empty because the server has stored nothing yet since its group began."""
+    """Whether the log is empty only because the server has stored no entries since its group was created."""
     repaired: str = ""
-    """What was damaged and is whole again, for the operator."""
+    """A message for the operator that describes any damage that recovery repaired."""
 
 
 class Store(ABC):
-    """Where a server keeps what it must not forget.
+    """Storage for a Raft server's persistent state.
 
-    Writes are visible to the next ``Recovered`` at once and survive a power failure after a sync; every method may
-    raise ``DiskError``, upon which the server stops.
+    A write is visible to the next recovery immediately, but it survives a power failure only after an fsync. Any method
+    may raise ``DiskError``, which halts the Raft server.
     """
 
     @abstractmethod
     def create(self, *, is_new_group: bool = False) -> None:
-        """Make an empty log and ballot; once both are durable, their absence is damage.
+        """Create an empty log and hard state. Once both are durable, recovery treats a missing file as damage.
 
-        ``is_new_group`` says that the group has just begun, which is remembered until there are entries.
+        ``is_new_group`` indicates that the group was just created. The store keeps this flag until the log has entries.
         """
 
     @abstractmethod
     def save_hard_state(self, hard_state: HardState) -> None:
-        """Keep the term, the vote and the fence."""
+        """Store the term, the vote and the fence."""
 
     @abstractmethod
     def append(self, entry: Entry) -> None:
-        """Keep the next entry, from the next ``flush`` on."""
+        """Buffer the next log entry, which the next ``flush`` writes to disk."""
 
     @abstractmethod
     def flush(self) -> None:
-        """Write what was appended: after it a sync makes that durable."""
+        """Write the buffered entries to disk so that the next fsync makes them durable."""
 
     @abstractmethod
     def truncate_from(self, index: int) -> None:
-        """Forget the entry ``index`` and all behind it, where there are any; give up what was found damaged."""
+        """Delete the entry at ``index``, all later entries, and any part of the log that was found damaged."""
 
     @abstractmethod
     def save_snapshot(self, snapshot: Snapshot, entries: list[Entry], past_max: int = NO_PAST) -> None:
-        """Put ``snapshot`` and the ``entries`` that follow it in the place of everything, at once.
+        """Atomically replace the whole log with ``snapshot`` and the ``entries`` that follow it.
 
-        What led to it may be kept, to be ``read``, as far as it takes no more than about ``past_max`` bytes.
+        The store may keep about ``past_max`` bytes of the compacted entries, which stay available through ``read``.
         """
 
     def read(self, first: int, size: int) -> list[Entry]:
-        """Return entries from ``first`` on, of ``size`` bytes at most, or one; none where they are gone."""
+        """Return up to ``size`` bytes of entries, starting at index ``first``.
+
+        The first entry is returned even if it exceeds ``size``. The result is empty if the entry is no longer stored.
+        """
         return []
 
-    def forget_past(self) -> None:  # noqa: B027 - most keep none
-        """Keep nothing of what was before the snapshot."""
+    def forget_past(self) -> None:  # noqa: B027 - most stores keep no compacted entries
+        """Delete all stored entries that precede the snapshot."""
 
     def spare(self, base: int) -> int:
-        """Return up to which entry behind ``base`` none need be in memory: the newest should, and what no disk has."""
+        """Return the highest index that can be evicted from memory, or ``base`` if no entry can be evicted.
+
+        Recent entries and entries that are not on disk must stay in memory.
+        """
         return base
 
     def kept(self, snapshot: Snapshot) -> Snapshot:
-        """Return what must stay in memory of a snapshot that was saved: without its data where ``whole`` reads them."""
+        """Return the in-memory form of a saved snapshot, which omits the data if ``whole`` can read it from disk."""
         return snapshot
 
     def whole(self, snapshot: Snapshot) -> Snapshot:
-        """Return the newest snapshot, of which ``snapshot`` was kept, with its data."""
+        """Return the latest snapshot with its data, given the in-memory form that ``kept`` returned."""
         return snapshot
 
     @property
     def entries_size(self) -> int:
-        """How many bytes the entries behind the snapshot take; 0 where nothing is kept."""
+        """The size in bytes of the stored entries after the snapshot, or 0 if the store keeps nothing."""
         return 0
 
     def last_found(self) -> int:
-        """Return the last index of which there is a trace, also behind damage; 0 where nothing is kept."""
+        """Return the highest index found on disk, even beyond a damaged record, or 0 if nothing is stored."""
         return 0
 
     def remains(self) -> tuple[Snapshot, list[Entry]] | None:
-        """Return what can be read of a damaged snapshot, its data from the beginning on, and the entries behind it."""
+        """Return the readable prefix of a damaged snapshot and the entries after it, or None if unavailable."""
         return None
 
 
 @final
 class NullStore(Store):
-    """Keeps nothing: for models, which never start a server again from its disk."""
+    """A store that discards all writes, for models that never restart a server from its disk."""
 
     def create(self, *, is_new_group: bool = False) -> None:
         pass
@@ -175,13 +199,14 @@ class NullStore(Store):
 
 @final
 class DiskStore(Store):
-    """Keeps everything in the files ``<name>/log``, ``<name>/ballot.a`` and ``<name>/ballot.b``.
+    """A store that uses the files ``<name>/log``, ``<name>/ballot.a`` and ``<name>/ballot.b``.
 
-    The log may have another ``position``, a file and what seals it; the ballots name servers and nothing else.
+    ``position`` overrides the log's file name and supplies the cipher that encrypts the log. The two hard state files
+    are not encrypted, because they contain only terms and server names.
 
-    Where the state machine keeps most of its ``state_elsewhere``, the snapshot that the log begins with means nothing
-    to others, and the log before it is kept, in ``<name>/past``: for followers that lag, and in case that the disk
-    damages the beginning of this one.
+    ``state_elsewhere`` means that the state machine keeps most of its data outside the snapshot, so the stored snapshot
+    is useless to other servers. In that case, the store keeps the compacted entries in ``<name>/past``. The compacted
+    entries serve lagging followers and allow recovery if the start of the current log is damaged.
     """
 
     def __init__(
@@ -191,15 +216,15 @@ class DiskStore(Store):
         self._wal = Wal(disk, *(position or (f"{name}/log", None)))
         self._hard_states = (f"{name}/ballot.a", f"{name}/ballot.b")
         self._hard_states_size = _HARD_STATES_MAX
-        """How long either file is; where they differ, or are not there yet, they begin anew, too."""
+        """The size of each hard state file. If the files differ or are missing, the maximum forces a rewrite."""
         self._is_new_group = False
-        """Whether the ballots begin with ``_NEW_GROUP``."""
+        """Whether the hard state files start with the ``_NEW_GROUP`` marker."""
         self._was_damaged = False
         self._past = CompactedLog(disk, f"{name}/past")
         self._state_elsewhere = state_elsewhere
 
     def recover(self) -> Recovered:
-        """Return what was kept; called once, first."""
+        """Read the stored state from disk. Call this method exactly once, before any other method."""
         recovery = self._past.repair(self._wal, self._wal.recover())
         found = Recovered(repaired=recovery.repaired)
         self._was_damaged = recovery.damage is not None
@@ -232,7 +257,7 @@ class DiskStore(Store):
         self._is_new_group = any(data.startswith(_encode_hard_state(_NEW_GROUP)) for data in contents)
 
     def _read_hard_state(self, name: str) -> bytes:
-        """Return a copy of the ballot; one that the disk cannot read is as good as a damaged one."""
+        """Return the contents of one hard state file. An unreadable file is treated as corrupt."""
         try:
             return self._disk.read(name)
         except Unreadable:
@@ -305,7 +330,7 @@ class DiskStore(Store):
         return self._wal.last_found()
 
     def remains(self) -> tuple[Snapshot, list[Entry]] | None:
-        if not self._was_damaged:  # then what was put aside is of another time
+        if not self._was_damaged:  # any damaged file that was set aside dates from an earlier recovery
             return None
         checkpoint, records = self._wal.remains()
         try:
@@ -315,7 +340,10 @@ class DiskStore(Store):
 
 
 def _newest(hard_state: HardState) -> tuple[int, bool, bool, int]:
-    """Order two copies of which a crash left one behind: terms and fences rise, and a vote once given stands."""
+    """Return a sort key that picks the newer of two hard state copies after a crash updated only one.
+
+    Terms and fences only increase, and a vote is never withdrawn within a term.
+    """
     return hard_state.term, hard_state.vote != NOBODY, hard_state.fence == UNTIL_CAUGHT_UP, -hard_state.fence
 
 
@@ -330,12 +358,15 @@ def _encode_hard_state(hard_state: HardState) -> bytes:
 
 
 def _last_hard_state(data: bytes) -> tuple[HardState | None, int]:
-    """Return the last ballot that is whole, and where it ends: one that a crash has torn was never told."""
+    """Return the last intact hard state record and its end offset.
+
+    A record torn by a crash can be ignored, because its term and vote were never sent to another server.
+    """
     last, end, at = None, 0, 0
     while at < len(data):
         found = _decode_hard_state(data[at:])
         if found is None:
-            at += 1  # one that is damaged has others behind it
+            at += 1  # valid records may follow a damaged record
         else:
             last, size = found
             end = at = at + size
@@ -343,14 +374,17 @@ def _last_hard_state(data: bytes) -> tuple[HardState | None, int]:
 
 
 def _repaired(one: bytes, other: bytes) -> HardState | None:
-    """Return the last ballot that two damaged copies make together: where they differ, one of them is right."""
+    """Reconstruct the latest hard state from two damaged copies, or return None if that is impossible.
+
+    For each bit in which the copies differ, one copy has the correct value.
+    """
     if len(one) != len(other):
         return None
     first = int.from_bytes(one, "big")
     differing = first ^ int.from_bytes(other, "big")
     taken = differing if differing.bit_count() <= _FLIPS_MAX else 0
     known: list[HardState] = []
-    while taken:  # through every subset of those bits
+    while taken:  # try every subset of the differing bits
         hard_state, _ = _last_hard_state((first ^ taken).to_bytes(len(one), "big"))
         if hard_state is not None:
             known.append(hard_state)
@@ -359,7 +393,7 @@ def _repaired(one: bytes, other: bytes) -> HardState | None:
 
 
 def _decode_hard_state(data: bytes) -> tuple[HardState, int] | None:
-    """Return the ballot that ``data`` begins with, and its size, or None where it does not check."""
+    """Return the hard state record at the start of ``data`` and its size, or None if the record is invalid."""
     reader = Reader(data[_CHECKSUM_SIZE:])
     try:
         version, hard_state = reader.u64(), HardState(reader.u64(), ServerId(reader.text()), reader.u64())

@@ -1,7 +1,8 @@
-"""How a group finds its leader: campaigning, asking whether one would win, and voting.
+"""Leader election: pre-votes, vote requests and vote counting.
 
-One vote a term, for a server whose log is at least as good: so at most one server wins a term, and it holds all that
-was committed before.
+Each server casts at most one vote per term, so at most one candidate wins a term (Election Safety). A server votes only
+for a candidate whose log is at least as up to date as its own, so the winner has every committed entry (Leader
+Completeness).
 """
 
 from __future__ import annotations
@@ -13,12 +14,12 @@ from refjs.raft.state import Role, State
 
 
 def may_campaign(state: State) -> bool:
-    """Tell whether this server may ask for votes: a member that has kept what it promised."""
+    """Return whether this server may start an election: it must be a voter, fully started and not fenced."""
     return state.open and not state.fenced and state.config.me in state.members.peers
 
 
 def campaign(state: State) -> None:
-    """Ask for votes, or first whether there are any to be had: no leader was heard of for too long."""
+    """Start an election after the election timeout, beginning with a pre-vote round if pre-vote is enabled."""
     if state.config.prevote:
         state.role, state.leader = Role.PRE_CANDIDATE, NOBODY
         _ask(state, pre=True, transfer=False)
@@ -27,7 +28,7 @@ def campaign(state: State) -> None:
 
 
 def _become_candidate(state: State, *, transfer: bool) -> None:
-    """Be a candidate in a new term."""
+    """Increment the term, vote for this server, and request votes from the other voters."""
     state.role, state.leader = Role.CANDIDATE, NOBODY
     state.set_hard_state(HardState(state.term + 1, state.config.me, state.hard_state.fence))
     _ask(state, pre=False, transfer=transfer)
@@ -37,7 +38,8 @@ def _ask(state: State, *, pre: bool, transfer: bool) -> None:
     me, memory_log = state.config.me, state.memory_log
     state.reset_election()
     if memory_log.last_index == 0 and state.config.rules.guard_empty_votes and me == state.members.peers[0]:
-        state.election_at = state.now + state.config.heartbeat  # all votes are needed, and there is no leader meanwhile
+        # With empty logs, the election needs every vote and the group has no leader until then, so retry soon.
+        state.election_at = state.now + state.config.heartbeat
     state.votes = {}
     for peer in state.members.peers:
         if peer != me:
@@ -47,7 +49,7 @@ def _ask(state: State, *, pre: bool, transfer: bool) -> None:
 
 
 def count_own_vote(state: State) -> None:
-    """Count a candidate's vote for itself as soon as it is durable."""
+    """Count a candidate's own vote once the vote is durable. A pre-candidate's own vote counts immediately."""
     standing = state.role is Role.CANDIDATE and state.hard_state_ticket <= state.outbox.synced
     if (standing or state.role is Role.PRE_CANDIDATE) and state.config.me not in state.votes:
         state.votes[state.config.me] = _may_have_forgotten(state)
@@ -55,7 +57,7 @@ def count_own_vote(state: State) -> None:
 
 
 def on_request_vote(state: State, request: RequestVote) -> None:
-    """Answer who asks for our vote, or whether it would get it."""
+    """Handle a vote request or a pre-vote request."""
     if _hears_its_leader(state) and not request.transfer and request.term > state.term:
         state.early = request
         return
@@ -71,7 +73,7 @@ def on_request_vote(state: State, request: RequestVote) -> None:
 
 
 def _may_have_forgotten(state: State) -> bool:
-    """Tell whether this server's log is empty, and not known to have always been so."""
+    """Return whether this server's log is empty and may have been lost."""
     return state.memory_log.last_index == 0 and not state.is_new_group
 
 
@@ -90,22 +92,31 @@ def _grants(state: State, request: RequestVote) -> bool:
 
 
 def _has_vote(state: State) -> bool:
-    """Tell whether this server has kept what it promised, or at least knows what that was (see ``following``)."""
+    """Return whether this server may vote at all.
+
+    A fenced server may vote only if a leader has sent it a catch-up target, which covers any committed entries that the
+    server lost. The ``follower`` module explains fencing.
+    """
     return not state.fenced or state.catch_up_target > (0, 0)
 
 
 def _at_least_as_good(state: State, request: RequestVote) -> bool:
-    """Tell whether the candidate's log is at least as good as ours is, or was: a later last term, or as long in it."""
+    """Return whether the candidate's log is at least as up to date as this server's log (paper, 5.4.1).
+
+    The log with the higher last term is more up to date. If the last terms are equal, the longer log is more up to
+    date. While this server is catching up, the candidate's log must also reach the catch-up target.
+    """
     return (request.last_term, request.last_index) >= max(state.memory_log.end, state.catch_up_target)
 
 
 def on_vote_reply(state: State, reply: VoteReply) -> None:
-    """Note that a server voted, or would."""
+    """Handle the response to a vote request or a pre-vote request."""
     asked = state.term + 1 if reply.pre and reply.granted else state.term
     if reply.term > asked:
         asks_again = state.config.prevote and state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE)
         state.follow(reply.term, NOBODY)
-        if asks_again and may_campaign(state):  # it was refused for its term, perhaps, and not for its log
+        # The voter may have rejected only the stale term, not the log, so try again in the new term.
+        if asks_again and may_campaign(state):
             campaign(state)
         return
     role = Role.PRE_CANDIDATE if reply.pre else Role.CANDIDATE
@@ -115,7 +126,11 @@ def on_vote_reply(state: State, reply: VoteReply) -> None:
 
 
 def _count(state: State) -> None:
-    """Win with the votes of a majority; of empty logs, where that matters, only with those of all that are left."""
+    """Count the votes, and become candidate (after a pre-vote) or leader if a quorum has granted them.
+
+    With ``guard_empty_votes``, votes from servers with empty logs count only if every voter has granted its vote.
+    Voters that an operator has permanently removed are exempt from that requirement.
+    """
     votes = [state.votes[peer] for peer in state.members.peers if peer in state.votes]
     full = votes.count(False) if state.config.rules.guard_empty_votes else len(votes)
     awaited = [peer for peer in state.members.peers if peer not in state.votes and peer not in state.members.given_up]
@@ -128,6 +143,9 @@ def _count(state: State) -> None:
 
 
 def on_timeout_now(state: State, request: TimeoutNow) -> None:
-    """Campaign at once, because the leader hands over, and tell the others that this is its wish."""
+    """Start an election immediately because the leader is transferring leadership to this server.
+
+    The vote requests carry the ``transfer`` flag, so voters respond even though they have an active leader.
+    """
     if request.term == state.term and state.role is Role.FOLLOWER and may_campaign(state):
         _become_candidate(state, transfer=True)

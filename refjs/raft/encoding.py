@@ -1,4 +1,4 @@
-"""Messages, entries and snapshots as bytes: what goes over a route and into the log file."""
+"""Binary encoding of Raft messages, entries and snapshots, for route connections and the log file."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ _TIMEOUT_NOW: Final = 7
 _SNAPSHOT_HELD: Final = 8
 _KINDS: Final = tuple(EntryKind)
 _KEPT_SIZE: Final = 4096
-"""Entries that are larger are encoded each time: the log need not be in memory twice."""
+"""The size limit in bytes for caching an entry's encoding, so that large entries are not held in memory twice."""
 
 
 def encode(message: Message) -> bytes:
-    """Return the canonical bytes of ``message``."""
+    """Return the canonical encoding of ``message``."""
     if isinstance(message, AppendEntries):
         return b"".join(pieces_of(message))
     out = Writer()
@@ -78,7 +78,7 @@ def encode(message: Message) -> bytes:
 
 
 def pieces_of(message: AppendEntries) -> list[bytes]:
-    """Return the bytes of ``message`` in pieces: what large entries hold is not copied for each server."""
+    """Encode ``message`` as a list of buffers, so that large entries are not copied for each follower."""
     out = Writer()
     _head(out, _APPEND, message)
     out.u64(message.prev_index)
@@ -104,7 +104,7 @@ def _head(out: Writer, tag: int, message: Message) -> None:
 
 
 def decode(data: bytes) -> Message:
-    """Return the message that ``data`` encodes; raise ``CorruptData`` where it encodes none."""
+    """Decode a Raft message. Raise ``CorruptData`` if ``data`` is not a valid message."""
     reader = Reader(data)
     tag, source, target, term = reader.u64(), ServerId(reader.text()), ServerId(reader.text()), reader.u64()
     message: Message
@@ -133,7 +133,7 @@ def decode(data: bytes) -> Message:
 
 
 def encode_entry(entry: Entry) -> bytes:
-    """Return the bytes of one entry, and keep those of a small one for the next who asks."""
+    """Encode a log entry, and cache the result on the entry if the entry is small."""
     if entry.encoded:
         return entry.encoded
     encoded = _head_of(entry) + entry.data
@@ -143,12 +143,12 @@ def encode_entry(entry: Entry) -> bytes:
 
 
 def _head_of(entry: Entry) -> bytes:
-    """Return what stands before the data of ``entry``."""
+    """Return the encoded header that precedes the data of ``entry``."""
     return b"%b%b%b%b" % (varint(entry.index), varint(entry.term), varint(entry.kind), varint(len(entry.data)))
 
 
 def decode_entry(data: bytes) -> Entry:
-    """Return the entry that ``data`` encodes; raise ``CorruptData`` where it encodes none."""
+    """Decode a log entry. Raise ``CorruptData`` if ``data`` is not a valid entry."""
     reader = Reader(data)
     index, term, kind = reader.u64(), reader.u64(), reader.u64()
     if kind > EntryKind.PEERS:
@@ -161,7 +161,7 @@ def decode_entry(data: bytes) -> Entry:
 
 
 def encode_members(members: Members) -> bytes:
-    """Return the bytes of the members of a group, the data of a ``PEERS`` entry."""
+    """Encode a group's membership as the data of a ``PEERS`` entry."""
     out = Writer()
     _write_members(out, members)
     return out.done()
@@ -173,7 +173,7 @@ def _write_members(out: Writer, members: Members) -> None:
 
 
 def decode_members(data: bytes) -> Members:
-    """Return the members that ``data`` encodes; raise ``CorruptData`` where it encodes none."""
+    """Decode a group's membership. Raise ``CorruptData`` if ``data`` is not a valid membership."""
     reader = Reader(data)
     members = _read_members(reader)
     reader.end()
@@ -186,7 +186,7 @@ def _read_members(reader: Reader) -> Members:
 
 
 def encode_snapshot(snapshot: Snapshot) -> bytes:
-    """Return the bytes of a snapshot."""
+    """Encode a snapshot."""
     out = Writer()
     out.u64(snapshot.index)
     out.u64(snapshot.term)
@@ -196,7 +196,7 @@ def encode_snapshot(snapshot: Snapshot) -> bytes:
 
 
 def decode_remains(data: bytes) -> Snapshot:
-    """Return a snapshot with as much of its data as ``data`` has; raise ``CorruptData`` where it has none."""
+    """Decode a snapshot whose data may be truncated. Raise ``CorruptData`` if the header is incomplete."""
     reader = Reader(data)
     index, term = reader.u64(), reader.u64()
     members = _read_members(reader)
@@ -205,7 +205,7 @@ def decode_remains(data: bytes) -> Snapshot:
 
 
 def decode_snapshot(data: bytes) -> Snapshot:
-    """Return the snapshot that ``data`` encodes; raise ``CorruptData`` where it encodes none."""
+    """Decode a snapshot. Raise ``CorruptData`` if ``data`` is not a valid snapshot."""
     reader = Reader(data)
     index, term = reader.u64(), reader.u64()
     members = _read_members(reader)

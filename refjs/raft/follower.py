@@ -1,15 +1,23 @@
-"""The follower's side: taking the leader's entries and snapshots, and healing.
+"""Follower rules: accepting the leader's entries and snapshots, and recovering from data loss.
 
-A server whose log has a hole cannot know what it once acknowledged.  It therefore begins a new term, in which it has
-no vote, and never votes nor campaigns before it is healed.  The leader of that term or a later one was elected without
-it, by servers that had kept their promises, and so holds everything that was committed before.  When the healing
-server learns that an entry of such a term is committed, its own log holds all of that again.
+A server that may have lost acknowledged entries is *fenced*, which restricts its role in elections. A server is fenced
+in two cases.
 
-A server that comes back with an empty disk does not know that it has promised anything.  One that begins with nothing
-in a group that has committed something is therefore *refilled*: before it holds all that its leader knows to be
-committed it never campaigns, and votes only for a server that holds all of that.  Otherwise it could, half full, elect
-a server that lags, too; and without any vote a group would have no leader where its own is lost in the meantime.
-One that has been there since its group began has lost nothing, however late it hears of it, and needs no refill.
+**Damaged log.** A server with a gap in its log cannot know which entries it has acknowledged. The server therefore
+moves to a new term, and it neither votes nor starts elections until its log is restored. Any leader of the new term or
+a later term was elected by servers with intact logs, so that leader has every committed entry. Once the fenced server
+has stored a committed entry from such a term, its own log contains all earlier committed entries, and the fence is
+lifted.
+
+**Empty disk.** A server that restarts with an empty disk has no record of its earlier acknowledgements. A server with
+an empty log must therefore *catch up* if its group already has committed entries. The leader's commit index becomes the
+server's catch-up target. Until its log reaches the target, the server starts no elections and votes only for candidates
+whose logs reach the target. Without this restriction, a partly restored server could help to elect a candidate that
+lacks committed entries. If the server could not vote at all, the group might be unable to replace a leader that fails
+during the catch-up.
+
+A server that started together with its group has lost no entries, so it is not fenced even if the leader's first
+message arrives late.
 """
 
 from __future__ import annotations
@@ -30,7 +38,7 @@ from refjs.types.units import ServerId
 
 
 def on_append(state: State, message: AppendEntries) -> None:
-    """Take the leader's entries, or just its regards."""
+    """Handle an AppendEntries message, which carries log entries or serves as a heartbeat."""
     if not _follow(state, message, message.prev_index):
         return
     memory_log = state.memory_log
@@ -49,12 +57,12 @@ def on_append(state: State, message: AppendEntries) -> None:
 
 
 def _follow(state: State, message: Message, index: int) -> bool:
-    """Recognise the sender as leader of its term; tell whether it is one to follow."""
+    """Accept the sender as the leader of its term if possible. Return whether to process the message."""
     if message.term < state.term:
         _reject(state, message.source, index, 0)
         return False
     if message.term == state.term and state.role is Role.LEADER:
-        return False  # two leaders in one term: only a broken rule can bring this about
+        return False  # two leaders in one term are possible only if a Raft rule is disabled
     state.follow(message.term, message.source)
     state.heard_at = state.now
     return True
@@ -70,7 +78,10 @@ def _reject(state: State, leader: ServerId, prev_index: int, hint: int) -> None:
 
 
 def _take_entries(state: State, message: AppendEntries) -> None:
-    """Make our log equal to the leader's as far as the message goes; what lies behind it and agrees is kept."""
+    """Append the leader's entries, replacing any conflicting entries in the local log.
+
+    If no entry conflicts, local entries beyond the end of the message are kept.
+    """
     for entry in message.entries:
         if entry.index <= state.memory_log.base_index:
             continue
@@ -82,7 +93,7 @@ def _take_entries(state: State, message: AppendEntries) -> None:
 
 
 def on_snapshot(state: State, message: InstallSnapshot) -> None:
-    """Take the state machine itself, because the leader no longer has the entries that we lack."""
+    """Handle a snapshot chunk, which the leader sends if it has compacted entries that this follower needs."""
     snapshot = message.snapshot
     if not _follow(state, message, snapshot.index):
         return
@@ -99,13 +110,13 @@ def on_snapshot(state: State, message: InstallSnapshot) -> None:
                 return
             state.restore(whole)
         _commit(state, snapshot.index)
-    else:  # we may have asked for it, and it is there by now
+    else:  # The snapshot is not needed. Report all chunks as received, in case this follower requested it.
         _hold(state, message, message.parts)
     _accept(state, message.source, snapshot.index)
 
 
 def _renew(state: State, message: InstallSnapshot) -> None:
-    """Take the state machine that we asked for, once it is complete."""
+    """Collect a chunk of a requested snapshot, and replace the state machine once all chunks have arrived."""
     whole = _gather(state, message)
     if whole is not None:
         state.renew(whole)
@@ -114,12 +125,15 @@ def _renew(state: State, message: InstallSnapshot) -> None:
 
 
 def _hold(state: State, message: InstallSnapshot, held: int) -> None:
-    """Tell the leader how many parts we hold of its snapshot."""
+    """Report to the leader how many chunks of its snapshot this follower has received."""
     state.send(SnapshotHeld(state.config.me, message.source, state.term, message.snapshot.index, held))
 
 
 def _gather(state: State, message: InstallSnapshot) -> Snapshot | None:
-    """Return the snapshot where this was the part that lacked, else tell the leader what we hold of it."""
+    """Store a snapshot chunk, and return the snapshot if it is now complete.
+
+    If chunks are still missing, report the progress to the leader and return None.
+    """
     index, gathering = message.snapshot.index, state.gathering
     if gathering is None or (gathering.term, gathering.index) != (message.term, index):
         gathering = state.gathering = SnapshotParts(message.term, index)
@@ -135,11 +149,12 @@ def _begin_catch_up(state: State) -> None:
 
 
 def _catch_up(state: State, message: AppendEntries) -> None:
-    """Learn what was committed, with our help perhaps, before our disk was lost; end the refill once it is here.
+    """Record the catch-up target after a disk loss, and lift the fence once the log reaches the target.
 
-    The leader knows by now that we had nothing, or its message would not continue our log: so it counts nothing more on
-    what we stored before, and the first that it tells will do: more is committed all the time.  What earlier leaders
-    have committed is in every log that has an entry of its term.
+    The target must cover all entries that may have been committed with this server's lost acknowledgements. The
+    leader's message matches the local log, so the leader has already detected the loss and no longer counts the old
+    acknowledgements. The first commit index that the leader sends is therefore sufficient, although the commit index
+    keeps rising. Any log with an entry from the leader's term also contains all entries that earlier leaders committed.
     """
     if message.term > state.catch_up_target[0]:
         state.catch_up_target = (message.term, message.commit)
@@ -152,9 +167,10 @@ def _commit(state: State, index: int) -> None:
 
 
 def regain_vote(state: State) -> None:
-    """End the fence once the disk has all that it stands for.
+    """Lift the fence once the restored entries are durable.
 
-    Not before: a ballot may be durable at once, and what was appended to the log only with the next sync.
+    Lifting the fence earlier would be unsafe. The hard state may become durable immediately, whereas appended entries
+    become durable only with the next fsync.
     """
     if not state.fenced:
         return

@@ -1,6 +1,6 @@
-"""The leader's side: feeding followers and deciding what is committed.
+"""Leader rules: replicating the log to followers and advancing the commit index.
 
-Entries are sent when the embedder asks for what is ready, so that whatever was proposed together travels together.
+The leader sends entries only when the application calls ``Raft.ready``, so consecutive proposals are batched.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from refjs.types.units import ServerId, next_beat
 
 
 def lead(state: State) -> None:
-    """Begin the term that was won, with an entry of its own by which the earlier ones will commit."""
+    """Become leader, and append an entry in the new term so that entries from earlier terms can commit."""
     state.role, state.leader = Role.LEADER, state.config.me
     state.votes = {}
     state.heartbeat_at = next_beat(state.now, state.config.heartbeat)
@@ -34,25 +34,26 @@ def lead(state: State) -> None:
     next_index = state.memory_log.last_index + 1
     others = [peer for peer in state.members.now.everybody() if peer != state.config.me]
     state.progress = {peer: Progress(next_index, state.now) for peer in others}
-    if state.memory_log.last_index == 0:  # a server that joins later, or lost its disk, learns the members from the log
+    # Put the membership in the first entry, so that servers that join later or lose their disk can learn it.
+    if state.memory_log.last_index == 0:
         state.lead_began = append(state, EntryKind.PEERS, encode_members(state.members.now))
     else:
         state.lead_began = append(state, EntryKind.NOOP, b"")
 
 
 def append(state: State, kind: EntryKind, data: bytes) -> int:
-    """Put an entry of our own into the log; return its index."""
+    """Append a new entry to the leader's log and return its index."""
     index = state.memory_log.last_index + 1
     state.write(Entry(index, state.term, kind, data))
     if kind is EntryKind.PEERS:
         _track_members(state)
-    if state.config.rules.ack_before_sync:  # else no server has stored it yet
+    if state.config.rules.ack_before_sync:  # otherwise the entry cannot commit before an fsync
         advance_commit(state)
     return index
 
 
 def _track_members(state: State) -> None:
-    """Feed exactly the members: who joins is fed from the base of our log on, who left no more."""
+    """Start tracking replication progress for new members, and stop tracking removed members."""
     known = state.progress
     state.progress = {}
     for peer in state.members.now.everybody():
@@ -61,7 +62,7 @@ def _track_members(state: State) -> None:
 
 
 def flush(state: State) -> None:
-    """Send every follower what it lacks and may be sent now."""
+    """Send each follower its missing entries or snapshot chunks, as far as flow control allows."""
     for peer, progress in state.progress.items():
         if progress.asked:
             _send_snapshot(state, progress)
@@ -76,7 +77,7 @@ def flush(state: State) -> None:
 
 
 def has_fed(state: State) -> bool:
-    """Tell whether ``flush`` would send nothing: every follower was sent all there is, and waits for no snapshot."""
+    """Return whether ``flush`` has no entries, snapshot chunks or commit index updates to send."""
     last_index = state.memory_log.last_index
     for progress in state.progress.values():
         if progress.next <= last_index or progress.asked or progress.snapshot_transfer is not None:
@@ -87,12 +88,15 @@ def has_fed(state: State) -> bool:
 
 
 def _lacks_commit(state: State, progress: Progress) -> bool:
-    """Tell whether a follower has stored more that is committed than it knows of."""
+    """Return whether a follower has stored committed entries but has not been sent their commit index."""
     return progress.mode is Mode.REPLICATE and min(state.commit, progress.match) > progress.commit_sent
 
 
 def _send(state: State, peer: ServerId, progress: Progress) -> bool:
-    """Send the next entries, or the snapshot where they are gone; tell whether there may be more to send."""
+    """Send a follower the next batch of entries, or start a snapshot transfer if the entries were compacted.
+
+    Return whether more entries may follow.
+    """
     prev_index = progress.next - 1
     prev_term = state.memory_log.term_at(prev_index)
     if prev_term == UNKNOWN or prev_index < state.memory_log.base_index:
@@ -111,7 +115,7 @@ def _send(state: State, peer: ServerId, progress: Progress) -> bool:
 
 
 def _term_on_disk(state: State, index: int) -> int:
-    """Return the term of an entry that is in memory no more, ``UNKNOWN`` where it is not on the disk either."""
+    """Return the term of an entry that is no longer in memory, or ``UNKNOWN`` if it is not on disk either."""
     if index == 0:
         return 0
     if state.snapshot is not None and state.snapshot.index == index:
@@ -121,7 +125,7 @@ def _term_on_disk(state: State, index: int) -> int:
 
 
 def _send_snapshot(state: State, progress: Progress) -> None:
-    """Begin to send the snapshot, if there is one that can be sent, or say that it is wanted."""
+    """Start a snapshot transfer, or set ``snapshot_wanted`` if no snapshot can be sent."""
     try:
         whole = state.whole()
     except DiskError:
@@ -131,14 +135,17 @@ def _send_snapshot(state: State, progress: Progress) -> None:
 
 
 def _send_parts(state: State, peer: ServerId, snapshot_transfer: SnapshotTransfer) -> None:
-    """Send as much of a snapshot as may be under way."""
+    """Send as many snapshot chunks as the flow control window allows."""
     for number in snapshot_transfer.take(state.config.snapshot_window):
         part = snapshot_transfer.part(number)
         state.send(InstallSnapshot(state.config.me, peer, state.term, part, number, snapshot_transfer.parts))
 
 
 def _send_beat(state: State, peer: ServerId, progress: Progress) -> None:
-    """Send no entries, but ask whether the log matches as far as was sent (anything matches index 0)."""
+    """Send an empty AppendEntries message, which checks that the follower has all entries sent so far.
+
+    If that check is not possible, the message uses index 0, which matches every log.
+    """
     prev_index = progress.next - 1
     prev_term = state.memory_log.term_at(prev_index)
     if prev_term == UNKNOWN or progress.mode is Mode.SNAPSHOT:
@@ -149,21 +156,24 @@ def _send_beat(state: State, peer: ServerId, progress: Progress) -> None:
 
 
 def beat(state: State) -> None:
-    """Tell every follower that we lead, and try again what may have been lost."""
+    """Send a heartbeat to every follower, and retry messages that may have been lost."""
     state.heartbeat_at = next_beat(state.now, state.config.heartbeat)
     for peer, progress in state.progress.items():
         if progress.snapshot_transfer is not None:
             _look_after_snapshot(state, progress, progress.snapshot_transfer)
         if progress.mode is Mode.REPLICATE and progress.next <= state.memory_log.base_index:
-            progress.probe(progress.match + 1)  # what it should have received by now is compacted
+            progress.probe(progress.match + 1)  # the entries that the follower needs have been compacted
         if progress.mode is Mode.PROBE and progress.next <= state.memory_log.last_index:
-            progress.waiting = False  # the probe that ``flush`` sends is the heartbeat
+            progress.waiting = False  # ``flush`` will send a probe, which also serves as the heartbeat
         else:
             _send_beat(state, peer, progress)
 
 
 def _look_after_snapshot(state: State, progress: Progress, snapshot_transfer: SnapshotTransfer) -> None:
-    """Send again what got lost of a snapshot; begin anew, with what there is by then, where no answer comes."""
+    """Resend the unacknowledged chunks of a stalled snapshot transfer.
+
+    If the follower has stopped responding, abandon the transfer so that a later attempt uses the latest snapshot.
+    """
     progress.beats += 1
     if progress.beats >= state.config.snapshot_beats:
         if state.now - progress.heard_at > 2 * state.config.heartbeat:
@@ -174,7 +184,7 @@ def _look_after_snapshot(state: State, progress: Progress, snapshot_transfer: Sn
 
 
 def on_held(state: State, reply: SnapshotHeld) -> None:
-    """Note how much of a snapshot a follower holds; ``flush`` sends the next parts."""
+    """Record how many snapshot chunks a follower has received. The next ``flush`` sends more chunks."""
     progress = _progress(state, reply.source, reply.term)
     if progress is not None:
         progress.heard_at = state.now
@@ -188,7 +198,7 @@ def on_held(state: State, reply: SnapshotHeld) -> None:
 
 
 def on_accepted(state: State, reply: AppendAccepted) -> None:
-    """Note that a follower has stored what we sent."""
+    """Handle a follower's acknowledgement that it has stored entries or a snapshot."""
     progress = _progress(state, reply.source, reply.term)
     if progress is None:
         return
@@ -201,7 +211,8 @@ def on_accepted(state: State, reply: AppendAccepted) -> None:
     ):
         progress.installed(reply.match, state.memory_log.base_index)
         advance_commit(state)
-        if progress.next > state.memory_log.last_index:  # nothing follows that would say that this is all
+        # No entries follow the snapshot, so send a heartbeat to show the follower that its log is complete.
+        if progress.next > state.memory_log.last_index:
             _send_beat(state, reply.source, progress)
     elif progress.accepted(reply.match):
         advance_commit(state)
@@ -210,7 +221,7 @@ def on_accepted(state: State, reply: AppendAccepted) -> None:
 
 
 def on_rejected(state: State, reply: AppendRejected) -> None:
-    """Note that a follower's log does not continue with what we sent, or that our term is over."""
+    """Handle a rejected AppendEntries message, which indicates a log mismatch or a newer term."""
     if reply.term > state.term:
         state.follow(reply.term, NOBODY)
         return
@@ -220,14 +231,17 @@ def on_rejected(state: State, reply: AppendRejected) -> None:
         memory_log = state.memory_log
         hint = memory_log.agree_at(min(reply.hint_index, reply.prev_index), reply.hint_term)
         if hint == memory_log.base_index and memory_log.base_term > reply.hint_term:
-            hint -= 1  # not even the base agrees: only the disk, or the snapshot, will do
+            hint -= 1  # the logs conflict even at the base index, so older entries or a snapshot are needed
         elif 0 < hint == reply.prev_index < memory_log.base_index:
-            hint -= 1  # of what is in memory no more the terms are not compared here
+            hint -= 1  # the entry is no longer in memory, so step back without comparing terms
         progress.rejected(reply.prev_index, hint)
 
 
 def _progress(state: State, source: ServerId, term: int) -> Progress | None:
-    """Return what we track of ``source``, or None where its answer is not for our leadership."""
+    """Return the replication progress of ``source``, or None if its response must be ignored.
+
+    A response counts only if this server is the leader of ``term``. A higher term makes this server step down.
+    """
     if term > state.term:
         state.follow(term, NOBODY)
     if term < state.term or state.role is not Role.LEADER:
@@ -236,7 +250,10 @@ def _progress(state: State, source: ServerId, term: int) -> Progress | None:
 
 
 def advance_commit(state: State) -> None:
-    """Commit what a majority has stored, if it is of this term: then all before it is committed with it."""
+    """Advance the commit index to the last entry stored on a quorum, if that entry is from the current term.
+
+    Committing an entry also commits all earlier entries (paper, 5.4.2).
+    """
     if state.role is not Role.LEADER or state.commit == state.memory_log.last_index:
         return
     stored = [progress.match for peer, progress in state.progress.items() if peer in state.members.peers]
@@ -249,11 +266,11 @@ def advance_commit(state: State) -> None:
     if state.memory_log.term_at(index) == state.term or state.config.rules.count_old_terms:
         state.commit = index
         if state.members.last_change <= index and state.config.me not in state.members.peers:
-            state.follow(state.term, NOBODY)  # we have led the group out of our own hands
+            state.follow(state.term, NOBODY)  # the leader's own removal has committed, so it steps down
 
 
 def check_quorum(state: State) -> None:
-    """Step down where no majority was heard of since the last check: another server may lead by now."""
+    """Step down if no quorum has responded since the last check, because another leader may have been elected."""
     since = state.quorum_at - state.config.quorum_check
     state.quorum_at = next_beat(state.now, state.config.quorum_check)
     voters = [progress for peer, progress in state.progress.items() if peer in state.members.peers]
@@ -265,7 +282,7 @@ def check_quorum(state: State) -> None:
 
 
 def hand_over(state: State) -> None:
-    """Tell the chosen successor to campaign, as soon as it has everything."""
+    """Send TimeoutNow to the target of a leadership transfer once the target's log is up to date."""
     progress = state.progress.get(state.transfer_to)
     if progress is not None and progress.match == state.memory_log.last_index:
         state.send(TimeoutNow(state.config.me, state.transfer_to, state.term))

@@ -1,4 +1,4 @@
-"""The log in memory: the entries after a base that was compacted away."""
+"""The in-memory part of the Raft log, which holds the entries after the last compacted entry (the base)."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from typing import Final, final
 from refjs.raft.messages import Entry
 
 UNKNOWN: Final = -1
-"""The term of an index that the log does not hold: compacted, or not yet there."""
+"""The term reported for an index that was compacted or that lies beyond the end of the log."""
 
 
 @final
 class MemoryLog:
-    """Entries ``base_index + 1`` to ``last_index``, dense, their terms never falling."""
+    """The consecutive log entries from ``base_index + 1`` to ``last_index``, with non-decreasing terms."""
 
     __slots__ = ("_entries", "base_index", "base_term")
 
@@ -23,21 +23,21 @@ class MemoryLog:
 
     @property
     def last_index(self) -> int:
-        """The index of the last entry; 0 where there was never one."""
+        """The index of the last entry, or 0 if the log has never had an entry."""
         return self.base_index + len(self._entries)
 
     @property
     def last_term(self) -> int:
-        """The term of the last entry; 0 where there was never one."""
+        """The term of the last entry, or 0 if the log has never had an entry."""
         return self._entries[-1].term if self._entries else self.base_term
 
     @property
     def end(self) -> tuple[int, int]:
-        """Term and index of the last entry: of two logs the one with the greater end is the better."""
+        """The term and index of the last entry. The log with the greater pair is the more up-to-date log."""
         return self.last_term, self.last_index
 
     def term_at(self, index: int) -> int:
-        """Return the term of ``index``; 0 for index 0, ``UNKNOWN`` where it is not held."""
+        """Return the term of the entry at ``index``: 0 for index 0, or ``UNKNOWN`` if the entry is not in memory."""
         at = index - self.base_index
         if 0 < at <= len(self._entries):
             return self._entries[at - 1].term
@@ -46,37 +46,40 @@ class MemoryLog:
         return 0 if index == 0 else UNKNOWN
 
     def entry(self, index: int) -> Entry:
-        """Return the entry at ``index``, which must be held."""
+        """Return the entry at ``index``, which must be in memory."""
         assert self.base_index < index
         return self._entries[index - self.base_index - 1]
 
     def holds(self, entry: Entry) -> bool:
-        """Tell whether exactly ``entry`` is here."""
+        """Return whether the log contains an entry equal to ``entry``."""
         return self.base_index < entry.index <= self.last_index and self.entry(entry.index) == entry
 
     def append(self, entry: Entry) -> None:
-        """Add ``entry`` at the end, where it must belong."""
+        """Append ``entry``, whose index must directly follow the last index."""
         assert entry.index == self.last_index + 1
         assert entry.term >= self.last_term, "terms never fall along a log"
         self._entries.append(entry)
 
     def truncate_from(self, index: int) -> None:
-        """Remove ``index`` and all behind it."""
+        """Delete the entry at ``index`` and all later entries."""
         assert index > self.base_index, "what was compacted was committed"
         del self._entries[index - self.base_index - 1 :]
 
     def free_memory(self) -> None:
-        """Keep nothing in memory: the log is used no more."""
+        """Release all entries from memory. The log must not be used afterwards."""
         self._entries = []
 
     def slice(self, first: int, last: int) -> list[Entry]:
-        """Return the entries ``first`` to ``last``, all of which must be held."""
+        """Return the entries from ``first`` to ``last`` inclusive, which must all be in memory."""
         assert self.base_index < first
         assert last <= self.last_index
         return self._entries[first - self.base_index - 1 : last - self.base_index]
 
     def batch(self, first: int, entries_max: int, bytes_max: int) -> list[Entry]:
-        """Return entries from ``first`` on within both limits, but at least one where there is one."""
+        """Return a batch of entries that starts at index ``first`` and respects the count and size limits.
+
+        The first entry is included even if it exceeds the size limit.
+        """
         begin = first - self.base_index - 1
         chosen = self._entries[begin : begin + entries_max]
         size = 0
@@ -87,14 +90,17 @@ class MemoryLog:
         return chosen
 
     def agree_at(self, index: int, term: int) -> int:
-        """Return the last index up to ``index`` whose term is not above ``term``, or the base: see ``hint_index``."""
+        """Return the highest index up to ``index`` whose term is at most ``term``, stopping at the base index.
+
+        Leaders and followers use the result to skip conflicting entries (see ``AppendRejected.hint_index``).
+        """
         at = min(index, self.last_index)
         while at > self.base_index and self.term_at(at) > term:
             at -= 1
         return at
 
     def compact(self, index: int) -> None:
-        """Forget everything up to ``index``, which must be held."""
+        """Discard all entries up to and including ``index``, which must not be beyond the end of the log."""
         if index <= self.base_index:
             return
         term = self.term_at(index)
@@ -103,20 +109,20 @@ class MemoryLog:
         self.base_index, self.base_term = index, term
 
     def restore(self, index: int, term: int) -> None:
-        """Forget everything and go on after ``index``."""
+        """Discard all entries and make ``index`` the new base index."""
         self._entries = []
         self.base_index, self.base_term = index, term
 
     def fork(self) -> MemoryLog:
-        """Return an independent copy, which shares the entries."""
+        """Return an independent copy of the log that shares the immutable entries."""
         return MemoryLog(self.base_index, self.base_term, self._entries.copy())
 
     def fingerprint(self) -> tuple[object, ...]:
-        """Return what tells this log from others."""
+        """Return a hashable value that identifies the contents of the log."""
         return (self.base_index, self.base_term, *((entry.term, entry.kind, entry.data) for entry in self._entries))
 
     def check(self) -> None:
-        """Assert what always holds."""
+        """Assert that indexes are consecutive and that terms never decrease."""
         term = self.base_term
         for at, entry in enumerate(self._entries, self.base_index + 1):
             assert entry.index == at, "a log is dense"

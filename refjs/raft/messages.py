@@ -1,7 +1,7 @@
-"""What the servers of a group tell each other, and the entries and snapshots they agree on.
+"""The messages that Raft servers exchange, and the entries and snapshots that the messages carry.
 
-Every message names its source, its target and a term.  Messages may be lost, repeated and reordered; none is trusted
-for more than it says of itself.
+Every message has a source, a target and a term. Messages may be lost, duplicated or reordered, so a receiver relies
+only on the contents of each message.
 """
 
 from __future__ import annotations
@@ -14,42 +14,42 @@ from refjs.lazy_dataclass import dataclass
 from refjs.types.units import ServerId
 
 Peers: TypeAlias = tuple[ServerId, ...]
-"""Servers of a group, sorted; where nothing else is said, those that vote."""
+"""A sorted tuple of servers in a group. Unless stated otherwise, the servers are the voting members."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Members:
-    """Who belongs to a group: ``voters``, and ``learners``, who get all and decide nothing."""
+    """A group's membership. ``learners`` receive the log but, unlike ``voters``, do not count toward a quorum."""
 
     voters: Peers
     learners: Peers = ()
 
     def everybody(self) -> Peers:
-        """Return all of them, the voters first."""
+        """Return all voters, followed by all learners."""
         return self.voters + self.learners
 
 
 @unique
 class EntryKind(IntEnum):
-    """What an entry is about."""
+    """The type of a log entry."""
 
-    NOOP = 0  # begins a leader's term
-    NORMAL = 1  # an entry of the state machine above
-    PEERS = 2  # the members from here on
+    NOOP = 0  # the no-op entry that starts a leader's term
+    NORMAL = 1  # a command for the state machine
+    PEERS = 2  # a membership change
 
 
 @final
 @dataclass(slots=True, init=False)
 class Entry:
-    """One place of the log; never changed once made."""
+    """A Raft log entry, which is never modified after it is created."""
 
     index: int
     term: int
     kind: EntryKind
     data: bytes
     encoded: bytes = field(default=b"", compare=False, repr=False)
-    """Its bytes where they are known (``raft.encoding``): they go to the disk and to every follower."""
+    """The entry's cached encoding (see ``raft.encoding``), which is reused for the disk and for every follower."""
 
     def __init__(self, index: int, term: int, kind: EntryKind, data: bytes, encoded: bytes = b"") -> None:
         self.index = index
@@ -62,7 +62,7 @@ class Entry:
 @final
 @dataclass(slots=True)
 class Snapshot:
-    """The state machine after ``index``, which was written in ``term``, when ``members`` belonged to the group."""
+    """The state machine's data after applying the entry at ``index``, with that entry's term and membership."""
 
     index: int
     term: int
@@ -73,9 +73,9 @@ class Snapshot:
 @final
 @dataclass(slots=True)
 class RequestVote:
-    """A candidate asks for a vote in ``term``; with ``pre``, whether it would get one.
+    """A candidate's request for a vote in ``term``, or for a pre-vote if ``pre`` is set.
 
-    ``transfer`` says that the leader itself wants this election.
+    ``transfer`` means that the current leader initiated the election to transfer leadership.
     """
 
     source: ServerId
@@ -90,9 +90,9 @@ class RequestVote:
 @final
 @dataclass(slots=True)
 class VoteReply:
-    """A vote granted or refused; ``empty`` says that the voter's log holds nothing.
+    """The response to a vote request. ``empty`` means that the voter's log is empty and may have been lost.
 
-    A granted pre-vote carries the term asked for, every other reply the voter's.
+    A granted pre-vote carries the requested term. Every other response carries the voter's current term.
     """
 
     source: ServerId
@@ -106,7 +106,7 @@ class VoteReply:
 @final
 @dataclass(slots=True, init=False)
 class AppendEntries:
-    """The leader's entries after ``prev_index``, none in a heartbeat, and how far it has committed."""
+    """The leader's commit index and its entries after ``prev_index``. A heartbeat has no entries."""
 
     source: ServerId
     target: ServerId
@@ -116,7 +116,7 @@ class AppendEntries:
     commit: int
     entries: list[Entry]
 
-    def __init__(  # noqa: PLR0913, PLR0917 - a message's fields
+    def __init__(  # noqa: PLR0913, PLR0917 - one argument per message field
         self,
         source: ServerId,
         target: ServerId,
@@ -138,9 +138,9 @@ class AppendEntries:
 @final
 @dataclass(slots=True, init=False)
 class AppendAccepted:
-    """The follower's log, as far as it is durable, equals the leader's up to ``match``.
+    """A follower's acknowledgement that its log is durable and matches the leader's log up to ``match``.
 
-    Where it is ``fenced``, it has no vote yet (see ``following``).
+    ``fenced`` means that the follower has not yet regained its full voting rights (see the ``follower`` module).
     """
 
     source: ServerId
@@ -160,9 +160,9 @@ class AppendAccepted:
 @final
 @dataclass(slots=True)
 class AppendRejected:
-    """The follower's log does not have the leader's entry ``prev_index``, or the leader's term is over.
+    """A follower's rejection of AppendEntries, because of a log mismatch at ``prev_index`` or a stale term.
 
-    The logs can agree no further than ``hint_index``, where the follower has an entry of ``hint_term``.
+    The two logs cannot match beyond ``hint_index``. ``hint_term`` is the term of the follower's entry at that index.
     """
 
     source: ServerId
@@ -176,10 +176,10 @@ class AppendRejected:
 @final
 @dataclass(slots=True)
 class InstallSnapshot:
-    """The leader's snapshot, for a follower that lacks entries the leader no longer has; answered as an append.
+    """One chunk of the leader's snapshot, for a follower that needs entries that the leader has compacted.
 
-    Its data may be one of several ``parts``, of which the first has the number 0; all but the last to arrive are
-    answered with ``SnapshotHeld``.
+    ``part`` is the zero-based chunk number, and ``parts`` is the total number of chunks. The follower responds with
+    ``SnapshotHeld`` while chunks are missing, and with ``AppendAccepted`` once the snapshot is complete.
     """
 
     source: ServerId
@@ -193,7 +193,10 @@ class InstallSnapshot:
 @final
 @dataclass(slots=True)
 class SnapshotHeld:
-    """The follower holds the first ``held`` parts of the snapshot after ``index``; with 0 it asks for one."""
+    """A follower's report that it has received the first ``held`` chunks of the snapshot at ``index``.
+
+    A follower requests a snapshot by sending this message with an ``index`` of 0.
+    """
 
     source: ServerId
     target: ServerId
@@ -205,7 +208,7 @@ class SnapshotHeld:
 @final
 @dataclass(slots=True)
 class TimeoutNow:
-    """The leader asks ``target`` to take over at once."""
+    """The leader's request that ``target`` start an election immediately, to transfer leadership."""
 
     source: ServerId
     target: ServerId

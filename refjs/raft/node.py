@@ -1,12 +1,13 @@
-"""One server of a group: the whole of Raft behind a few methods.
+"""The public interface of one server in a Raft group.
 
-The embedder hands in messages, time and proposals, and after each call (or a few) asks what is ``ready``:
+The application passes in messages, the current time and proposals. After one or more such calls, the application calls
+``ready`` to collect the resulting work:
 
     raft.step(message, now)  |  raft.advance(now)  |  raft.propose(data)  |  raft.synced(ticket, now)
-    ready = raft.ready()     ->  snapshot to restore, entries to apply, messages to send, a sync to make
+    ready = raft.ready()     ->  snapshot to restore, entries to apply, messages to send, fsync to perform
 
-It calls ``advance`` when ``next_deadline()`` has come, and ``ready()`` once after construction.  A disk that refuses
-halts the server: it then neither speaks nor hears, and ``halted`` says why.
+The application must call ``ready()`` once after construction, and ``advance`` whenever ``next_deadline()`` is reached.
+A disk error halts the server. A halted server stops sending and processing messages, and ``halted`` holds the reason.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ from refjs.types.units import Nanos, ServerId
 
 @final
 class Raft:
-    """A server of a group; ``start`` makes one."""
+    """One server in a Raft group. Use ``Raft.start`` to create an instance."""
 
     __slots__ = ("halted", "state")
 
@@ -66,7 +67,7 @@ class Raft:
 
     @classmethod
     def start(cls, config: RaftConfig, store: Store, recovered: Recovered, rng: Rng, now: Nanos) -> Raft:
-        """Return the server that goes on from what its store ``recovered``."""
+        """Create a server that resumes from the state ``recovered`` from its store."""
         raft = Raft(State(config, store, recovered, rng, now))
         try:
             _open(raft.state, recovered)
@@ -76,7 +77,7 @@ class Raft:
 
     @property
     def me(self) -> ServerId:
-        """Return the name of this server."""
+        """The name of this server."""
         return self.state.config.me
 
     @property
@@ -86,46 +87,50 @@ class Raft:
 
     @property
     def role(self) -> Role:
-        """What this server is in its term."""
+        """This server's role in the current term."""
         return self.state.role
 
     @property
     def leader(self) -> ServerId:
-        """The leader of this term as far as is known, or empty."""
+        """The leader of the current term, or an empty string if no leader is known."""
         return self.state.leader
 
     @property
     def peers(self) -> Peers:
-        """The members that vote."""
+        """The voting members of the group."""
         return self.state.members.peers
 
     @property
     def members(self) -> Members:
-        """All members."""
+        """All members of the group, both voters and learners."""
         return self.state.members.now
 
     @property
     def commit(self) -> int:
-        """The last index known to be committed."""
+        """The highest log index known to be committed."""
         return self.state.commit
 
     @property
     def last_index(self) -> int:
-        """The last index of the log, committed or not."""
+        """The index of the last log entry, which may be uncommitted."""
         return self.state.memory_log.last_index
 
     @property
     def fenced(self) -> bool:
-        """Tell whether this server lost what it had promised to keep, and has no vote until it is healed."""
+        """Whether this server may have lost acknowledged entries, which restricts its voting until it recovers."""
         return self.state.fenced
 
     def leads(self) -> bool:
-        """Tell whether this server may propose: it leads, and has been handed all that was committed before it did."""
+        """Return whether this server can accept proposals.
+
+        The server must be the leader, must have applied all entries from earlier terms, and must not be transferring
+        leadership.
+        """
         state = self.state
         return state.role is Role.LEADER and state.applied >= state.lead_began and not state.transfer_to
 
     def step(self, message: Message, now: Nanos) -> None:
-        """Take a message from another server."""
+        """Process a message from another server."""
         assert message.target == self.me, f"{self.me} got a message for {message.target}"
         if self.halted or not self.state.open:
             return
@@ -136,7 +141,7 @@ class Raft:
             self._halt(error)
 
     def advance(self, now: Nanos) -> None:
-        """Do what is due at ``now``."""
+        """Run the election, heartbeat and other timers that are due at ``now``."""
         if self.halted:
             return
         state = self.state
@@ -150,7 +155,7 @@ class Raft:
             self._halt(error)
 
     def next_deadline(self) -> Nanos | None:
-        """Return when ``advance`` must be called at the latest, or None where only a message can bring us on."""
+        """Return the time at which ``advance`` must next be called, or None if no timer is running."""
         state = self.state
         if self.halted:
             return None
@@ -164,9 +169,9 @@ class Raft:
         return min(due, state.transfer_at) if state.transfer_to else due
 
     def propose(self, data: bytes) -> int:
-        """Append ``data`` to the log; return its index, or 0 where this server may not propose.
+        """Append ``data`` to the log and return its index, or return 0 if this server cannot accept proposals.
 
-        The index is where it commits, if it does: another leader may put another entry there.
+        The entry is not guaranteed to commit, because a later leader may store a different entry at the same index.
         """
         if self.halted or not self.leads():
             return 0
@@ -177,9 +182,10 @@ class Raft:
             return 0
 
     def change_peers(self, peers: Peers, learners: Peers = ()) -> int:
-        """Make others the members; return the entry's index, or 0 where this server may not propose.
+        """Propose a membership change and return the entry's index, or return 0 if the change is rejected.
 
-        It may not, either, while an earlier change is not committed, or where more than one voter would change.
+        The change is rejected if this server cannot accept proposals, if an earlier change is uncommitted, or if more
+        than one voter would be added or removed.
         """
         state = self.state
         pending = state.members.last_change > state.commit
@@ -194,9 +200,10 @@ class Raft:
             return 0
 
     def transfer(self, target: ServerId, now: Nanos) -> bool:
-        """Hand leadership to ``target`` once it has everything; tell whether that was begun.
+        """Start a leadership transfer to ``target``, and return whether the transfer started.
 
-        Until it happened, or ``transfer_timeout`` is over, nothing can be proposed.
+        The target takes over once its log is up to date. The leader rejects proposals until the transfer completes or
+        ``transfer_timeout`` expires.
         """
         state = self.state
         if self.halted or not self.leads() or target not in state.progress or target not in state.members.peers:
@@ -207,7 +214,10 @@ class Raft:
         return True
 
     def found(self, peers: Peers, now: Nanos) -> bool:
-        """Begin a group of ``peers``, which did not know one another before; tell whether it was still to be begun."""
+        """Bootstrap the group with ``peers`` as its initial voters, for servers that started without a membership.
+
+        Return False if the server is halted or the group has already been bootstrapped.
+        """
         state = self.state
         if self.halted or state.members.peers or state.memory_log.last_index:
             return False
@@ -218,9 +228,10 @@ class Raft:
         return True
 
     def lose(self, peer: ServerId, now: Nanos) -> None:
-        """Learn that ``peer`` is gone: if it leads, another campaigns soon, and does not wait for its heartbeat.
+        """Handle the loss of ``peer``. If ``peer`` was the leader, schedule an early election.
 
-        A server that learned it earlier may have asked for our vote already, and is answered now.
+        Another server may have detected the loss first and already requested this server's vote. The deferred vote
+        request is processed now.
         """
         state = self.state
         if state.leader == peer and state.role is Role.FOLLOWER:
@@ -231,14 +242,17 @@ class Raft:
                 self.step(early, now)
 
     def _turn_after(self, peer: ServerId) -> int:
-        """Return how many members campaign before this server when ``peer`` is gone, so that they split no votes."""
+        """Return how many members start an election before this server after ``peer`` is lost.
+
+        Staggering the elections avoids split votes.
+        """
         order = sorted({*self.peers, peer, self.me})
         return (order.index(self.me) - order.index(peer) - 1) % len(order)
 
     def renew(self, now: Nanos) -> None:
-        """Ask the leader for the whole state machine, since ours has lost a part; to be called until it is there.
+        """Request a snapshot from the leader because the local state machine has lost data.
 
-        Log and vote are as good as ever.
+        Call this method repeatedly until the snapshot arrives. The log and the vote remain valid.
         """
         state = self.state
         state.now, state.renewing = now, True
@@ -246,10 +260,11 @@ class Raft:
             state.send(SnapshotHeld(self.me, state.leader, state.term, 0, 0))
 
     def recover_as_sole_member(self, data: bytes, now: Nanos, salvaged: Snapshot | None = None) -> None:
-        """Give up what the disk has lost, since no other member has it, and lead, first of all with the entry ``data``.
+        """Discard the damaged part of the log and restart the group with this server as its only member.
 
-        Only for who knows that there is no other member: what this server's log says of that may be old.  ``salvaged``
-        takes the place of a log of which nothing is left.
+        If ``data`` is not empty, it becomes the first new entry. If the whole log was lost, the snapshot ``salvaged``
+        replaces the log. The caller must be certain that the group has no other members, because the membership in a
+        damaged log may be out of date.
         """
         state = self.state
         state.now = now
@@ -266,9 +281,10 @@ class Raft:
         state.election_at = now
 
     def await_leader(self, term: int) -> None:
-        """Vote for no server before a leader of ``term``, or a later one, has told what was committed.
+        """Withhold this server's vote until a leader of ``term`` or a later term has sent its commit index.
 
-        This server comes to a group that has gone on; it may have been there before, and has forgotten that.
+        Call this method when the server joins an existing group. The server may have been a member before and lost its
+        state.
         """
         state = self.state
         if state.fenced and state.term >= term:
@@ -280,13 +296,14 @@ class Raft:
             self._halt(error)
 
     def campaign_now(self, now: Nanos) -> None:
-        """Campaign at ``now``: this server was chosen to be the first leader of a new group."""
+        """Schedule an election at ``now``, because this server was chosen as the first leader of a new group."""
         self.state.election_at = now
 
     def lower_quorum(self, quorum: int, now: Nanos) -> None:
-        """Do with ``quorum`` voters, because an operator says that the others are gone for good; 0 ends that.
+        """Lower the quorum to ``quorum`` voters, because an operator has declared the other voters permanently lost.
 
-        Where they are not, and have a leader of their own, there are two truths.
+        A value of 0 restores the majority quorum. If the other voters are still running and have their own leader,
+        lowering the quorum causes a split brain.
         """
         state = self.state
         state.members.lower(quorum)
@@ -295,17 +312,20 @@ class Raft:
             state.election_at = now
 
     def give_up(self, voters: Peers) -> None:
-        """Let empty logs elect without ``voters``, and no longer without others: an operator has removed those."""
+        """Record which ``voters`` an operator has permanently removed, replacing the previous list.
+
+        An election among servers with empty logs does not wait for votes from removed voters.
+        """
         self.state.members.give_up(voters)
 
     def step_down(self, now: Nanos) -> None:
-        """Give up leadership and let the others find a leader."""
+        """Step down as leader so that the group can elect a new leader."""
         self.state.now = now
         if self.state.role is Role.LEADER:
             self.state.follow(self.state.term, NOBODY)
 
     def synced(self, ticket: int, now: Nanos) -> None:
-        """Learn that everything written before ``Ready.sync`` was ``ticket`` is durable."""
+        """Report that the fsync for ``ticket`` (a value of ``Ready.sync``) has completed."""
         if self.halted:
             return
         state = self.state
@@ -324,7 +344,7 @@ class Raft:
             self._halt(error)
 
     def offer(self, data: bytes) -> None:
-        """Let followers have ``data``, the whole state machine after all that was applied: one was wanted."""
+        """Provide ``data``, a full snapshot at the last applied index, for followers that need a snapshot."""
         state = self.state
         state.offered = Snapshot(
             state.applied, state.memory_log.term_at(state.applied), state.members.at(state.applied), data
@@ -332,10 +352,10 @@ class Raft:
         state.snapshot_wanted = False
 
     def compact(self, index: int, data: bytes, past_max: int = 0, *, again: bool = False) -> None:
-        """Put ``data``, the state machine after ``index``, in the place of the entries up to there.
+        """Compact the log by replacing the entries up to ``index`` with the snapshot ``data``.
 
-        For followers that lag these stay on the disk for a while, if they take no more than ``past_max`` bytes.
-        A snapshot after the same index is written again only ``again``.
+        Up to ``past_max`` bytes of compacted entries stay on disk temporarily for lagging followers. An existing
+        snapshot at the same index is rewritten only if ``again`` is set or a follower needs a snapshot.
         """
         state = self.state
         assert index <= state.applied, "a snapshot holds what was applied"
@@ -354,16 +374,19 @@ class Raft:
         state.memory_log.compact(max(state.memory_log.base_index, _kept_after(state, index)))
 
     def lags(self) -> bool:
-        """Tell whether more is committed than ``ready`` has returned."""
+        """Return whether some committed entries have not yet been returned by ``ready``."""
         return self.state.applied < self.state.commit and not self.halted
 
     def is_idle(self) -> bool:
-        """Tell whether this server leads, and has nothing to send, to sync or to apply: ``ready`` need not be asked."""
+        """Return whether this server is a leader with nothing to send, fsync or apply, so ``ready`` can be skipped."""
         state = self.state
         return state.role is Role.LEADER and state.commit == state.applied and state.outbox.empty and has_fed(state)
 
     def ready(self) -> Ready:
-        """Return, once, what is to be done; ``lags`` tells whether more is to be applied than ``ready_bytes`` allow."""
+        """Return the pending work for the application. Each item is returned only once.
+
+        If ``ready_bytes`` held back some committed entries, ``lags`` returns True afterwards.
+        """
         state = self.state
         if not self.halted:
             try:
@@ -385,27 +408,30 @@ class Raft:
         return Ready(messages, ticket, committed, snapshot)
 
     def fork(self, store: Store) -> Raft:
-        """Return an independent copy that writes to ``store``."""
+        """Return an independent copy of this server that writes to ``store``."""
         copy = Raft(self.state.fork(store))
         copy.halted = self.halted
         return copy
 
     def fingerprint(self) -> tuple[object, ...]:
-        """Return what tells this server's state from others, but for its clocks."""
+        """Return a hashable value that identifies this server's state, excluding its timers."""
         return (self.halted, *self.state.fingerprint())
 
     def check(self) -> None:
-        """Assert what holds between any two calls."""
+        """Assert the invariants that must hold between calls."""
         if not self.halted:
             self.state.check()
 
     def halt(self, error: DiskError) -> None:
-        """Take part no more: the disk is lost, although this group has not written to it since."""
+        """Halt this server because the disk has failed, even if this group has not seen a write error itself."""
         if not self.halted:
             self._halt(error)
 
     def _halt(self, error: DiskError) -> None:
-        """Stop for good: what is in memory may not be on the disk.  The member with most of the log is to lead."""
+        """Stop permanently, because the in-memory state may no longer match the disk.
+
+        A leader first sends TimeoutNow to the voter with the most up-to-date log.
+        """
         self.halted = str(error) or "the disk failed"
         state = self.state
         state.outbox.clear()
@@ -417,16 +443,17 @@ class Raft:
 
 
 def _open(state: State, recovered: Recovered) -> None:
-    """Keep what must be kept before taking part: that the log exists, or that it has a hole.
+    """Initialize a new store, or fence a server whose store is damaged, before the server joins the protocol.
 
-    What a restarted server reads may have survived its process only, and not be durable yet: hence a sync in any case.
+    The server always waits for an fsync first. Data read after a process restart may still be only in the page cache.
     """
     rules = state.config.rules
     if recovered.fresh:
         state.store.create(is_new_group=recovered.is_new_group)
     elif recovered.hard_state_lost:
         state.fence_off_for_good()
-    elif recovered.damage and (state.term == 0 or rules.vote_with_hole):  # who was in no term has promised nothing
+    # A server that is still in term 0 has never voted or acknowledged an entry, so it needs no fence.
+    elif recovered.damage and (state.term == 0 or rules.vote_with_hole):
         state.store.truncate_from(state.memory_log.last_index + 1)
     elif recovered.damage:
         state.fence_off()
@@ -435,7 +462,7 @@ def _open(state: State, recovered: Recovered) -> None:
 
 
 def _up_to(entries: list[Entry], bytes_max: int) -> list[Entry]:
-    """Return the first entries, as many as have ``bytes_max`` bytes together, and at least one."""
+    """Return the longest prefix of ``entries`` that fits in ``bytes_max`` bytes, but at least one entry."""
     size = 0
     for count, entry in enumerate(entries):
         size += len(entry.data)
@@ -445,10 +472,11 @@ def _up_to(entries: list[Entry], bytes_max: int) -> list[Entry]:
 
 
 def _kept_after(state: State, index: int) -> int:
-    """Return behind which entry the log stays in memory once ``index`` is in a snapshot.
+    """Return the index after which entries stay in memory once a snapshot covers ``index``.
 
-    Some entries are kept for followers that lag a little, and for one that is being sent an older snapshot all that
-    follows that, as long as it is less than another snapshot: else a slow line would never catch up.
+    Some entries are kept for followers that lag slightly. If a follower is receiving an older snapshot, all entries
+    after that snapshot are kept, provided that they are no larger than the snapshot. Otherwise, a follower on a slow
+    link would never catch up.
     """
     first = index - state.config.retain_entries
     for progress in state.progress.values():
@@ -463,7 +491,8 @@ def _kept_after(state: State, index: int) -> int:
 def _advance_leader(state: State) -> None:
     if state.transfer_to and state.now >= state.transfer_at:
         state.transfer_to = NOBODY
-        state.lead_began = state.memory_log.last_index  # its host has ceased to lead, and begins anew
+        # The state machine stopped acting as leader during the transfer, so it must apply the whole log first.
+        state.lead_began = state.memory_log.last_index
     if state.now >= state.heartbeat_at:
         beat(state)
     if state.config.quorum_check and state.now >= state.quorum_at:
@@ -471,7 +500,7 @@ def _advance_leader(state: State) -> None:
 
 
 def _dispatch(state: State, message: Message) -> None:
-    if isinstance(message, AppendEntries):  # compiled, a match would ask more slowly
+    if isinstance(message, AppendEntries):  # under mypyc, isinstance is faster than a match statement
         on_append(state, message)
     elif isinstance(message, AppendAccepted):
         on_accepted(state, message)

@@ -1,9 +1,9 @@
-"""What leaves a server, and what must wait until the disk has it.
+"""The queue of outgoing Raft messages, which holds each message until the state it depends on is durable.
 
-Raft's safety rests on two promises: a server tells no term and no vote, and acknowledges no entry, that a power
-failure could take back.  Every message therefore passes through here.  A write asks for a sync and gets a *ticket*;
-messages that rest on the write are held until the embedder reports the ticket as done.  Tickets are cumulative: one
-sync makes durable all that was written before it.
+Raft is safe only if a server never sends a term, a vote or an acknowledgement that a power failure could undo. Every
+outgoing message therefore passes through the outbox. Each write requests an fsync and receives a *ticket*. Messages
+that depend on the write are held until the application reports the ticket as complete. Tickets are cumulative, because
+one fsync makes all earlier writes durable.
 """
 
 from __future__ import annotations
@@ -15,10 +15,11 @@ from refjs.raft.messages import Entry, Message, Snapshot
 
 @final
 class Ready:
-    """What the embedder has to do now.
+    """The work that the application must perform for Raft.
 
-    Restore ``snapshot`` (where there is one), apply ``committed``, send ``messages``, and where ``sync`` is not 0 sync
-    the disk and then call ``Raft.synced(sync)``.  The order of the four does not matter to Raft.
+    The application restores ``snapshot`` (if present), applies ``committed`` and sends ``messages``. If ``sync`` is
+    nonzero, the application also fsyncs the disk and then calls ``Raft.synced(sync)``. Raft does not depend on the
+    order of these four actions.
     """
 
     __slots__ = ("committed", "messages", "snapshot", "sync")
@@ -32,33 +33,36 @@ class Ready:
 
 @final
 class Outbox:
-    """Messages to send, messages held back, and the tickets they wait for."""
+    """Outgoing messages that are either ready to send or waiting for an fsync."""
 
     __slots__ = ("_held", "_messages", "issued", "synced", "wanted")
 
     def __init__(self) -> None:
-        self.issued = 0  # the last ticket handed out
-        self.synced = 0  # the last ticket that the embedder reported as done
-        self.wanted = 0  # the ticket that the embedder has yet to hear of; 0 for none
+        self.issued = 0  # the last fsync ticket issued
+        self.synced = 0  # the last ticket that the application reported as complete
+        self.wanted = 0  # the ticket that has not yet been passed to the application, or 0
         self._messages: list[Message] = []
         self._held: list[tuple[int, Message]] = []
 
     def ticket(self) -> int:
-        """Ask for a sync of all that was written so far; return its ticket."""
+        """Request an fsync of all writes so far, and return the ticket for that fsync."""
         if self.wanted == 0:
             self.issued += 1
             self.wanted = self.issued
         return self.wanted
 
     def send(self, message: Message, after: int) -> None:
-        """Send ``message`` as soon as the ticket ``after`` is done (0: at once)."""
+        """Send ``message`` once the ticket ``after`` is complete, or immediately if ``after`` is 0."""
         if after <= self.synced:
             self._messages.append(message)
         else:
             self._held.append((after, message))
 
     def done(self, ticket: int, term: int) -> None:
-        """Release what waited for ``ticket`` or an earlier one; what speaks for a term before ``term`` is dropped."""
+        """Release the messages that were waiting for ``ticket`` or an earlier ticket.
+
+        Messages from terms before ``term`` are dropped instead.
+        """
         assert ticket <= self.issued, f"ticket {ticket} was never handed out"
         self.synced = max(self.synced, ticket)
         if not self._held:
@@ -71,27 +75,27 @@ class Outbox:
                 self._messages.append(message)
 
     def take(self) -> tuple[list[Message], int]:
-        """Return, once, the messages to send and the ticket wanted."""
+        """Return and clear the messages that are ready to send and the pending fsync ticket."""
         messages, self._messages = self._messages, []
         ticket, self.wanted = self.wanted, 0
         return messages, ticket
 
     def clear(self) -> None:
-        """Forget everything: the server has failed."""
+        """Discard all messages and the pending fsync request because the server has halted."""
         self._messages, self._held, self.wanted = [], [], 0
 
     @property
     def empty(self) -> bool:
-        """Tell whether nothing waits, neither for the embedder nor for the disk."""
+        """Whether the outbox has no ready messages, no held messages and no pending fsync request."""
         return not self._messages and not self._held and self.wanted == 0
 
     def fork(self) -> Outbox:
-        """Return an independent copy, which shares the messages."""
+        """Return an independent copy of the outbox that shares the message objects."""
         copy = Outbox()
         copy.issued, copy.synced, copy.wanted = self.issued, self.synced, self.wanted
         copy._messages, copy._held = self._messages.copy(), self._held.copy()
         return copy
 
     def held(self) -> list[tuple[int, Message]]:
-        """Return what waits for the disk: how many syncs away, and the message."""
+        """Return each held message, paired with the number of fsyncs that it is still waiting for."""
         return [(after - self.synced, message) for after, message in self._held]

@@ -1,7 +1,8 @@
-"""How far the leader knows one follower to be, and what it may send it next.
+"""The leader's replication progress and flow control for one follower.
 
-A follower is *probed*, one message at a time, until it accepts one; then entries are *replicated* ahead of its answers,
-up to a window of messages; a follower that lacks what was compacted waits for a *snapshot*.
+In *probe* mode, the leader sends one message at a time until the follower accepts a message. In *replicate* mode, the
+leader pipelines messages up to a window limit. In *snapshot* mode, the leader sends a snapshot because the follower
+needs entries that were compacted.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from refjs.types.units import Nanos
 
 @unique
 class Mode(IntEnum):
-    """How a follower is served."""
+    """The way in which the leader currently replicates to a follower."""
 
     PROBE = 0
     REPLICATE = 1
@@ -24,7 +25,7 @@ class Mode(IntEnum):
 
 @final
 class Progress:
-    """One follower, as its leader sees it."""
+    """The leader's replication state for one follower."""
 
     __slots__ = (
         "asked",
@@ -41,26 +42,26 @@ class Progress:
     )
 
     def __init__(self, next_index: int, heard_at: Nanos) -> None:
-        self.match = 0  # the follower's log is durable, and equals ours, up to here
-        self.next = next_index  # the next entry to send
+        self.match = 0  # matchIndex: the follower's log is durable and matches the leader's up to this index
+        self.next = next_index  # nextIndex: the index of the next entry to send
         self.mode = Mode.PROBE
-        self.waiting = False  # a probe or snapshot is under way
-        self.snapshot_transfer: SnapshotTransfer | None = None  # the snapshot under way
-        self.asked = False  # the follower wants one, though it may have the log
-        self.beats = 0  # heartbeats since it got on
-        self.in_flight: list[int] = []  # the last indexes of the messages under way, when replicating
+        self.waiting = False  # whether a probe or a snapshot is in flight
+        self.snapshot_transfer: SnapshotTransfer | None = None  # the snapshot transfer in progress
+        self.asked = False  # whether the follower requested a snapshot, even though its log may be complete
+        self.beats = 0  # the number of heartbeats since the snapshot transfer last made progress
+        self.in_flight: list[int] = []  # the last entry index of each message in flight, in replicate mode
         self.commit_sent = 0
-        self.fenced = False  # whether it has no vote yet, as it said last: for who wants to make it a voter
+        self.fenced = False  # whether the follower last reported itself as fenced, which blocks its promotion to voter
         self.heard_at = heard_at
 
     def ready(self, window: int) -> bool:
-        """Tell whether entries may be sent now."""
+        """Return whether flow control allows the leader to send entries now."""
         if self.mode is Mode.REPLICATE:
             return len(self.in_flight) < window
         return not self.waiting
 
     def sent(self, last_index: int) -> None:
-        """Note a message with entries up to ``last_index``."""
+        """Record that the leader sent entries up to ``last_index``."""
         if self.mode is Mode.REPLICATE:
             self.in_flight.append(last_index)
             self.next = last_index + 1
@@ -68,7 +69,7 @@ class Progress:
             self.waiting = True
 
     def accepted(self, match: int) -> bool:
-        """Note the follower's acceptance up to ``match``; tell whether that is news."""
+        """Record that the follower accepted entries up to ``match``. Return whether the match index advanced."""
         advanced = match > self.match
         if advanced:
             self.match = match
@@ -80,10 +81,10 @@ class Progress:
         return advanced
 
     def rejected(self, rejected_index: int, hint: int) -> bool:
-        """Note that the logs agree no further than ``hint``; tell whether the answer was not an old one.
+        """Record that the logs cannot match beyond ``hint``. Return False if the rejection is stale.
 
-        A hint below ``match`` means that the follower has lost what it had: then less is counted on it, which is
-        always safe.
+        A hint below the match index means that the follower has lost entries. The leader then lowers the match index,
+        which is always safe.
         """
         if self.mode is Mode.SNAPSHOT or (self.mode is Mode.PROBE and rejected_index != self.next - 1):
             return False
@@ -92,22 +93,25 @@ class Progress:
         return True
 
     def probe(self, next_index: int) -> None:
-        """Go back to one message at a time, from ``next_index`` on."""
+        """Switch to probe mode, which sends one message at a time, starting at ``next_index``."""
         self.mode, self.next, self.waiting = Mode.PROBE, next_index, False
         self.in_flight, self.snapshot_transfer = [], None
 
     def replicate(self) -> None:
-        """Send ahead of the answers, from what is known to match."""
+        """Switch to replicate mode, which pipelines entries starting after the match index."""
         self.mode, self.next, self.waiting = Mode.REPLICATE, self.match + 1, False
         self.in_flight, self.snapshot_transfer = [], None
 
     def install(self, snapshot_transfer: SnapshotTransfer) -> None:
-        """Send nothing but this snapshot until it is there or given up."""
+        """Switch to snapshot mode, which sends no entries until the transfer completes or is abandoned."""
         self.mode, self.waiting, self.beats, self.asked = Mode.SNAPSHOT, True, 0, False
         self.in_flight, self.snapshot_transfer = [], snapshot_transfer
 
     def installed(self, match: int, base_index: int) -> None:
-        """Note that the snapshot is there, which is ``match``: entries follow, or another one where they are gone."""
+        """Record that the follower installed a snapshot at index ``match``.
+
+        The leader continues with the following entries, or with a newer snapshot if those entries were compacted.
+        """
         self.match = max(self.match, match)
         if self.match >= base_index:
             self.replicate()
@@ -115,7 +119,7 @@ class Progress:
             self.probe(self.match + 1)
 
     def fork(self) -> Progress:
-        """Return an independent copy."""
+        """Return an independent copy of the replication state."""
         copy = Progress(self.next, self.heard_at)
         copy.match, copy.mode, copy.waiting, copy.beats = self.match, self.mode, self.waiting, self.beats
         copy.in_flight, copy.commit_sent, copy.asked = self.in_flight.copy(), self.commit_sent, self.asked
@@ -124,7 +128,10 @@ class Progress:
         return copy
 
     def fingerprint(self) -> tuple[object, ...]:
-        """Return what tells this state from others, but for its clock and what only the embedder asks."""
+        """Return a hashable value that identifies the replication state.
+
+        The value omits ``heard_at``, ``asked`` and ``fenced``.
+        """
         snapshot_transfer = () if self.snapshot_transfer is None else self.snapshot_transfer.fingerprint()
         return (
             self.match,
@@ -138,7 +145,7 @@ class Progress:
         )
 
     def check(self, last_index: int) -> None:
-        """Assert what always holds, where the leader's log ends at ``last_index``."""
+        """Assert the invariants of the replication state, given that the leader's log ends at ``last_index``."""
         assert 0 <= self.match <= last_index, "a follower matches no more than there is"
         assert self.match < self.next <= last_index + 1, "the next entry follows what matches"
         assert (self.mode is Mode.SNAPSHOT) == (self.snapshot_transfer is not None), "a snapshot is under way or not"

@@ -1,8 +1,9 @@
-"""Who belongs to a group, and who of them votes: this changes by entries of the log, one voter at a time (thesis 4.1).
+"""Group membership, which changes through log entries, one voter at a time (Raft thesis, section 4.1).
 
-A change counts from the moment its entry is in a server's log, committed or not, and is taken back when the entry is.
-Because only one voter is more or less, any two majorities before and after have a server in common.  Learners do not
-count: a server that joins learns first, so that no commit has to wait for it.
+A membership change takes effect on a server as soon as the entry is in that server's log, even before it commits. If
+the entry is truncated, the change is reverted. Each change adds or removes at most one voter, so any majority of the
+old membership overlaps any majority of the new membership. Learners do not count toward a quorum. A new server joins as
+a learner so that commits do not have to wait for it to catch up.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from refjs.raft.messages import Members, Peers
 
 @final
 class Membership:
-    """The members at the log's base, and the changes that the log holds."""
+    """The membership at the log's base index, plus the membership changes in the log."""
 
     __slots__ = ("_base", "_changes", "given_up", "last_change", "lowered", "now", "peers", "quorum")
 
@@ -22,43 +23,44 @@ class Membership:
         self._base = base
         self._changes: list[tuple[int, Members]] = []
         self.lowered = 0
-        """How many voters will do, where an operator gave up the others; else 0."""
+        """The reduced quorum size after an operator declared voters permanently lost, or 0 for a normal majority."""
         self.given_up: Peers = ()
-        """The voters that an operator has removed for good: no election waits for their votes.
+        """The voters that an operator has permanently removed. Elections do not wait for votes from removed voters.
 
-        Where the quorum is lowered for lack of them, it is most of the others, however many those become.
+        If the quorum was lowered because of removed voters, the quorum is a majority of the remaining voters. The
+        lowered quorum is recomputed whenever the membership changes.
         """
         self._follow_changes()
 
     def _follow_changes(self) -> None:
-        """Take the members from the last change that the log holds."""
+        """Recompute the current membership and quorum from the last membership change in the log."""
         self.last_change, self.now = self._changes[-1] if self._changes else (0, self._base)
-        """The index of that change, 0 where the log holds none, and the members after it."""
+        """The index of the last membership change in the log (0 if there is none), and the current membership."""
         self.peers = self.now.voters
-        """Those that vote."""
+        """The current voting members."""
         if self.lowered and self.given_up:
             self.lowered = len([peer for peer in self.peers if peer not in self.given_up]) // 2 + 1
         self.quorum = self.lowered or self.majority()
-        """How many voters decide: a majority, unless an operator has lowered that."""
+        """The number of voters that form a quorum, which is a majority unless an operator has lowered it."""
 
     def majority(self) -> int:
-        """Return how many voters are more than half of them."""
+        """Return the number of voters that form a majority."""
         return len(self.peers) // 2 + 1
 
     def lower(self, quorum: int) -> None:
-        """Let ``quorum`` voters decide, as long as a majority are more; 0 lets a majority decide again."""
+        """Set the quorum size to ``quorum`` if that is less than a majority. A value of 0 restores the majority."""
         self.lowered = quorum if quorum < self.majority() else 0
         self.quorum = self.lowered or self.majority()
 
     def give_up(self, voters: Peers) -> None:
-        """Note which voters are gone for good; where none is any more, a majority decides again."""
+        """Record which voters are permanently removed. The quorum reverts to a majority when the list becomes empty."""
         if voters != self.given_up:
             self.given_up, self.lowered = voters, self.lowered if voters else 0
             self._follow_changes()
             self.lower(self.lowered)
 
     def at(self, index: int) -> Members:
-        """Return the members after the entry ``index``, which must not be before the base."""
+        """Return the membership as of the entry at ``index``, which must not precede the log's base index."""
         members = self._base
         for changed, to in self._changes:
             if changed <= index:
@@ -66,26 +68,26 @@ class Membership:
         return members
 
     def change(self, index: int, members: Members) -> None:
-        """Note that the entry ``index`` makes ``members`` the members."""
+        """Record that the entry at ``index`` changes the membership to ``members``."""
         assert index > self.last_change
         self._changes.append((index, members))
         self._follow_changes()
         self.lower(self.lowered)
 
     def truncate_from(self, index: int) -> None:
-        """Take back the changes of ``index`` and all behind it."""
+        """Revert the membership changes at ``index`` and later."""
         while self._changes and self._changes[-1][0] >= index:
             del self._changes[-1]
         self._follow_changes()
 
     def restore(self, members: Members) -> None:
-        """Begin anew with ``members``."""
+        """Reset the membership to ``members`` and discard all recorded changes."""
         self._base, self._changes = members, []
         self._follow_changes()
         self.lower(self.lowered)
 
     def fork(self) -> Membership:
-        """Return an independent copy."""
+        """Return an independent copy of the membership."""
         copy = Membership(self._base)
         copy._changes, copy.lowered, copy.given_up = self._changes.copy(), self.lowered, self.given_up
         copy._follow_changes()
@@ -93,6 +95,6 @@ class Membership:
 
 
 def one_voter_apart(before: Members, after: Members) -> bool:
-    """Tell whether the step from ``before`` to ``after`` is safe, and one at all: at most one voter more or less."""
+    """Return whether ``after`` is a valid membership that differs from ``before``, by at most one voter."""
     possible = len(after.voters) > 0 and not set(after.voters) & set(after.learners)
     return possible and before != after and len(set(before.voters) ^ set(after.voters)) <= 1

@@ -1,8 +1,8 @@
-"""A snapshot on its way from a leader to a follower, in parts of a few kilobytes.
+"""Chunked transfer of a snapshot from the leader to a follower.
 
-On a thin line a large state takes longer than followers wait for a heartbeat.  In parts, of which few are under way at
-a time, it leaves room for everything else that servers must hear; each part is a sign of life, and what was received
-stays received when the rest is late or lost.
+On a slow link, sending a large snapshot in one message would take longer than the election timeout. The leader
+therefore sends small chunks and keeps only a few in flight, which leaves bandwidth for other messages. Each chunk also
+acts as a heartbeat. The follower keeps the chunks that it has received, even if other chunks are delayed or lost.
 """
 
 from __future__ import annotations
@@ -14,33 +14,37 @@ from refjs.raft.messages import InstallSnapshot, Snapshot
 
 @final
 class SnapshotTransfer:
-    """The leader's end: how much of ``snapshot`` was sent, and how much the follower holds, in parts."""
+    """The leader's side of a snapshot transfer, which counts the chunks sent and acknowledged."""
 
     __slots__ = ("_reported", "_size", "held", "parts", "renews", "sent", "snapshot")
 
     def __init__(self, snapshot: Snapshot, size: int, *, renews: bool = False) -> None:
-        """Send ``snapshot`` in parts of ``size`` bytes; ``renews`` where a follower has the log, and asked for it."""
+        """Prepare to send ``snapshot`` in chunks of ``size`` bytes.
+
+        ``renews`` means that the follower has an intact log but requested a snapshot to repair its state machine.
+        """
         self.snapshot = snapshot
         self.renews = renews
         self._size = size
         self.parts = max(1, -(-len(snapshot.data) // size))
         self.sent = 0
         self.held = 0
-        self._reported = 0  # what the last answer said, which may have been overtaken by a later one
+        # the chunk count in the most recently received response, which may have arrived out of order
+        self._reported = 0
 
     def part(self, number: int) -> Snapshot:
-        """Return the snapshot with that part of its data alone."""
+        """Return a copy of the snapshot that contains only the data of chunk ``number``."""
         whole, begin = self.snapshot, number * self._size
         return Snapshot(whole.index, whole.term, whole.members, whole.data[begin : begin + self._size])
 
     def take(self, window: int) -> range:
-        """Return, once, the numbers of the parts that may be sent, with at most ``window`` under way."""
+        """Return the numbers of the chunks to send now and mark them as sent, keeping at most ``window`` in flight."""
         due = range(self.sent, min(self.parts, self.held + window))
         self.sent = max(self.sent, due.stop)
         return due
 
     def answered(self, held: int) -> bool:
-        """Note how many parts the follower holds; tell whether those are more than before."""
+        """Record how many chunks the follower has received. Return whether the count increased."""
         self._reported = held
         more = held > self.held
         if more:
@@ -48,27 +52,28 @@ class SnapshotTransfer:
         return more
 
     def again(self) -> None:
-        """Take what was not answered for lost.
+        """Treat all unacknowledged chunks as lost so that they are sent again.
 
-        Where the last answer told of fewer parts than an earlier one, the follower was restarted and has lost them.
-        Where it told of all, its acceptance is lost, and the last part asks for another.
+        If the last response reported fewer chunks than an earlier response, the follower has restarted and lost chunks.
+        If the last response reported all chunks, the follower's final acknowledgement was lost. Resending the last
+        chunk then triggers a new acknowledgement.
         """
         self.sent = self.held = min(self._reported, self.parts - 1)
 
     def fork(self) -> SnapshotTransfer:
-        """Return an independent copy, which shares the snapshot."""
+        """Return an independent copy of the transfer that shares the snapshot."""
         copy = SnapshotTransfer(self.snapshot, self._size, renews=self.renews)
         copy.sent, copy.held, copy._reported = self.sent, self.held, self._reported
         return copy
 
     def fingerprint(self) -> tuple[int, int, int, int]:
-        """Return what tells this state from others."""
+        """Return a hashable value that identifies the state of the transfer."""
         return self.snapshot.index, self.sent, self.held, self._reported
 
 
 @final
 class SnapshotParts:
-    """The follower's end: the parts of one snapshot of one leader, in whatever order they come."""
+    """The follower's side of a snapshot transfer, which collects the chunks of one snapshot in any order."""
 
     __slots__ = ("_parts", "held", "index", "term")
 
@@ -79,7 +84,7 @@ class SnapshotParts:
         self._parts: dict[int, bytes] = {}
 
     def add(self, message: InstallSnapshot) -> Snapshot | None:
-        """Take a part; return the snapshot once it is complete."""
+        """Store a chunk. Return the snapshot if all chunks have arrived, or None otherwise."""
         head = message.snapshot
         self._parts.setdefault(message.part, head.data)
         while self.held in self._parts:
@@ -89,11 +94,11 @@ class SnapshotParts:
         return Snapshot(head.index, head.term, head.members, b"".join([self._parts[at] for at in range(message.parts)]))
 
     def fork(self) -> SnapshotParts:
-        """Return an independent copy, which shares the parts."""
+        """Return an independent copy that shares the chunk data."""
         copy = SnapshotParts(self.term, self.index)
         copy.held, copy._parts = self.held, self._parts.copy()
         return copy
 
     def fingerprint(self) -> tuple[int, ...]:
-        """Return what tells this state from others."""
+        """Return a hashable value that identifies the snapshot and the chunks received so far."""
         return self.term, self.index, *sorted(self._parts)

@@ -1,6 +1,6 @@
-"""The state of one server in a group: Figure 2 of the paper, and the few steps that every rule takes.
+"""The state of one Raft server (Figure 2 of the Raft paper) and the basic operations on that state.
 
-The rules themselves are functions on this state, in ``election``, ``replication`` and ``following``.
+Raft's rules are functions on this state, defined in the ``election``, ``leader`` and ``follower`` modules.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from refjs.types.units import Nanos, ServerId
 
 @unique
 class Role(StrEnum):
-    """What a server is in its term."""
+    """A server's role in the current term."""
 
     FOLLOWER = "follower"
     PRE_CANDIDATE = "pre-candidate"
@@ -35,7 +35,7 @@ class Role(StrEnum):
 
 @final
 class State:
-    """Everything one server knows; a server that ``recovered`` something goes on from there."""
+    """The complete state of one Raft server, initialized from the state ``recovered`` from disk."""
 
     __slots__ = (
         "applied",
@@ -80,49 +80,54 @@ class State:
         self.store = store
         self.rng = rng
         self.now = now
-        # What survives a restart.
+        # Persistent state, which survives a restart.
         self.hard_state = recovered.hard_state
         self.snapshot = None if recovered.snapshot is None else store.kept(recovered.snapshot)
         self.snapshot_wanted = False
-        """Whether a follower needs a snapshot, and the disk has none that can be sent, or none any more."""
+        """Whether a follower needs a snapshot but the store has no snapshot that can be sent."""
         self.offered: Snapshot | None = None
-        """One that can, for the next messages."""
+        """A full snapshot that the application provided for the next snapshot transfers."""
         self.memory_log = _memory_log(recovered)
         self.members = Membership(Members(config.peers) if self.snapshot is None else self.snapshot.members)
         for entry in recovered.entries:
             if entry.kind is EntryKind.PEERS:
                 self.members.change(entry.index, decode_members(entry.data))
-        # What does not.
+        # Volatile state, which is reset by a restart.
         self.role = Role.FOLLOWER
         self.leader = NOBODY
         self.commit = self.applied = self.memory_log.base_index
-        self.restoring = recovered.snapshot  # what the state machine has yet to restore
-        self.gathering: SnapshotParts | None = None  # what has come of a leader's snapshot
-        self.renewing = False  # whether the state machine has lost something, and is to be the leader's
+        self.restoring = recovered.snapshot  # the snapshot that the state machine has not yet restored
+        self.gathering: SnapshotParts | None = None  # the snapshot chunks received from the leader so far
+        self.renewing = False  # whether the state machine has lost data and is waiting for the leader's snapshot
         self.is_new_group = recovered.is_new_group
-        """Whether a log that is empty is so because the group has just begun, and not because it was lost."""
+        """Whether the log is empty because the group was just created, rather than because data was lost."""
         self.catch_up_target = (0, 0)
-        """The end of the log that a server without its disk must see before it votes, once a leader has told it."""
-        # What the disk has.
+        """The (term, index) that a server's log must reach after a disk loss, or (0, 0) until a leader sends it."""
+        # Durability tracking.
         self.outbox = Outbox()
         self.durable = self.memory_log.last_index
-        self.unsynced: list[tuple[int, int]] = []  # ticket and the last index it covers
+        self.unsynced: list[tuple[int, int]] = []  # each pending fsync ticket and the last index it covers
         self.hard_state_ticket = 0
-        self.opening_ticket = 0  # until it is done, the server takes no part
-        # A candidate's, and a leader's.
-        self.early: RequestVote | None = None  # who asked for a vote while we still heard a leader; not in fingerprints
-        self.votes: dict[ServerId, bool] = {}  # who granted a vote, and whether with an empty log
+        self.opening_ticket = 0  # the server ignores messages until this fsync ticket completes
+        # Election and leader state.
+        # A vote request that was deferred because the leader still seemed active. Fingerprints omit this field.
+        self.early: RequestVote | None = None
+        self.votes: dict[ServerId, bool] = {}  # for each granted vote, whether the voter may have lost its log
         self.progress: dict[ServerId, Progress] = {}
-        self.lead_began = 0  # the entry that a leader must have applied before it proposes any
+        self.lead_began = 0  # the index that a leader must apply before it accepts proposals
         self.transfer_to = NOBODY
-        # Clocks.
+        # Timers.
         self.heard_at = self.election_at = self.heartbeat_at = self.quorum_at = self.transfer_at = now
-        self.election_timeout: Nanos = 0  # drawn anew for each leader and each campaign
+        self.election_timeout: Nanos = 0  # randomized for each new leader and each election
         self._adopt_term_of_log()
         self.reset_election()
 
     def _adopt_term_of_log(self) -> None:
-        """Be at least in the term of the last entry: a crash may have taken its record, but then no vote was told."""
+        """Raise the current term to the term of the last log entry if necessary.
+
+        A crash may have lost the hard state record for that term. In that case, the server never sent a vote in that
+        term.
+        """
         if self.memory_log.last_term > self.hard_state.term:
             self.hard_state = HardState(self.memory_log.last_term, NOBODY, self.hard_state.fence)
 
@@ -133,21 +138,21 @@ class State:
 
     @property
     def fenced(self) -> bool:
-        """Tell whether this server has lost what it had promised to keep, and so may not vote (see ``following``)."""
+        """Whether this server may have lost acknowledged entries, which restricts its voting (see ``follower``)."""
         return self.hard_state.fence != 0
 
     @property
     def open(self) -> bool:
-        """Tell whether the server takes part already."""
+        """Whether the startup fsync has completed, so that the server can take part in the protocol."""
         return self.opening_ticket <= self.outbox.synced
 
     @property
     def acknowledged(self) -> int:
-        """The last index that this server may count as stored."""
+        """The highest log index that this server may acknowledge as stored."""
         return self.memory_log.last_index if self.config.rules.ack_before_sync else self.durable
 
     def whole(self) -> Snapshot:
-        """Return a snapshot that can be sent; raise ``DiskError`` where there is none."""
+        """Return a full snapshot to send to a follower. Raise ``DiskError`` if no such snapshot exists."""
         if self.offered is not None:
             return self.offered
         if self.snapshot is None:
@@ -155,12 +160,12 @@ class State:
         return self.store.whole(self.snapshot)
 
     def reset_election(self) -> None:
-        """Draw anew when to campaign."""
+        """Restart the election timer with a new random timeout."""
         self.election_timeout = self.rng.between(self.config.election_min, self.config.election_max)
         self.election_at = self.now + self.election_timeout
 
     def set_hard_state(self, hard_state: HardState) -> None:
-        """Change term, vote or fence; nothing is told from now on before it is durable."""
+        """Store a new term, vote or fence. All later messages are held until the change is durable."""
         assert hard_state.term >= self.hard_state.term, "terms never fall"
         self.hard_state = hard_state
         self.store.save_hard_state(hard_state)
@@ -168,13 +173,13 @@ class State:
             self.hard_state_ticket = self.outbox.ticket()
 
     def follow(self, term: int, leader: ServerId) -> None:
-        """Be a follower in ``term``, of ``leader`` where one is known."""
+        """Become a follower in ``term``. ``leader`` is the term's leader, or ``NOBODY`` if the leader is unknown."""
         if term > self.hard_state.term:
             self.set_hard_state(HardState(term, NOBODY, self.hard_state.fence))
             self.gathering = None
         if self.role is Role.LEADER or (leader and leader != self.leader):
             self.reset_election()
-        elif leader:  # which is heard of all the time: what was drawn when it was new will do
+        elif leader:  # the leader is unchanged, so reuse the random timeout instead of generating one per message
             self.election_at = self.now + self.election_timeout
         if self.role is not Role.FOLLOWER:
             self.role = Role.FOLLOWER
@@ -182,25 +187,25 @@ class State:
         self.leader, self.early, self.snapshot_wanted = leader, None, False
 
     def send(self, message: Message) -> None:
-        """Send ``message`` once the term and vote it speaks for are durable."""
+        """Send ``message`` once the current term and vote are durable."""
         self.outbox.send(message, self.hard_state_ticket)
 
     def send_when_stored(self, message: Message, index: int) -> None:
-        """Send ``message`` once, besides, the log is durable up to ``index``."""
+        """Send ``message`` once the term, the vote and the log up to ``index`` are durable."""
         after = self.hard_state_ticket
         if index > self.acknowledged:
             after = max(after, self._ticket_of(index))
         self.outbox.send(message, after)
 
     def _ticket_of(self, index: int) -> int:
-        """Return the ticket after which the log is durable up to ``index``, which it is not yet."""
+        """Return the pending fsync ticket that will make the log durable up to ``index``."""
         for ticket, last_index in self.unsynced:
             if last_index >= index:
                 return ticket
         raise AssertionError("a sync is wanted for all that was written")
 
     def write(self, entry: Entry) -> None:
-        """Put ``entry`` at the end of the log."""
+        """Append ``entry`` to the log, both in memory and in the store."""
         self.memory_log.append(entry)
         self.store.append(entry)
         if entry.kind is EntryKind.PEERS:
@@ -208,7 +213,7 @@ class State:
         self.note_unsynced(entry.index)
 
     def note_unsynced(self, index: int) -> None:
-        """Note that the log was written up to ``index``, and want it durable."""
+        """Record that the log was written up to ``index``, and request an fsync."""
         if self.config.rules.ack_before_sync:
             return
         ticket = self.outbox.ticket()
@@ -217,7 +222,7 @@ class State:
         self.unsynced.append((ticket, index))
 
     def cut_from(self, index: int) -> None:
-        """Remove the entry ``index`` and all behind it, none of which may be committed."""
+        """Delete the entry at ``index`` and all later entries, which must all be uncommitted."""
         if self.config.rules.truncate_committed:
             self.commit = min(self.commit, index - 1)
             self.applied = min(self.applied, index - 1)
@@ -229,7 +234,7 @@ class State:
         self.unsynced = [(ticket, min(last, index - 1)) for ticket, last in self.unsynced]
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Put ``snapshot`` in the place of the whole log."""
+        """Replace the whole log with ``snapshot``."""
         self.memory_log.restore(snapshot.index, snapshot.term)
         self.members.restore(snapshot.members)
         self.store.save_snapshot(snapshot, [])
@@ -240,7 +245,7 @@ class State:
         self.note_unsynced(snapshot.index)
 
     def renew(self, snapshot: Snapshot) -> None:
-        """Put ``snapshot`` in the place of the state machine; the log agrees with it, and goes on."""
+        """Replace the state machine with ``snapshot``, which matches the log, and keep the later entries."""
         assert self.applied <= snapshot.index <= self.memory_log.last_index
         self.store.save_snapshot(snapshot, self.memory_log.slice(snapshot.index + 1, self.memory_log.last_index))
         self.snapshot, self.restoring = self.store.kept(snapshot), snapshot
@@ -249,22 +254,22 @@ class State:
         self.applied = snapshot.index
 
     def synced(self, ticket: int) -> None:
-        """Note that what was written before ``ticket`` was issued is durable."""
+        """Record that all writes covered by the fsync ``ticket`` are durable."""
         while self.unsynced and self.unsynced[0][0] <= ticket:
             self.durable = self.unsynced[0][1]
             del self.unsynced[0]
         self.outbox.done(ticket, self.term)
 
     def fence_off(self) -> None:
-        """Give up the vote: what was promised up to this term may be lost, so a new term begins without us."""
+        """Fence this server and move to a new term, because entries acknowledged in earlier terms may be lost."""
         self.set_hard_state(HardState(self.term + 1, NOBODY, self.term + 1))
 
     def fence_off_for_good(self) -> None:
-        """Give up the vote until an operator replaces this server: its last vote is unknown."""
+        """Fence this server until an operator replaces it, because its last vote is unknown."""
         self.set_hard_state(HardState(self.term, NOBODY, U64_MAX))
 
     def fork(self, store: Store) -> State:
-        """Return an independent copy that writes to ``store``."""
+        """Return an independent copy of the state that writes to ``store``."""
         copy = State(self.config, store, Recovered(hard_state=self.hard_state), self.rng.fork(), self.now)
         copy.rng.state = self.rng.state
         copy.hard_state, copy.snapshot, copy.memory_log, copy.members = (
@@ -296,7 +301,7 @@ class State:
         return copy
 
     def fingerprint(self) -> tuple[object, ...]:
-        """Return what tells this state from others, but for its clocks and what was already handed out."""
+        """Return a hashable value that identifies the state, excluding timers and output already returned."""
         done = self.outbox.synced
         return (
             self.hard_state.term,
@@ -323,7 +328,7 @@ class State:
         )
 
     def check(self) -> None:
-        """Assert what holds between any two steps."""
+        """Assert the invariants that must hold between steps."""
         self.memory_log.check()
         assert self.memory_log.last_term <= self.term, "no entry is of a term to come"
         assert self.applied <= self.commit <= self.memory_log.last_index, "what is applied is committed and there"

@@ -1,1 +1,1 @@
-"""The vocabulary every package shares: units, identities, configurations, profiles."""
+"""The basic types that all packages share: units, identifiers, configurations and release profiles."""

@@ -1,8 +1,8 @@
-"""The configurations that clients send: what a stream and a consumer are asked to be.
+"""The stream and consumer configurations that clients send.
 
-The fields carry the JSON names of the API, so that the codec needs no table of translations.  Values are those
-*after* defaults were filled in; which values are allowed together is decided in ``stream.config`` and
-``consumer.config`` (catalogue STR-CFG, CON-CFG).
+The fields have the same names as the JSON fields of the API, so the codec needs no translation table. The values are
+those after defaults have been applied. ``stream.config`` and ``consumer.config`` validate combinations of values (rules
+STR-CFG and CON-CFG).
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from refjs.lazy_dataclass import dataclass
 from refjs.types.units import Nanos, Seq
 
 NOT_IN_NAME: Final = " \t\r\n\f.*>/\\"
-"""The characters that the name of a stream or a consumer cannot have (STR-CFG-001)."""
+"""The characters that are not allowed in a stream or consumer name (STR-CFG-001)."""
 
 SERVER_METADATA: Final = ("_nats.ver", "_nats.level", "_nats.req.level")
-"""The metadata that the server owns (STR-CFG-037)."""
+"""The metadata keys that are reserved for the server (STR-CFG-037)."""
 
 
 @unique
 class Retention(StrEnum):
-    """When a stored message may go (STR-CFG-006)."""
+    """The retention policy, which determines when a stored message can be removed (STR-CFG-006)."""
 
     LIMITS = "limits"
     INTEREST = "interest"
@@ -32,7 +32,7 @@ class Retention(StrEnum):
 
 @unique
 class Discard(StrEnum):
-    """What yields when a limit is reached: the oldest message or the new one (STR-CFG-013)."""
+    """Whether a stream at its limit discards the oldest message or rejects the new message (STR-CFG-013)."""
 
     OLD = "old"
     NEW = "new"
@@ -40,7 +40,7 @@ class Discard(StrEnum):
 
 @unique
 class StorageKind(StrEnum):
-    """Where a stream keeps its messages (STR-CFG-015)."""
+    """Whether a stream stores its messages in files or in memory (STR-CFG-015)."""
 
     FILE = "file"
     MEMORY = "memory"
@@ -48,7 +48,7 @@ class StorageKind(StrEnum):
 
 @unique
 class Compression(StrEnum):
-    """How the file store packs blocks (STR-CFG-021)."""
+    """The compression algorithm for the blocks of a file stream (STR-CFG-021)."""
 
     NONE = "none"
     S2 = "s2"
@@ -56,7 +56,7 @@ class Compression(StrEnum):
 
 @unique
 class PersistMode(StrEnum):
-    """When a publish is acknowledged: once it is written, or before (STR-CFG-035)."""
+    """Whether a publish is acknowledged after the message is written, or possibly before (STR-CFG-035)."""
 
     DEFAULT = "default"
     ASYNC = "async"
@@ -64,7 +64,7 @@ class PersistMode(StrEnum):
 
 @unique
 class DeliverPolicy(StrEnum):
-    """Where a consumer starts (CON-CFG-004)."""
+    """The position in the stream at which a consumer starts delivering (CON-CFG-004)."""
 
     ALL = "all"
     LAST = "last"
@@ -76,7 +76,7 @@ class DeliverPolicy(StrEnum):
 
 @unique
 class AckPolicy(StrEnum):
-    """What settles a delivery (CON-CFG-006)."""
+    """How a consumer's deliveries must be acknowledged (CON-CFG-006)."""
 
     NONE = "none"
     ALL = "all"
@@ -86,7 +86,7 @@ class AckPolicy(StrEnum):
 
 @unique
 class ReplayPolicy(StrEnum):
-    """How fast stored messages are replayed (CON-CFG-012)."""
+    """The rate at which a consumer replays stored messages (CON-CFG-012)."""
 
     INSTANT = "instant"
     ORIGINAL = "original"
@@ -94,7 +94,7 @@ class ReplayPolicy(StrEnum):
 
 @unique
 class PriorityPolicy(StrEnum):
-    """Which of the waiting pull requests is served first (CON-CFG-028)."""
+    """The policy that decides which waiting pull request is served first (CON-CFG-028)."""
 
     NONE = "none"
     OVERFLOW = "overflow"
@@ -105,7 +105,10 @@ class PriorityPolicy(StrEnum):
 @final
 @dataclass(slots=True)
 class Placement:
-    """Where a stream shall live; without effect on one server (STR-CFG-019).  ``tags`` None is not the empty list."""
+    """The constraints on which servers hold a stream, which a standalone server ignores (STR-CFG-019).
+
+    A ``tags`` value of None is distinct from an empty list.
+    """
 
     cluster: str = ""
     tags: list[str] | None = None
@@ -115,7 +118,7 @@ class Placement:
 @final
 @dataclass(slots=True)
 class ConsumerLimits:
-    """What a stream's consumers get by default and may not exceed; 0 means no limit (STR-CFG-028)."""
+    """The default and maximum settings for a stream's consumers. A value of 0 means no limit (STR-CFG-028)."""
 
     inactive_threshold: Nanos = 0
     max_ack_pending: int = 0
@@ -124,7 +127,7 @@ class ConsumerLimits:
 @final
 @dataclass(slots=True)
 class SubjectTransform:
-    """What matches ``src`` is renamed to ``dest`` (STR-TRF-001); an empty ``dest`` renames nothing."""
+    """A mapping from subjects that match ``src`` to ``dest`` (STR-TRF-001). An empty ``dest`` changes nothing."""
 
     src: str = ""
     dest: str = ""
@@ -133,7 +136,7 @@ class SubjectTransform:
 @final
 @dataclass(slots=True)
 class ExternalStream:
-    """Where a stream of another account or domain is reached: its API's prefix, and where its messages arrive."""
+    """The API prefix and the delivery prefix for reaching a stream in another account or domain."""
 
     api: str = ""
     deliver: str = ""
@@ -142,7 +145,7 @@ class ExternalStream:
 @final
 @dataclass(slots=True)
 class SourceConsumer:
-    """A consumer that was made for the copying (STR-MIR-001)."""
+    """An existing consumer that a mirror or source uses to copy messages (STR-MIR-001)."""
 
     name: str = ""
     deliver_subject: str = ""
@@ -151,7 +154,7 @@ class SourceConsumer:
 @final
 @dataclass(slots=True)
 class StreamSource:
-    """The origin of a mirror, or of one source (STR-MIR-001, STR-SRC-001)."""
+    """The origin stream of a mirror or a source (STR-MIR-001, STR-SRC-001)."""
 
     name: str = ""
     opt_start_seq: Seq = 0
@@ -165,7 +168,7 @@ class StreamSource:
 @final
 @dataclass(slots=True)
 class Republish:
-    """What is stored under ``src`` is published again under ``dest`` (STR-RPB-001)."""
+    """A rule that republishes stored messages whose subjects match ``src`` to ``dest`` (STR-RPB-001)."""
 
     src: str = ""
     dest: str = ""
@@ -175,7 +178,7 @@ class Republish:
 @final
 @dataclass(slots=True)
 class StreamConfig:
-    """A stream's configuration; -1 means unlimited, durations are in ns."""
+    """A stream's configuration. A limit of -1 means unlimited, and durations are in nanoseconds."""
 
     name: str = ""
     description: str = ""
@@ -220,7 +223,10 @@ class StreamConfig:
 @final
 @dataclass(slots=True)
 class ConsumerConfig:
-    """A consumer's configuration; -1 means unlimited, durations are in ns, ``opt_start_time`` None means unset."""
+    """A consumer's configuration. A limit of -1 means unlimited, and durations are in nanoseconds.
+
+    ``opt_start_time`` is None if it is not set.
+    """
 
     durable_name: str = ""
     name: str = ""
@@ -236,7 +242,7 @@ class ConsumerConfig:
     filter_subjects: list[str] = field(default_factory=list)
     replay_policy: ReplayPolicy = ReplayPolicy.INSTANT
     rate_limit_bps: int = 0
-    """Bits a second; 0 means no limit."""
+    """The delivery rate limit in bits per second, or 0 for no limit."""
     sample_freq: str = ""
     max_waiting: int = 0
     max_ack_pending: int = 0
@@ -253,12 +259,12 @@ class ConsumerConfig:
     mem_storage: bool = False
     metadata: dict[str, str] = field(default_factory=dict)
     pause_until: Nanos | None = None
-    """Until when nothing is delivered (CON-PAU-002)."""
+    """The time until which the consumer is paused (CON-PAU-002)."""
     direct: bool = False
-    """It is not listed (CON-API-016)."""
+    """Whether the consumer is a direct consumer, which consumer listings omit (CON-API-016)."""
     sourcing: bool = False
-    """It serves a mirror or a source elsewhere (CON-CFG-029)."""
+    """Whether the consumer feeds another stream's mirror or source (CON-CFG-029)."""
     priority_groups: list[str] = field(default_factory=list)
     priority_policy: PriorityPolicy = PriorityPolicy.NONE
     priority_timeout: Nanos = 0
-    """After how long without a request a client is not pinned any more (CON-PRI-004)."""
+    """How long a pinned client can go without a pull request before it is unpinned (CON-PRI-004)."""

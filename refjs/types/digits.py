@@ -1,4 +1,4 @@
-"""Whole numbers as clients write them: digits of any length, for nothing keeps a client from sending thousands."""
+"""Parsing of unsigned integers from client input, which may contain thousands of digits."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import Final
 U64_MAX: Final = (1 << 64) - 1
 _DIGITS_MAX: Final = 20
 _DIGITS_SAFE: Final = 18
-"""So many digits write no number that is too large."""
+"""A number with at most this many digits cannot overflow."""
 _ZERO: Final = 48
 _NINE: Final = 57
 
 
 def read_u64(digits: bytes) -> int | None:
-    """Return the number that ``digits`` write, or None where they are no digits or it exceeds 64 bits."""
+    """Parse ``digits`` as an unsigned integer. Return None if the input is not numeric or exceeds 64 bits."""
     if len(digits) <= _DIGITS_SAFE:
         return _read_short(digits)
     if not digits.isdigit():
@@ -26,12 +26,12 @@ def read_u64(digits: bytes) -> int | None:
 
 
 def u64_of(text: str) -> int | None:
-    """Return what ``read_u64`` returns for ``text``, which may hold anything."""
+    """Parse arbitrary ``text`` as an unsigned 64-bit integer, or return None if it is not one."""
     return read_u64(text.encode("utf-8", "replace"))
 
 
 def _read_short(digits: bytes) -> int | None:
-    """Read few digits one by one: compiled, that is twenty times as fast as a call of ``int``."""
+    """Parse a short number digit by digit, which is twenty times as fast as ``int`` in the compiled build."""
     value = 0
     for at in range(len(digits)):
         digit = digits[at]

@@ -1,6 +1,6 @@
-"""JSON objects written member by member, in nats-server's order; and the same text laid out over lines.
+"""A builder that writes JSON objects field by field in nats-server's order, and a JSON pretty-printer.
 
-Everything that answers with JSON is written compactly; monitoring pages, which people read, are laid out afterwards.
+All JSON responses are first written in compact form. Monitoring pages are then indented for human readers.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _CLOSING: Final = {"{": "}", "[": "]"}
 
 @final
 class Members:
-    """The members of an object, collected in their order; ``some_`` leaves out what is zero or empty."""
+    """A JSON object builder that preserves field order. The ``some_`` methods omit zero and empty values."""
 
     __slots__ = ("_parts",)
 
@@ -26,67 +26,70 @@ class Members:
         self._parts: list[str] = []
 
     def raw(self, name: str, text: str) -> None:
-        """Add a member whose value is JSON already."""
+        """Add a field whose value is already encoded as JSON."""
         self._parts.append(f'"{name}":{text}')
 
     def text(self, name: str, value: str) -> None:
-        """Add a string."""
+        """Add a string field."""
         self.raw(name, quote(value))
 
     def number(self, name: str, value: int) -> None:
-        """Add a number."""
+        """Add an integer field."""
         self.raw(name, str(value))
 
     def flag(self, name: str, *, value: bool) -> None:
-        """Add a truth value."""
+        """Add a boolean field."""
         self.raw(name, "true" if value else "false")
 
     def time(self, name: str, value: Nanos) -> None:
-        """Add a time, given in ns since the Unix epoch."""
+        """Add a timestamp field, given in nanoseconds since the Unix epoch."""
         self.raw(name, f'"{format_time(value)}"')
 
     def some_raw(self, name: str, text: str) -> None:
-        """Add JSON, unless ``text`` is empty."""
+        """Add a field whose value is already encoded as JSON, unless ``text`` is empty."""
         if text:
             self.raw(name, text)
 
     def some_text(self, name: str, value: str) -> None:
-        """Add a string, unless it is empty."""
+        """Add a string field unless the string is empty."""
         if value:
             self.text(name, value)
 
     def some_texts(self, name: str, values: list[str]) -> None:
-        """Add an array of strings, unless it is empty."""
+        """Add an array of strings unless the array is empty."""
         if values:
             self.raw(name, string_array(values))
 
     def some_number(self, name: str, value: int) -> None:
-        """Add a number, unless it is 0."""
+        """Add an integer field unless the value is 0."""
         if value:
             self.number(name, value)
 
     def some_flag(self, name: str, *, value: bool) -> None:
-        """Add ``true``, or nothing."""
+        """Add a boolean field only if the value is true."""
         if value:
             self.flag(name, value=True)
 
     def some_map(self, name: str, values: dict[str, str]) -> None:
-        """Add an object of strings, unless it is empty."""
+        """Add an object with string values unless the object is empty."""
         if values:
             self.raw(name, string_map(values))
 
     def done(self) -> str:
-        """Return the object."""
+        """Return the finished object as JSON text."""
         return "{" + ",".join(self._parts) + "}"
 
 
 def array(items: list[str]) -> str:
-    """Return a JSON array of ``items``, which are JSON already."""
+    """Return a JSON array of ``items``, each of which is already encoded as JSON."""
     return "[" + ",".join(items) + "]"
 
 
 def laid_out(text: str, step: str = "  ") -> str:
-    """Return compact JSON over lines, each level indented by ``step``; what is empty stays on a line (EVT-MON-001)."""
+    """Pretty-print compact JSON, indenting each level by ``step`` (EVT-MON-001).
+
+    Empty objects and arrays stay on one line.
+    """
     parts: list[str] = []
     margin = "\n"
     tokens = _TOKENS.findall(text)

@@ -1,8 +1,8 @@
-"""JSON text as nats-server reads it: values that remember their kind and source, faults in nats-server's words.
+"""A JSON parser that matches nats-server's behaviour and error messages, and keeps each value's source text.
 
-A request body is a sequence of JSON values, each of them decoded into the same request (STR-API-024), so reading gives
-the values that stand before a fault and the fault.  Offsets count bytes and point behind what is at fault.  What a
-value means is decided by the caller (``api.fields``, ``account.claim_fields``).
+A request body is a sequence of JSON values, all of which are decoded into the same request (STR-API-024). The parser
+therefore returns both a syntax error and the values that precede the error. An error offset counts bytes and points
+just past the offending input. The callers (``api_json.fields`` and ``account.claim_fields``) interpret the values.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Final, final
 from refjs.types.quoting import go_quote_char, quote_escape
 
 DEPTH_MAX: Final = 10_000
-"""How deep arrays and objects may nest."""
+"""The maximum nesting depth of arrays and objects."""
 
 UNEXPECTED_END: Final = "unexpected EOF"
 
@@ -26,7 +26,7 @@ _DIGITS: Final = re.compile(rb"[0-9]+")
 _HEX: Final = re.compile(rb"[0-9a-fA-F]{0,4}")
 _LITERALS: Final = {ord("t"): b"true", ord("f"): b"false", ord("n"): b"null"}
 _ESCAPES: Final = {b'"': '"', b"\\": "\\", b"/": "/", b"b": "\b", b"f": "\f", b"n": "\n", b"r": "\r", b"t": "\t"}
-_HIGH: Final = f"{chr(0xD800)}-{chr(0xDBFF)}"  # chr, since compiled code knows no lone surrogate in a literal
+_HIGH: Final = f"{chr(0xD800)}-{chr(0xDBFF)}"  # use chr() because mypyc cannot compile a literal with a lone surrogate
 _LOW: Final = f"{chr(0xDC00)}-{chr(0xDFFF)}"
 _SURROGATES: Final = re.compile(f"[{_HIGH}{_LOW}]")
 _PAIRS: Final = re.compile(f"([{_HIGH}])([{_LOW}])")
@@ -34,10 +34,11 @@ _PAIRS: Final = re.compile(f"([{_HIGH}])([{_LOW}])")
 
 @final
 class Json:
-    """One JSON value.
+    """A parsed JSON value.
 
-    ``kind`` is nats-server's word (null, bool, number, string, array, object), ``text`` the decoded string or the
-    literal as it stands, ``items`` the elements or the member values, ``keys`` the member names, ``raw`` the source.
+    ``kind`` is nats-server's name for the type: null, bool, number, string, array or object. ``text`` is the decoded
+    string or the verbatim literal. ``items`` holds an array's elements or an object's values, and ``keys`` holds an
+    object's field names. ``raw`` is the value's source text.
     """
 
     __slots__ = ("items", "keys", "kind", "raw", "text")
@@ -51,7 +52,10 @@ class Json:
 
 
 class JsonSyntaxError(ValueError):
-    """The text is no JSON; ``str(error)`` says why in nats-server's words, ``offset`` where (0: it ends too early)."""
+    """The input is not valid JSON. ``str(error)`` is nats-server's error message.
+
+    ``offset`` is the position of the error, or 0 if the input ended prematurely.
+    """
 
     def __init__(self, reason: str, offset: int = 0) -> None:
         super().__init__(reason)
@@ -59,7 +63,7 @@ class JsonSyntaxError(ValueError):
 
 
 def read_values(body: bytes) -> tuple[list[Json], str]:
-    """Return the values of ``body``, and the fault behind the last of them (empty: there is none)."""
+    """Return the JSON values in ``body`` and the syntax error after them, or an empty string if there is none."""
     reader = _Reader(body)
     values: list[Json] = []
     try:
@@ -71,7 +75,7 @@ def read_values(body: bytes) -> tuple[list[Json], str]:
 
 
 def read_value(body: bytes) -> Json:
-    """Return the only value of ``body``; raise ``JsonSyntaxError``, as for pull requests (CON-PUL-014)."""
+    """Parse ``body`` as exactly one JSON value, as for pull requests, or raise ``JsonSyntaxError`` (CON-PUL-014)."""
     reader = _Reader(body)
     try:
         value = reader.value()
@@ -85,7 +89,7 @@ def read_value(body: bytes) -> Json:
 
 
 def decode_text(raw: bytes) -> str:
-    """Return UTF-8 as text; each byte that is none becomes U+FFFD, as nats-server has it."""
+    """Decode UTF-8, replacing each invalid byte with U+FFFD as nats-server does."""
     try:
         return raw.decode()
     except UnicodeDecodeError:
@@ -94,7 +98,7 @@ def decode_text(raw: bytes) -> str:
 
 @final
 class _Reader:
-    """A position in a text; each method takes something off it, or raises ``JsonSyntaxError``."""
+    """A cursor over JSON input. The parsing methods consume input or raise ``JsonSyntaxError``."""
 
     __slots__ = ("body", "position")
 
@@ -103,14 +107,14 @@ class _Reader:
         self.position = 0
 
     def at_end(self) -> bool:
-        """Skip blanks and tell whether nothing is left."""
+        """Skip whitespace and return whether the end of the input has been reached."""
         blanks = _BLANKS.match(self.body, self.position)
         assert blanks is not None, "the pattern matches nothing, too"
         self.position = blanks.end()
         return self.position == len(self.body)
 
     def value(self) -> Json:
-        """Take one value; the containers around the position are kept on a stack of our own, for they nest deep."""
+        """Parse one value. The parser uses an explicit stack because nesting can exceed the recursion limit."""
         around: list[Json] = []
         starts: list[int] = []
         while True:
@@ -140,7 +144,7 @@ class _Reader:
         return node
 
     def _begin(self, first: int) -> Json:
-        """Take a scalar, or the bracket that opens a container."""
+        """Consume a scalar value or the opening bracket of an array or object."""
         start = self.position
         if first in b"{[":
             self.position += 1
@@ -158,7 +162,7 @@ class _Reader:
         return node
 
     def _closes(self, container: Json) -> bool:
-        """Take the bracket that closes an empty container, and tell whether it was there."""
+        """Consume the closing bracket if the array or object is empty, and return whether it was empty."""
         is_object = container.kind == "object"
         where = _KEY if is_object else _VALUE
         if self._peek(where) != (ord("}") if is_object else ord("]")):
@@ -167,7 +171,7 @@ class _Reader:
         return True
 
     def _has_more(self, container: Json) -> bool:
-        """Take a comma (True) or the bracket that closes the container (False)."""
+        """Consume a comma and return True, or consume the closing bracket and return False."""
         is_object = container.kind == "object"
         where = "after object key:value pair" if is_object else "after array element"
         found = self._peek(where)
@@ -177,7 +181,7 @@ class _Reader:
         return found == ord(",")
 
     def _key(self, container: Json) -> None:
-        """Take the name of a member and its colon; an array's elements have none."""
+        """Consume a field name and its colon. Do nothing if ``container`` is an array."""
         if container.kind == "array":
             return
         if self._peek(_KEY) != ord('"'):
@@ -218,7 +222,7 @@ class _Reader:
         self.position = digits.end()
 
     def _string(self) -> str:
-        """Take a string with its quotes, and return it decoded."""
+        """Consume a quoted string and return its decoded value."""
         self.position += 1
         parts: list[str] = []
         while True:
@@ -236,7 +240,7 @@ class _Reader:
             parts.append(self._escape())
 
     def _escape(self) -> str:
-        """Take a backslash and what it escapes; half of a surrogate pair is returned as it is."""
+        """Consume an escape sequence and return its character. A surrogate is returned without being paired."""
         start = self.position
         self.position += 1
         self._byte()
@@ -262,11 +266,11 @@ class _Reader:
         )
 
     def _peek(self, where: str) -> int:
-        """Skip blanks and return the byte at the position; ``where`` words the fault of a byte that is no text."""
+        """Skip whitespace and return the next byte. ``where`` is the error message's context for a non-ASCII byte."""
         if self.at_end():
             raise JsonSyntaxError(UNEXPECTED_END)
         found = self.body[self.position]
-        if found >= 0x80:  # noqa: PLR2004 - no structure of JSON lies beyond ASCII
+        if found >= 0x80:  # noqa: PLR2004 - all structural characters of JSON are ASCII
             raise self.unexpected(where)
         return found
 
@@ -276,7 +280,7 @@ class _Reader:
         return self.body[self.position]
 
     def unexpected(self, where: str) -> JsonSyntaxError:
-        """Return the fault of the character at the position."""
+        """Return an "invalid character" error for the character at the current position."""
         for size in (1, 2, 3, 4):
             try:
                 char = self.body[self.position : self.position + size].decode()
@@ -288,7 +292,7 @@ class _Reader:
 
 
 def clean(text: str) -> str:
-    """Return ``text`` with each surrogate pair made one character, and each half of one U+FFFD."""
+    """Combine each surrogate pair in ``text`` into one character, and replace lone surrogates with U+FFFD."""
     return text if text.isascii() else _SURROGATES.sub("\ufffd", _PAIRS.sub(_combined, text))
 
 

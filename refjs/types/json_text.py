@@ -1,8 +1,8 @@
-r"""How this server writes JSON: text that equals nats-server's byte for byte.
+r"""JSON encoding that matches nats-server's output byte for byte.
 
-The standard library's encoder differs in what it escapes, so the few rules stand here: no blanks; ``"``, ``\`` and
-control characters escaped; also ``<``, ``>``, ``&`` and the two Unicode line separators; everything else verbatim
-(STR-API-023).
+The standard library's encoder escapes different characters, so this module applies nats-server's rules (STR-API-023).
+The output contains no whitespace between tokens. The escaped characters are ``"``, ``\``, control characters, ``<``,
+``>``, ``&``, U+2028 and U+2029. All other characters are written verbatim.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ def string_array(items: list[str]) -> str:
 
 
 def counts_map(items: dict[str, int]) -> str:
-    """Return ``items`` as a JSON object in their order, made in one go: there may be a hundred thousand."""
+    """Return ``items`` as a JSON object in insertion order, using one encoder call because it may be very large."""
     return _ENCODER.encode(items).translate(_ESCAPES)
 
 

@@ -1,4 +1,4 @@
-"""A line for the operator's log, as every part of a server may have one to say."""
+"""The log line record through which any component writes to the server log."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ class Level(StrEnum):
 @final
 @dataclass(slots=True)
 class LogLine:
-    """A line for the operator's log.
+    """A line for the server log.
 
-    ``text`` may contain names that clients chose.  Escape its control characters before you write it.
+    ``text`` may contain names that clients chose. Escape control characters in ``text`` before writing the line.
     """
 
     level: Level

@@ -1,6 +1,6 @@
-"""A message: on its way to all that receive it, and as a stream keeps it.
+"""The two representations of a message: in transit, and stored in a stream.
 
-Both are hot records (docs/decisions/0005).
+Both classes are written to be cheap to construct, because they are created per message (docs/decisions/0005).
 """
 
 from __future__ import annotations
@@ -12,18 +12,18 @@ from refjs.types.units import Nanos, Seq, Subject
 
 
 class Client:
-    """A connection that may publish and subscribe; it really is the broker's ``Connection``."""
+    """The base class of the broker's ``Connection``, which lets lower layers refer to a client."""
 
     __slots__ = ()
 
 
 @final
 class Message:
-    """A message on its way: from its publisher through the router to clients, services, streams and other servers.
+    """A message in transit from its publisher to clients, services, streams and other servers.
 
-    ``body`` is the header block, of ``header_size`` bytes (0: none), then the payload.  The message goes to all that
-    receive on ``target``; what they see is ``subject``, which differs where a consumer delivers (CON-PSH-001).  It may
-    reach many, and is not changed once it is published.
+    ``body`` consists of ``header_size`` bytes of headers (possibly 0) followed by the payload. The message is routed by
+    ``target``, but receivers see ``subject``. The two subjects differ when a consumer delivers a stored message
+    (CON-PSH-001). Many receivers may share a message, so it must not be modified after it is published.
     """
 
     __slots__ = ("body", "frame_end", "header_size", "origin", "reply", "subject", "target")
@@ -35,20 +35,23 @@ class Message:
         self.header_size = header_size
         self.body = body
         self.origin: Client | None = None
-        """The client that published it; None where that was the server itself, or another one."""
+        """The publishing client, or None if the message came from this server itself or from another server."""
         self.frame_end = b""
-        """How its frames without headers end: made once, for however many receivers."""
+        """The cached end of the message's MSG frame, which is encoded once for all receivers."""
 
     def headers(self) -> bytes:
-        """Return the header block; empty where there is none."""
+        """Return the header block, or empty bytes if the message has no headers."""
         return self.body[: self.header_size] if self.header_size else b""
 
     def payload(self) -> bytes:
-        """Return what follows the header block."""
+        """Return the payload, which follows the header block."""
         return self.body[self.header_size :] if self.header_size else self.body
 
     def sent_to(self, target: Subject) -> Message:
-        """Return the same message for ``target``; receivers that were to see the old target see the new one."""
+        """Return a copy that is routed to ``target``.
+
+        The visible subject also changes if it equalled the old target.
+        """
         seen = target if self.subject == self.target else self.subject
         message = Message(seen, self.reply, self.header_size, self.body)
         message.target = target
@@ -56,15 +59,15 @@ class Message:
         return message
 
     def with_headers(self, block: bytes) -> Message:
-        """Return the same message with ``block`` for its headers."""
+        """Return a copy of the message with ``block`` as its header block."""
         message = Message(self.subject, self.reply, len(block), block + self.payload())
         message.target = self.target
         message.origin = self.origin
         return message
 
 
-class LostMessage(Exception):  # noqa: N818 - the name says what happened
-    """The bytes of the message at ``seq`` are damaged or gone; ``str(error)`` says where, for an operator."""
+class LostMessage(Exception):  # noqa: N818 - the name is clear without an Error suffix
+    """The stored message at ``seq`` is damaged or missing. ``str(error)`` gives its location for the operator."""
 
     def __init__(self, seq: Seq, where: str) -> None:
         super().__init__(f"message {seq} is lost: {where}")
@@ -72,25 +75,28 @@ class LostMessage(Exception):  # noqa: N818 - the name says what happened
 
 
 class Home(ABC):
-    """Where a message is stored whose body is not in memory."""
+    """The storage from which a message's body can be read if the body is not in memory."""
 
     @abstractmethod
     def read_body(self, message: StoredMessage) -> bytes:
-        """Return the body of a message that is on disk; raise ``LostMessage`` where it cannot be read."""
+        """Read a message's body from disk. Raise ``LostMessage`` if the body cannot be read."""
 
 
 @final
 class StoredMessage:
-    """One message of a stream; ``body`` is the header block, of ``header_size`` bytes (0: none), then the payload.
+    """A message stored in a stream. ``body`` is ``header_size`` bytes of headers followed by the payload.
 
-    The messages of one subject form a chain, so that the oldest and the newest of a subject are found, and any of them
-    unlinked, at a cost that does not depend on how many are stored.  The links are sequences: a message whose place is
-    on disk is made anew whenever it is asked for (docs/decisions/0020).
-    ``size`` is that of the body, which may have to be read from disk for anything else.  ``location`` is where the body
-    is on disk, 0 where it is in memory alone, and below 0 where it was made from what is at that place.
+    The messages of each subject form a doubly linked list. Finding a subject's oldest or newest message and unlinking a
+    message therefore take constant time. The links are sequence numbers rather than references, because a message that
+    is only on disk gets a new object on each access (docs/decisions/0020).
 
-    A message that is made anew has its ``Home`` instead of a body until that is asked for.  One that a store keeps in
-    memory does not refer back to the store: no garbage is looked for among messages (``benchmarks/reuse.py``).
+    ``size`` is the size of the body and is available without a disk read. ``location`` is the body's position on disk,
+    or 0 if the body is only in memory. A negative location means that the body was derived from the data at that
+    position.
+
+    A message loaded from the on-disk index holds a ``Home`` until its body is first accessed. A message that a store
+    keeps in memory has no reference back to the store, because the garbage collector does not look for cycles among
+    messages (``benchmarks/reuse.py``).
     """
 
     __slots__ = ("_body", "header_size", "location", "newer_seq", "older_seq", "seq", "size", "subject", "ts")
@@ -108,7 +114,7 @@ class StoredMessage:
 
     @property
     def body(self) -> bytes:
-        """The header block and the payload; raises ``LostMessage`` where the disk has lost them."""
+        """The header block followed by the payload. Raises ``LostMessage`` if the body cannot be read from disk."""
         body = self._body
         if isinstance(body, bytes):
             return body
@@ -116,7 +122,7 @@ class StoredMessage:
         return read
 
     def find_loss(self) -> LostMessage | None:
-        """Read the body where it is not in memory yet; return what is wrong where it cannot be read."""
+        """Load the body if necessary. Return the error if the body cannot be read, or None otherwise."""
         try:
             _ = self.body
         except LostMessage as error:
@@ -124,9 +130,9 @@ class StoredMessage:
         return None
 
     def headers(self) -> bytes:
-        """Return the header block; empty where there is none."""
+        """Return the header block, or empty bytes if the message has no headers."""
         return self.body[: self.header_size] if self.header_size else b""
 
     def payload(self) -> bytes:
-        """Return what follows the header block."""
+        """Return the payload, which follows the header block."""
         return self.body[self.header_size :] if self.header_size else self.body

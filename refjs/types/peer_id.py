@@ -1,4 +1,4 @@
-"""How a server is called among its peers."""
+"""The short ID that identifies a server to its cluster peers."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ _SIZE: Final = 8
 
 
 def peer_id(server: str) -> str:
-    """Return the eight characters that depend on the server's name alone (CLU-INF-005).
+    """Return the eight-character peer ID, which is a hash of the server's name (CLU-INF-005).
 
-    Ack subjects of the new form call an account by what its name gives (CON-DLV-002).
+    The new ack subject format applies the same hash to the account name (CON-DLV-002).
     """
     return "".join([_LETTERS[byte % len(_LETTERS)] for byte in sha256(server.encode()).digest()[:_SIZE]])

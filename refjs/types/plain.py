@@ -1,6 +1,7 @@
-"""Configurations as canonical JSON, for entries, snapshots and digests.
+"""Canonical JSON encoding of stream and consumer configurations, for log entries, snapshots and digests.
 
-This is the durable form, not that of the API: every field is present, keys are sorted, and nothing is validated.
+The stored format differs from the API format. In the stored format, every field is present, keys are sorted and values
+are not validated.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from refjs.types.config import (
 )
 
 _READ_AGAIN: Final = 32
-"""How many configurations are remembered: servers read the few that matter again and again."""
+"""The number of parsed configurations to cache. A server decodes the same few configurations repeatedly."""
 
 
 def encode_config(config: StreamConfig | ConsumerConfig) -> bytes:
@@ -34,14 +35,14 @@ def encode_config(config: StreamConfig | ConsumerConfig) -> bytes:
 
 
 def decode_stream_config(data: bytes) -> StreamConfig:
-    """Return the stream configuration that ``encode_config`` wrote."""
+    """Decode a stream configuration that ``encode_config`` encoded."""
     config = StreamConfig()
     _fill(config, _said_of_stream(data), _of_streams())
     return config
 
 
 def decode_consumer_config(data: bytes) -> ConsumerConfig:
-    """Return the consumer configuration that ``encode_config`` wrote."""
+    """Decode a consumer configuration that ``encode_config`` encoded."""
     config = ConsumerConfig()
     _fill(config, _said(data, _of_consumers()), _of_consumers())
     return config
@@ -58,7 +59,7 @@ def _of_consumers() -> dict[str, tuple[object, object]]:
 
 
 def _defaults(config: StreamConfig | ConsumerConfig) -> dict[str, tuple[object, object]]:
-    """Return the value of each field of a configuration that says nothing, as it is and as JSON holds it."""
+    """Return the default of each configuration field, both as a Python value and as a JSON value."""
     values = {field.name: getattr(config, field.name) for field in fields(config)}
     return {name: (value, _plain(value)) for name, value in values.items()}
 
@@ -72,18 +73,18 @@ def _fill(
 
 @lru_cache(_READ_AGAIN)
 def _said_of_stream(data: bytes) -> list[tuple[str, object]]:
-    """Return what ``_said`` does, for all callers: it is not to be changed."""
+    """Return the non-default fields of a stream configuration. The result is cached and must not be modified."""
     return _said(data, _of_streams())
 
 
 def _said(data: bytes, defaults: dict[str, tuple[object, object]]) -> list[tuple[str, object]]:
-    """Return the fields in which a configuration differs from the default, but for those of later releases."""
+    """Return the fields of a configuration that differ from the defaults, ignoring fields from later releases."""
     values: dict[str, object] = json.loads(data)
     return [(name, value) for name, value in values.items() if name in defaults and value != defaults[name][1]]
 
 
 def _fresh(value: object) -> object:
-    """Return a copy of what JSON holds."""
+    """Return a deep copy of a JSON value."""
     if isinstance(value, list):
         return [_fresh(each) for each in value]
     if isinstance(value, dict):
@@ -92,7 +93,7 @@ def _fresh(value: object) -> object:
 
 
 def _plain(value: object) -> object:
-    """Return ``value`` as JSON can hold it."""
+    """Convert ``value`` to a JSON-serializable value."""
     match value:
         case Placement():
             return [value.cluster, value.tags, value.preferred]
@@ -124,7 +125,7 @@ def _plain_source(source: StreamSource) -> dict[str, object]:
 
 
 def _typed(name: str, default: object, value: object) -> object:
-    """Return what ``_plain`` made plain, given the default of the field ``name``."""
+    """Convert a JSON value back to the type of the field ``name``, which reverses ``_plain``."""
     if isinstance(default, StrEnum):
         return type(default)(str(value))
     if isinstance(value, list):
@@ -145,7 +146,7 @@ def _typed(name: str, default: object, value: object) -> object:
 
 
 def _source(value: object) -> StreamSource:
-    """Return what ``_plain_source`` made plain."""
+    """Convert a JSON object back to a ``StreamSource``, which reverses ``_plain_source``."""
     assert isinstance(value, dict), "a source is written as an object"
     external, consumer = value["external"], value["consumer"]
     records = {

@@ -1,7 +1,7 @@
-"""Profiles: which release's behaviour is shown, as data (docs/decisions/0006, docs/spec/profiles.md).
+"""Profiles, which describe the behaviour of each nats-server release (docs/decisions/0006, docs/spec/profiles.md).
 
-A profile is a named release; where releases differ on purpose, a field says how this one behaves, and the code asks
-the field.  Nothing compares version numbers elsewhere.
+Each intentional difference between releases has a field in ``Profile``. Other modules check these fields and never
+compare version numbers.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Version: TypeAlias = tuple[int, int, int]
 @final
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """How one release behaves."""
+    """The behaviour of one nats-server release."""
 
     release: str
     api_level: int
@@ -26,9 +26,9 @@ class Profile:
     info_api_level: int
     """The value of ``api_lvl`` in INFO, or 0 if the release does not report it (PRO-INF-003)."""
     newer_members: frozenset[str]
-    """Request fields that are unknown until the release that adds them (STR-API-006)."""
+    """The request fields that this release does not recognize because a later release added them (STR-API-006)."""
     newer_requests: frozenset[str]
-    """API requests that get no response until the release that adds them (CON-API-002)."""
+    """The API requests that this release does not respond to because a later release added them (CON-API-002)."""
     strict_json: bool
     """The server rejects a request that has an unknown field (STR-API-006)."""
     invalid_json_reason: bool
@@ -52,21 +52,21 @@ class Profile:
     default_max_consumers: int
     """The consumer limit of a stream that sets no limit of its own, or 0 for unlimited (STR-CFG-007)."""
     per_message_ttl: bool
-    """``allow_msg_ttl`` and ``Nats-TTL`` exist (STR-TTL)."""
+    """The release supports ``allow_msg_ttl`` and the ``Nats-TTL`` header (STR-TTL)."""
     switches_ttl_on: bool
     """An update or ``subject_delete_marker_ttl`` can enable ``allow_msg_ttl`` (STR-CFG-029, STR-CFG-030)."""
     counters: bool
-    """``allow_msg_counter`` and ``Nats-Incr`` exist (STR-CTR)."""
+    """The release supports ``allow_msg_counter`` and the ``Nats-Incr`` header (STR-CTR)."""
     atomic_batches: bool
-    """``allow_atomic`` and ``Nats-Batch-Id`` exist (STR-BAT)."""
+    """The release supports ``allow_atomic`` and the ``Nats-Batch-Id`` header (STR-BAT)."""
     fast_batches: bool
-    """``allow_batched`` and the reply subjects of fast batches exist (STR-FST)."""
+    """The release supports ``allow_batched`` and the reply subjects of fast-ingest batches (STR-FST)."""
     schedules: bool
-    """``allow_msg_schedules`` and ``Nats-Schedule`` exist (STR-SCH)."""
+    """The release supports ``allow_msg_schedules`` and the ``Nats-Schedule`` header (STR-SCH)."""
     versioned_assets: bool
     """Streams and consumers carry the metadata ``_nats.*`` (STR-CFG-037)."""
     updates_max_consumers: bool
-    """``max_consumers`` can be updated (STR-UPD-003)."""
+    """A stream update can change ``max_consumers`` (STR-UPD-003)."""
     window_of_sources: bool
     """A stream with sources gets a duplicate window even if it does not configure one (STR-DUP-005)."""
     source_reports_subject: bool
@@ -78,12 +78,12 @@ class Profile:
     refuses_stream_source: bool
     """The server rejects a client message that sets ``Nats-Stream-Source`` (STR-SRC-011)."""
     backs_up_memory: bool
-    """Streams in memory can be backed up (STR-SNAP-003)."""
+    """The release can back up memory streams (STR-SNAP-003)."""
     shows_leader_since: bool
     """Cluster info shows when the leader was elected and which account carries Raft traffic (CLU-INF-001)."""
 
     def refuses_api_level(self, demanded: bytes) -> bool:
-        """Tell whether a client that demands ``demanded`` gets nothing from this release (STR-API-011)."""
+        """Return whether this release rejects a request that requires the API level ``demanded`` (STR-API-011)."""
         if not self.checks_required_api_level:
             return False
         is_signed = demanded.startswith((b"+", b"-"))
@@ -98,7 +98,7 @@ RELEASES: Final[tuple[str, ...]] = (
     *(f"2.14.{patch}" for patch in range(7)),
     *(f"2.15.{patch}" for patch in range(4)),
 )
-"""The releases that were measured, oldest first."""
+"""The nats-server releases whose behaviour was measured, oldest first."""
 
 
 _BROUGHT: Final[Mapping[Version, tuple[str, ...]]] = {
@@ -119,18 +119,18 @@ _BROUGHT: Final[Mapping[Version, tuple[str, ...]]] = {
     (2, 12, 0): ("allow_msg_counter", "allow_atomic", "allow_msg_schedules", "persist_mode", "no_hdr"),
     (2, 14, 0): ("allow_batched", "consumer"),
 }
-"""The members of configurations and of requests for messages, by the release that brought them."""
+"""The fields of configurations and message-get requests, by the release that introduced them."""
 
 
 _ANSWERED: Final[Mapping[Version, tuple[str, ...]]] = {
     (2, 11, 0): ("CONSUMER.PAUSE", "CONSUMER.UNPIN"),
     (2, 14, 0): ("CONSUMER.RESET",),
 }
-"""The requests that a release was the first to answer."""
+"""The API requests, by the release that introduced them."""
 
 
 def profile(release: str) -> Profile:
-    """Return the profile of ``release``; raise ``ValueError`` with one sentence where it was never measured."""
+    """Return the profile of ``release``. Raise ``ValueError`` if the release is not in ``RELEASES``."""
     if release not in RELEASES:
         raise ValueError(f"no profile for release {release!r}: known are {RELEASES[0]} to {RELEASES[-1]}")
     major, minor, patch = (int(part) for part in release.split("."))
@@ -181,4 +181,4 @@ def _api_level(version: Version) -> int:
 
 
 DEFAULT: Final = profile("2.15.3")
-"""The release that refjs announces and shows unless told otherwise."""
+"""The nats-server release that refjs advertises and emulates by default."""

@@ -1,6 +1,6 @@
-"""How nats-server quotes what it refuses: Go's ``%q`` of a string, a character, an escape sequence.
+"""Go-style (``%q``) quoting of strings, characters and escape sequences, as in nats-server's error messages.
 
-Printable characters stand as they are; the rest is escaped the shortest way Go knows.
+Printable characters are unchanged. Other characters use Go's shortest escape sequence.
 """
 
 from __future__ import annotations
@@ -20,19 +20,19 @@ _SHORT: Final = {
 
 
 def go_quote(text: str) -> str:
-    """Return ``text`` in double quotes."""
+    """Return ``text`` in double quotes, escaped as Go would escape it."""
     if text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
     return '"' + "".join([_escaped(char, '"') for char in text]) + '"'
 
 
 def go_quote_char(char: str) -> str:
-    """Return ``char`` in single quotes."""
+    """Return ``char`` in single quotes, escaped as Go would escape it."""
     return "'" + _escaped(char, "'") + "'"
 
 
 def escape_unprintable(text: str) -> str:
-    """Return ``text`` as one line without terminal commands, with Go's escapes for unprintable characters.
+    """Escape the unprintable characters in ``text`` as Go does, so that the result is one terminal-safe line.
 
     Quotes and backslashes are kept, so text that ``go_quote`` returned does not change.
     """
@@ -42,7 +42,7 @@ def escape_unprintable(text: str) -> str:
 
 
 def quote_escape(sequence: bytes) -> str:
-    """Return an escape sequence of JSON in backquotes where Go would, else quoted byte by byte."""
+    """Quote a JSON escape sequence as Go does: in backquotes if possible, or else in double quotes with escapes."""
     text = sequence.decode("latin-1")
     if text.isascii() and text.isprintable() and "`" not in text and " " not in text:
         return f"`{text}`"

@@ -1,7 +1,7 @@
-"""The records that answers are made of: what streams, consumers and accounts say about themselves.
+"""The records in API responses that describe streams, consumers and accounts.
 
-State machines fill them, ``api_json.answers`` writes them as JSON.  Times are ns since the Unix epoch, durations ns;
-``None`` and 0 both mean "not there" only where the field says so.
+The state machines fill in the records, and the ``api_json`` package encodes them as JSON. Times are nanoseconds since
+the Unix epoch, and durations are nanoseconds. ``None`` or 0 means "absent" only if the field's documentation says so.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from refjs.types.config import ConsumerConfig, Placement, StreamConfig, StreamSo
 from refjs.types.units import Nanos, Seq
 
 NEVER: Final[Nanos] = -62_135_596_800_000_000_000
-"""The zero time of NATS, which prints as ``0001-01-01T00:00:00Z``: nothing happened yet."""
+"""Go's zero time, which prints as ``0001-01-01T00:00:00Z`` and means that an event has not happened yet."""
 
 
 @final
 @dataclass(slots=True)
 class StreamState:
-    """What a stream holds (STR-INF-002)."""
+    """The state of a stream: its message counts, size and sequence range (STR-INF-002)."""
 
     messages: int = 0
     bytes: int = 0
@@ -32,31 +32,31 @@ class StreamState:
     num_deleted: int = 0
     consumer_count: int = 0
     deleted: str = ""
-    """The sequences that are missing, as members of a JSON array."""
+    """The deleted sequences, encoded as the contents of a JSON array."""
     subjects: str = ""
-    """How many messages some subjects have, as members of a JSON object."""
+    """The message count of each requested subject, encoded as the contents of a JSON object."""
 
 
 @final
 @dataclass(slots=True)
 class SourceInfo:
-    """How the copying from one origin goes (STR-MIR-006, STR-SRC-006)."""
+    """The replication status of a mirror or a source (STR-MIR-006, STR-SRC-006)."""
 
     source: StreamSource
     lag: int = 0
-    """How many messages are not copied yet."""
+    """The number of messages that have not been copied from the origin stream yet."""
     active: Nanos = -1
-    """How long ago the origin was heard; -1 means never."""
+    """The time since the last contact with the origin stream, or -1 if there has been no contact."""
     seq: Seq = 0
-    """The origin's message that was copied last; 0 means none."""
+    """The origin stream's sequence of the last copied message, or 0 if no message has been copied."""
     error: str = ""
-    """Why nothing can be copied now, as a JSON object; empty where there is no reason."""
+    """The error that currently prevents copying, as a JSON object, or an empty string if there is no error."""
 
 
 @final
 @dataclass(slots=True)
 class PeerInfo:
-    """Another server of a group, as its leader sees it (CLU-INF-001); ``active`` is how long it has been silent."""
+    """A group member as the leader sees it (CLU-INF-001). ``active`` is the time since the member last responded."""
 
     name: str
     current: bool
@@ -68,12 +68,12 @@ class PeerInfo:
 @final
 @dataclass(slots=True)
 class DesiredInfo:
-    """Where a stream is on its way to, and what that waits for (CLU-INF-003)."""
+    """The target placement of a stream that is being moved or scaled, and the current stage (CLU-INF-003)."""
 
     created: Nanos
     peers: list[str]
     origin_replicas: int = 0
-    """How many it had before; 0 where neither their number nor the placement changes."""
+    """The previous replica count, or 0 if neither the replica count nor the placement is changing."""
     origin_placement: Placement | None = None
     stage: str = ""
     description: str = ""
@@ -82,7 +82,7 @@ class DesiredInfo:
 @final
 @dataclass(slots=True)
 class GroupInfo:
-    """Where a stream or consumer is kept (CLU-INF-001); one with a single replica shows its ``leader`` alone."""
+    """The cluster info of a stream or consumer (CLU-INF-001). With one replica, only the leader is listed."""
 
     cluster: str
     group: str = ""
@@ -93,7 +93,7 @@ class GroupInfo:
     desired: DesiredInfo | None = None
 
     def limited_to(self, size: int) -> GroupInfo:
-        """Return the leader and as many others as make up ``size``; those that are offline count last."""
+        """Return the info for only ``size`` servers, including the leader. Online replicas are preferred."""
         if not self.leader or size > len(self.replicas):
             return self
         if size == 1:
@@ -108,7 +108,7 @@ class GroupInfo:
 @final
 @dataclass(slots=True)
 class StreamInfo:
-    """A stream as INFO, CREATE, UPDATE and LIST show it (STR-INF-001)."""
+    """The stream info in the INFO, CREATE, UPDATE and LIST responses (STR-INF-001)."""
 
     config: StreamConfig
     created: Nanos
@@ -117,15 +117,15 @@ class StreamInfo:
     mirror: SourceInfo | None = None
     sources: list[SourceInfo] = field(default_factory=list)
     cluster: GroupInfo | None = None
-    """Where it is kept; None on a lone server."""
+    """The stream's cluster info, or None on a standalone server."""
     alternates: list[str] = field(default_factory=list)
-    """The stream and its mirrors, where a cluster has any (STR-INF-014)."""
+    """The names of the stream and its mirrors, if the stream has mirrors in a cluster (STR-INF-014)."""
 
 
 @final
 @dataclass(slots=True)
 class SequenceInfo:
-    """A pair of sequences; ``last_active`` 0 means never, and is left out (CON-POS-008)."""
+    """A consumer sequence and a stream sequence. ``last_active`` is omitted from the JSON if 0 (CON-POS-008)."""
 
     consumer_seq: Seq = 0
     stream_seq: Seq = 0
@@ -135,7 +135,7 @@ class SequenceInfo:
 @final
 @dataclass(slots=True)
 class PinnedClient:
-    """Which client of a priority group is pinned, and since when; ``pin`` is "" where none is (CON-PRI-006)."""
+    """A priority group's pinned client and the time of pinning. ``pin`` is empty if none is pinned (CON-PRI-006)."""
 
     group: str
     pin: str = ""
@@ -145,7 +145,7 @@ class PinnedClient:
 @final
 @dataclass(slots=True)
 class ConsumerInfo:
-    """A consumer as INFO, CREATE and LIST show it (CON-API-011)."""
+    """The consumer info in the INFO, CREATE and LIST responses (CON-API-011)."""
 
     stream_name: str
     name: str
@@ -161,15 +161,15 @@ class ConsumerInfo:
     push_bound: bool = False
     cluster: GroupInfo | None = None
     pause_remaining: Nanos = 0
-    """How long nothing is delivered yet; 0 where it is not paused (CON-PAU-002)."""
+    """The time until the consumer resumes, or 0 if the consumer is not paused (CON-PAU-002)."""
     pinned: PinnedClient | None = None
-    """What a consumer with priority groups says of them."""
+    """The state of the consumer's priority group, if the consumer has one."""
 
 
 @final
 @dataclass(slots=True)
 class AccountLimitsInfo:
-    """What an account may use; -1 means unlimited (STR-API-020)."""
+    """An account's JetStream limits. A value of -1 means unlimited (STR-API-020)."""
 
     max_memory: int = -1
     max_storage: int = -1
@@ -184,7 +184,7 @@ class AccountLimitsInfo:
 @final
 @dataclass(slots=True)
 class AccountInfo:
-    """What an account uses, in bytes and counts (STR-API-020)."""
+    """An account's JetStream usage, in bytes and counts (STR-API-020)."""
 
     memory: int = 0
     storage: int = 0
@@ -197,4 +197,4 @@ class AccountInfo:
     api_total: int = 0
     api_errors: int = 0
     tiers: dict[str, AccountInfo] = field(default_factory=dict)
-    """The same by tier (``R1``, ``R3``), where limits are told so."""
+    """The usage and limits of each tier (``R1``, ``R3``), if the account has tiered limits."""

@@ -1,7 +1,8 @@
-"""The only randomness of the core: a seeded generator that is handed in (SplitMix64).
+"""The core's only source of randomness: a seeded SplitMix64 generator that the caller passes in.
 
-Ours, and not ``random.Random``, because its whole state is one integer: it can be forked, snapshotted and
-fingerprinted with the state machine that draws from it, and compiled or interpreted it draws the same numbers.
+The core does not use ``random.Random``, because the whole state of SplitMix64 is a single integer. The generator can
+therefore be copied, snapshotted and fingerprinted together with the state machine that uses it. The compiled and
+interpreted builds generate the same numbers.
 """
 
 from __future__ import annotations
@@ -10,11 +11,11 @@ from typing import Final, final
 
 _MASK: Final = (1 << 64) - 1
 STEP: Final = 0x9E3779B97F4A7C15
-"""How far the state moves on with each number."""
+"""The amount added to the generator's state for each generated number."""
 FIRST_MIX: Final = 0xBF58476D1CE4E5B9
 SECOND_MIX: Final = 0x94D049BB133111EB
 ALPHABET: Final = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-"""The characters of random tokens."""
+"""The base62 alphabet of random tokens."""
 
 
 @final
@@ -35,22 +36,22 @@ class Rng:
         return z ^ (z >> 31)
 
     def below(self, bound: int) -> int:
-        """Return a number in ``[0, bound)``; the bias is below 2**-32 for every bound the core uses."""
+        """Return a random integer in ``[0, bound)``. The bias is below 2**-32 for every bound that the core uses."""
         assert bound > 0
         return (self.next64() * bound) >> 64
 
     def between(self, low: int, high: int) -> int:
-        """Return a number in ``[low, high]``."""
+        """Return a random integer in ``[low, high]``."""
         return low + self.below(high - low + 1)
 
     def token(self, length: int) -> bytes:
-        """Return ``length`` random base-62 characters, as the ids and inboxes of NATS use."""
+        """Return ``length`` random base62 characters, the format of NATS IDs and inboxes."""
         return bytes(ALPHABET[self.below(62)] for _ in range(length))
 
     def split(self) -> Rng:
-        """Return an independent generator, so that one user's draws do not shift another's."""
+        """Return an independent generator, so that one component's usage does not change another's numbers."""
         return Rng(self.next64())
 
     def fork(self) -> Rng:
-        """Return a copy that will draw the same numbers."""
+        """Return a copy of the generator that produces the same numbers."""
         return Rng(self.state)

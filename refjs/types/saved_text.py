@@ -1,6 +1,7 @@
-"""The text of a file as editors, shells and spreadsheets save it: in any common encoding, marked or not.
+"""Decoding of text files in any common encoding, with or without a byte order mark (BOM).
 
-What is neither marked nor UTF-8 is taken for Windows-1252, the usual one of old programs: ASCII is the same in it.
+A file that has no BOM and is not valid Unicode is decoded as Windows-1252. That encoding is common in older programs
+and is compatible with ASCII.
 """
 
 from __future__ import annotations
@@ -8,14 +9,14 @@ from __future__ import annotations
 import codecs
 from typing import Final
 
-_MARKS: Final = (  # the longer ones first: that of UTF-32 begins with that of UTF-16
+_MARKS: Final = (  # UTF-32 must precede UTF-16, because the UTF-32 LE mark starts with the UTF-16 LE mark
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),
     (codecs.BOM_UTF32_BE, "utf-32"),
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
-_ZEROS: Final = (  # where the bytes of the first ASCII letters are 0
+_ZEROS: Final = (  # which of the first four bytes are zero if the text starts with ASCII characters
     ((True, True, True, False), "utf-32-be"),
     ((False, True, True, True), "utf-32-le"),
     ((True, False, True, False), "utf-16-be"),
@@ -24,7 +25,7 @@ _ZEROS: Final = (  # where the bytes of the first ASCII letters are 0
 
 
 def encoding_of(data: bytes) -> str:
-    """Return the encoding of a file's text, as Python calls it."""
+    """Detect a file's encoding and return its Python codec name."""
     for mark, name in _MARKS:
         if data.startswith(mark):
             return name
@@ -40,6 +41,6 @@ def encoding_of(data: bytes) -> str:
 
 
 def as_utf8(data: bytes) -> bytes:
-    """Return the text of a file in UTF-8, without a mark; bytes that mean nothing become U+FFFD."""
+    """Convert a file's contents to UTF-8 without a BOM. Undecodable bytes become U+FFFD."""
     encoding = encoding_of(data)
     return data if encoding == "utf-8" else data.decode(encoding, "replace").encode()

@@ -1,4 +1,4 @@
-"""Sizes as people read them."""
+"""Human-readable formatting of byte sizes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ _UNITS: Final = ("B", "KB", "MB", "GB", "TB", "PB")
 
 
 def friendly_size(size: int) -> str:
-    """Return a size with two decimals, in the largest unit that it fills."""
+    """Format a size with two decimals in the largest unit that keeps the value at least 1. Bytes have no decimals."""
     power = 0
     while size >> 10 * (power + 1) and power + 1 < len(_UNITS):
         power += 1

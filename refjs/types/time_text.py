@@ -1,7 +1,8 @@
-"""Times and durations as text, in integer arithmetic: RFC 3339 with nanoseconds, and Go's ``1h2m3.5s``.
+"""Parsing and formatting of RFC 3339 timestamps and Go durations (``1h2m3.5s``), using only integer arithmetic.
 
-A time is ns since the Unix epoch and may lie before it; a year has four digits.  The calendar is the proleptic
-Gregorian one, reckoned in eras of 400 years that begin on a first of March (so that the leap day is the last of all).
+A time is a possibly negative number of nanoseconds since the Unix epoch. Years have four digits. Dates use the
+proleptic Gregorian calendar. The calculations use 400-year eras that start on 1 March, so that a leap day is the last
+day of its year.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from refjs.types.units import HOUR, MICROSECOND, MILLISECOND, MINUTE, SECOND, Na
 
 _LAYOUT: Final = "2006-01-02T15:04:05Z07:00"
 _DAYS_BEFORE_EPOCH: Final = 719_468
-"""From 0000-03-01 to 1970-01-01."""
+"""The number of days from 0000-03-01 to 1970-01-01."""
 _DAYS_OF_ERA: Final = 146_097
 _DAYS_OF_MONTH: Final = (31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
 
@@ -31,15 +32,15 @@ _UNITS: Final[dict[str, Nanos]] = {
 _DURATION_PART: Final = re.compile("([0-9]*)(?:\\.([0-9]*))?(ns|us|\u00b5s|\u03bcs|ms|s|m|h)")
 _DURATION_MAX: Final = (1 << 63) - 1
 _FRACTION_DIGITS_MAX: Final = 18
-"""Decimals behind these are dropped: the hour's last one is 3.6e-6 ns."""
+"""Decimal places beyond this count are ignored. Even for hours, the last place is worth only 3.6e-6 ns."""
 
 
 class TimeTextError(ValueError):
-    """A text is no time; ``str(error)`` is the sentence nats-server answers (STR-API-029)."""
+    """A string is not a valid timestamp. ``str(error)`` is nats-server's error message (STR-API-029)."""
 
 
 def days_from_civil(year: int, month: int, day: int) -> int:
-    """Return the days from 1970-01-01 to a date; ``month`` and ``day`` count from 1."""
+    """Return the number of days from 1970-01-01 to a date. ``month`` and ``day`` start at 1."""
     year -= month <= 2  # noqa: PLR2004 - January and February belong to the year that began in March
     era, year_of_era = divmod(year, 400)
     day_of_year = (153 * ((month + 9) % 12) + 2) // 5 + day - 1
@@ -48,18 +49,18 @@ def days_from_civil(year: int, month: int, day: int) -> int:
 
 
 def civil_from_days(days: int) -> tuple[int, int, int]:
-    """Return the year, month and day that lie ``days`` after 1970-01-01."""
+    """Return the year, month and day of the date that is ``days`` days after 1970-01-01."""
     era, day_of_era = divmod(days + _DAYS_BEFORE_EPOCH, _DAYS_OF_ERA)
     year_of_era = (day_of_era - day_of_era // 1_460 + day_of_era // 36_524 - day_of_era // 146_096) // 365
     day_of_year = day_of_era - (365 * year_of_era + year_of_era // 4 - year_of_era // 100)
     shifted_month = (5 * day_of_year + 2) // 153
     month = (shifted_month + 2) % 12 + 1
     day = day_of_year - (153 * shifted_month + 2) // 5 + 1
-    return era * 400 + year_of_era + (month <= 2), month, day  # noqa: PLR2004 - as above
+    return era * 400 + year_of_era + (month <= 2), month, day  # noqa: PLR2004 - January and February
 
 
 def format_time(time: Nanos) -> str:
-    """Return ``time`` in UTC, with as many decimals as it needs (none where the second is whole)."""
+    """Format ``time`` as an RFC 3339 timestamp in UTC, without trailing zeros in the fractional seconds."""
     seconds, nanos = divmod(time, SECOND)
     days, second_of_day = divmod(seconds, 86_400)
     year, month, day = civil_from_days(days)
@@ -70,7 +71,7 @@ def format_time(time: Nanos) -> str:
 
 
 def parse_time(text: str) -> Nanos:
-    """Return the time that ``text`` states in any zone; raise ``TimeTextError``."""
+    """Parse an RFC 3339 timestamp with any UTC offset. Raise ``TimeTextError`` if ``text`` is invalid."""
     reader = _TimeReader(text)
     year = reader.number(4, "2006")
     reader.literal("-")
@@ -93,7 +94,7 @@ def parse_time(text: str) -> Nanos:
 
 
 def parse_duration(text: str) -> Nanos | None:
-    """Return the duration that ``text`` states as Go writes it, or None where it states none."""
+    """Parse a duration in Go's format, or return None if ``text`` is invalid."""
     body = text[1:] if text[:1] in ("-", "+") else text
     if body == "0":
         return 0
@@ -115,7 +116,7 @@ def parse_duration(text: str) -> Nanos | None:
 
 
 def format_duration(duration: Nanos) -> str:
-    """Return ``duration`` as Go writes it: ``1h2m3.5s``, ``300ms``, ``0s``."""
+    """Format ``duration`` as Go does, for example ``1h2m3.5s``, ``300ms`` or ``0s``."""
     if duration < 0:
         return "-" + format_duration(-duration)
     if duration == 0:
@@ -135,20 +136,20 @@ def format_duration(duration: Nanos) -> str:
 
 
 def _decimal(value: int, unit: int) -> str:
-    """Return ``value / unit`` exactly, without trailing zeros; ``unit`` is a power of ten."""
+    """Format ``value / unit`` exactly and without trailing zeros. ``unit`` must be a power of ten."""
     whole, rest = divmod(value, unit)
     return f"{whole}.{str(unit + rest)[1:].rstrip('0')}" if rest else str(whole)
 
 
 def _days_in(year: int, month: int) -> int:
-    """Return the days of a month."""
+    """Return the number of days in a month."""
     leap = year % 4 == 0 and (year % 100 != 0 or year % 400 == 0)
     return 29 if leap and month == 2 else _DAYS_OF_MONTH[month - 1]  # noqa: PLR2004 - February
 
 
 @final
 class _TimeReader:
-    """Takes the elements of a time off a text, one after the other, and words the refusals."""
+    """A cursor that parses the elements of a timestamp in order and produces Go's error messages."""
 
     __slots__ = ("position", "text")
 
@@ -159,7 +160,7 @@ class _TimeReader:
     def number(
         self, width: int, element: str, *, within: tuple[int, int] | None = None, name: str = "", shorter: bool = False
     ) -> int:
-        """Take ``width`` digits, or one where ``shorter`` allows; ``within`` is checked at once."""
+        """Consume ``width`` digits, or fewer if ``shorter`` is set, and check the value against ``within``."""
         digits = self._digits(self.position, width)
         if len(digits) < width and not (shorter and digits):
             raise self._not(element)
@@ -170,13 +171,13 @@ class _TimeReader:
         return value
 
     def literal(self, char: str) -> None:
-        """Take ``char``."""
+        """Consume the literal character ``char``."""
         if self.text[self.position : self.position + 1] != char:
             raise self._not(char)
         self.position += 1
 
     def fraction(self) -> Nanos:
-        """Take decimals of a second, where there are any; those beyond the ninth are dropped."""
+        """Consume the fractional seconds, if present. Digits beyond the ninth are ignored."""
         digits = self._digits(self.position + 1, len(self.text))
         if self.text[self.position : self.position + 1] not in (".", ",") or not digits:
             return 0
@@ -184,7 +185,7 @@ class _TimeReader:
         return int(digits[:9].ljust(9, "0"))
 
     def zone(self) -> int:
-        """Take ``Z`` or an offset such as ``+02:00``, and return it in seconds east of UTC."""
+        """Consume ``Z`` or an offset such as ``+02:00``, and return the offset in seconds east of UTC."""
         start = self.position
         sign = self.text[start : start + 1]
         if sign == "Z":
@@ -193,21 +194,21 @@ class _TimeReader:
         hours, minutes = self._digits(start + 1, 2), self._digits(start + 4, 2)
         if sign not in ("+", "-") or len(hours + minutes) != len("0000") or self.text[start + 3] != ":":
             raise self._not("Z07:00")
-        if int(hours) > 24:  # noqa: PLR2004 - so nats-server allows
+        if int(hours) > 24:  # noqa: PLR2004 - nats-server accepts up to 24
             raise self.out_of_range("time zone offset hour")
-        if int(minutes) > 60:  # noqa: PLR2004 - so nats-server allows
+        if int(minutes) > 60:  # noqa: PLR2004 - nats-server accepts up to 60
             raise self.out_of_range("time zone offset minute")
         self.position += len("+00:00")
         offset = int(hours) * 3_600 + int(minutes) * 60
         return -offset if sign == "-" else offset
 
     def end(self) -> None:
-        """Refuse what follows the zone."""
+        """Raise ``TimeTextError`` if any text follows the time zone."""
         if self.position < len(self.text):
             raise TimeTextError(f'parsing time "{self.text}": extra text: "{self.text[self.position :]}"')
 
     def out_of_range(self, name: str) -> TimeTextError:
-        """Return the refusal of an element whose value is too small or too large."""
+        """Return the error for a timestamp element whose value is out of range."""
         return TimeTextError(f'parsing time "{self.text}": {name} out of range')
 
     def _digits(self, start: int, width: int) -> str:

@@ -1,7 +1,7 @@
-"""Units and identities: what the bare integers and bytes of the core mean.
+"""Type aliases for the core's units and identifiers.
 
-Quantities are plain aliases, and every time and duration is in ns; identities are ``NewType`` so that two kinds cannot
-be confused (docs/decisions/0004).
+Quantities are plain aliases, and all times and durations are in nanoseconds. Identifiers use ``NewType`` so that the
+type checker catches mix-ups between them (docs/decisions/0004).
 """
 
 from __future__ import annotations
@@ -12,16 +12,16 @@ Nanos: TypeAlias = int
 """A point in time (since the Unix epoch, UTC) or a duration, in nanoseconds."""
 
 Seq: TypeAlias = int
-"""A stream or consumer sequence; the first is 1, 0 means none."""
+"""A stream or consumer sequence number. Sequences start at 1, and 0 means no sequence."""
 
 Subject: TypeAlias = bytes
-"""A subject as it stands on the wire: opaque bytes, tokens separated by dots (PRO-SUB-004)."""
+"""A subject in its wire format: opaque bytes, with tokens separated by dots (PRO-SUB-004)."""
 
 ConnId = NewType("ConnId", int)
-"""A client connection (the ``cid`` of monitoring and INFO)."""
+"""The ID of a client connection, which monitoring shows as ``cid`` and INFO shows as ``client_id``."""
 
 ServerId = NewType("ServerId", str)
-"""A server of a cluster, by its server name."""
+"""The identifier of a cluster server, which is its server name."""
 
 MICROSECOND: Final = 1_000
 MILLISECOND: Final = 1_000_000
@@ -31,5 +31,5 @@ HOUR: Final = 60 * MINUTE
 
 
 def next_beat(now: Nanos, interval: Nanos) -> Nanos:
-    """Return the first multiple of ``interval`` after ``now``: what is done regularly is done together."""
+    """Return the first multiple of ``interval`` after ``now``, so that periodic tasks run at the same time."""
     return now - now % interval + interval

@@ -1,18 +1,18 @@
-"""What a server of a cluster does about servers, quorums and data that are lost.
+"""The policies with which a clustered server recovers from lost servers, lost quorums and lost data.
 
-Every two seconds ``Node._look_after`` lets each policy look at the groups of its server, in this order:
+Every two seconds, ``Node._look_after`` runs the policies on the server's groups in this order:
 
-1. ``membership_manager``, on the leader of the metadata only: takes servers into the cluster that have come, moves
-   streams away from those that were removed, and gives streams the replicas that they lack.
-2. ``lost_quorums``: tells of groups that have not heard of a majority for ten seconds.  Where a stream has no leader
-   its replicas answer direct reads.
-3. ``single_replica_recovery``: a log with a hole goes on with what can be read, if no other server keeps the stream.
-4. ``quorum_override``: a group whose other members were removed for good goes on without a majority.  For the metadata
-   an operator allows that, for five minutes.
-5. ``damaged_replicas``: a replica that has lost a part of its state lets another lead, and asks for the whole.  One
-   whose account has no JetStream on this server lets another lead, too.
-6. ``cluster.membership_change`` takes the next step of each group that is on its way to other members.
+1. ``membership_manager`` runs only on the meta leader. The manager adds new servers to the cluster, moves streams off
+   removed servers, and adds missing replicas.
+2. ``lost_quorums`` reports groups that have had no contact with a majority for ten seconds. The replicas of a
+   leaderless stream serve direct gets.
+3. ``single_replica_recovery`` resumes a damaged stream from its readable data if no other server holds the stream.
+4. ``quorum_override`` lets a group continue without a majority if its other members were permanently removed. The meta
+   group needs an operator's override, which lasts five minutes.
+5. ``damaged_replicas`` makes a replica with damaged state give up leadership and request a snapshot. A replica also
+   gives up leadership if its account does not have JetStream enabled on this server.
+6. ``cluster.membership_change`` takes the next step of each membership change in progress.
 
-What a replica can have lost, and what ends that, is drawn in ``cluster.replica_health``.  Raft itself fills a log that
-has a hole (``raft.follower``); nothing here has to ask for that.
+``cluster.replica_health`` has a diagram of the kinds of damage and their repair. Raft repairs a gap in a log by itself
+(``raft.follower``), so that case needs no policy.
 """

@@ -1,7 +1,7 @@
-"""Replicas that should not lead: those that lack a part of their state, and those that may not serve it.
+"""Handling of replicas that should not lead, because their state is damaged or their account lacks JetStream.
 
-Both hand leadership to a server that can do better.  A replica that lacks something asks its leader for the whole state
-as well, again and again until that is there.
+In both cases, the replica transfers leadership to a more suitable server. A damaged replica also keeps requesting a
+snapshot from the leader until the snapshot arrives.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from refjs.types.units import Nanos
 
 
 def renew_damaged(logs: ClusterLogs, now: Nanos) -> None:
-    """Let each replica that has lost a part of its state follow, if another can lead, and ask for the whole."""
+    """Make each damaged replica transfer leadership if it is the leader, or request a snapshot if it is not."""
     for group in logs.groups.values():
         if group.health not in (ReplicaHealth.INCOMPLETE, ReplicaHealth.BROKEN):
             continue
@@ -26,9 +26,10 @@ def renew_damaged(logs: ClusterLogs, now: Nanos) -> None:
 
 
 def hand_over_sleeping(logs: ClusterLogs, jetstream: JetStream, roster: Roster, now: Nanos) -> None:
-    """Hand streams whose account has no JetStream on this server over to servers where it has.
+    """Transfer leadership of streams whose account does not have JetStream enabled on this server.
 
-    So it is for a while when a reload reaches one server after the other, and for long when one of them was forgotten.
+    The new leader is a server on which the account has JetStream. Servers disagree briefly during a rolling
+    configuration reload, or indefinitely if the operator missed a server.
     """
     asleep = jetstream.sleeping_accounts()
     for known in jetstream.assignments() if asleep else []:
@@ -39,6 +40,7 @@ def hand_over_sleeping(logs: ClusterLogs, jetstream: JetStream, roster: Roster, 
             if awake:
                 last = max(progress[peer].match for peer in awake)
                 successors = [peer for peer in awake if progress[peer].match == last]
-                turn = group.raft.term // 2  # one may be hurt, and hand it back
+                # Rotate through the successors, because a damaged successor may transfer leadership back.
+                turn = group.raft.term // 2
                 group.raft.transfer(successors[turn % len(successors)], now)
                 group.touch()

@@ -1,6 +1,6 @@
-"""Groups that have lost their quorum: that is told again and again until it is back (EVT-ADV-013).
+"""Detection of groups that have lost their quorum, with repeated advisories until it returns (EVT-ADV-013).
 
-Of a stream without a leader each server that still has its messages goes on answering direct reads.
+While a stream has no leader, every server that still has the stream's messages serves direct gets.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from refjs.types.message import Message
 from refjs.types.units import SECOND, Nanos
 
 TIMEOUT: Final[Nanos] = 10 * SECOND
-"""So long a majority may be silent before clients are told (CLU-MET-005), and so long they are not told again."""
+"""How long a majority may be silent before clients are notified, and the repeat interval (CLU-MET-005)."""
 
 _ALONE: Final = (
     "JetStream has not established contact with a meta leader: most servers are away, or this one was removed"
@@ -31,7 +31,7 @@ _ALONE: Final = (
 
 @final
 class LostQuorums:
-    """Marks the groups that have lost their quorum, and remembers when that was told."""
+    """Marks the groups that have lost their quorum, and tracks when each loss was last reported."""
 
     def __init__(self, logs: ClusterLogs, roster: Roster) -> None:
         self._logs = logs
@@ -40,13 +40,14 @@ class LostQuorums:
         self._leaderless_streams = LeaderlessStreams()
 
     def look_after(self, jetstream: JetStream, now: Nanos) -> None:
-        """Tell of the streams without a quorum; every member that is left does, for none knows of others."""
+        """Report the streams that have no quorum. Every remaining member reports, because none can coordinate."""
         reported, self._reported_at = self._reported_at, {}
         is_left_out = _is_silent(self._logs.groups[META], now) and self._roster.is_led(now)
         self._logs.left_out = self._roster.leaderless(now) if is_left_out else set()
         for group in self._logs.groups.values():
             is_lost = _is_lost(group, now)
-            group.lacks_quorum = is_lost and not is_left_out  # then others speak for the cluster
+            # an excluded server leaves client responses to the cluster's members
+            group.lacks_quorum = is_lost and not is_left_out
             if is_lost:
                 last = reported.get(group.name)
                 if last is None or now - last >= TIMEOUT:
@@ -58,7 +59,10 @@ class LostQuorums:
         self._leaderless_streams.look_after(hosts)
 
     def _report_lost_quorum(self, group: Group, jetstream: JetStream, *, again: bool) -> None:
-        """Tell of a group; of the metadata there is no advisory, and who has no vote knows nothing of a quorum."""
+        """Publish a lost-quorum advisory for a stream, or log a warning for the meta group.
+
+        A non-voting member publishes no advisory, because it cannot know whether the group has a quorum.
+        """
         raft, host = group.raft, jetstream.host_of(group.name)
         if host is not None and raft.me in raft.peers and group.health is not ReplicaHealth.HALTED:
             host.leader_advisories().lost_quorum(again=again)
@@ -67,7 +71,7 @@ class LostQuorums:
 
 
 def _is_lost(group: Group, now: Nanos) -> bool:
-    """Tell whether a majority was not heard of for long, or was lost and there is no leader yet."""
+    """Return whether contact with a majority has timed out, or an earlier quorum loss has not ended yet."""
     if group.lacks_quorum and not group.raft.leader:
         return True
     heard_at = _followers_heard_at(group.raft, now) if group.raft.role is Role.LEADER else group.silent_since()
@@ -75,21 +79,21 @@ def _is_lost(group: Group, now: Nanos) -> bool:
 
 
 def _is_silent(group: Group, now: Nanos) -> bool:
-    """Tell whether there is no leader that should have been heard of by now."""
+    """Return whether the group has had no known leader for at least two heartbeat intervals."""
     return not group.raft.leader and now - group.silent_since() >= 2 * group.raft.state.config.heartbeat
 
 
 def _followers_heard_at(raft: Raft, now: Nanos) -> Nanos:
-    """Return when a leader last heard of a majority, itself among them."""
+    """Return the last time at which the leader had contact with a quorum, counting the leader itself."""
     heard = [now if peer == raft.me else raft.state.progress[peer].heard_at for peer in raft.peers]
     return sorted(heard, reverse=True)[raft.state.members.quorum - 1]
 
 
 @final
 class LeaderlessStreams:
-    """The streams for whose leader this server answers direct reads (CLU-RD-003), by group.
+    """The leaderless streams for which this server serves direct gets, by group (CLU-RD-003).
 
-    As long as there is a leader it alone answers, so that a direct read is no older than any other.
+    While a stream has a leader, only the leader responds, so a direct get is as fresh as any other read.
     """
 
     def __init__(self) -> None:
@@ -97,7 +101,7 @@ class LeaderlessStreams:
         self._subscriptions: dict[str, list[Subscription]] = {}
 
     def look_after(self, hosts: dict[str, StreamHost]) -> None:
-        """Stand in for the leaders of ``hosts``, and for no others any more."""
+        """Serve direct gets for the streams in ``hosts``, and stop serving them for all other streams."""
         for group in [group for group, host in self._hosts.items() if hosts.get(group) is not host]:
             host = self._hosts.pop(group)
             for subscription in self._subscriptions.pop(group):
@@ -111,7 +115,7 @@ class LeaderlessStreams:
 
 def _reader(host: StreamHost) -> Receiver:
     def receive(message: Message) -> bool:
-        """Read from the replica that there is now: a snapshot may have put another into its place."""
+        """Serve a direct get from the host's current replica, which a snapshot may have replaced."""
         direct = DirectGet(host.engine, host.account, host.replica.stream, host.lose)
         return direct.receive(message)
 

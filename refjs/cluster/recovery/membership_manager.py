@@ -1,4 +1,4 @@
-"""What the leader of the metadata looks after: who belongs to the cluster, and that every stream is kept by members."""
+"""The meta leader's duties: maintaining the cluster's membership and keeping all replicas on members."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from refjs.types.time_text import format_duration
 from refjs.types.units import MINUTE, Nanos, ServerId
 
 ABSENCE: Final[Nanos] = 5 * MINUTE
-"""For so long a server that was removed is not taken in again (CLU-MET-009)."""
+"""How long a removed server must wait before it can rejoin the cluster (CLU-MET-009)."""
 
 
 @final
 class MembershipManager:
-    """Works where this server leads the metadata, and remembers elsewhere who was removed."""
+    """Manages the cluster's membership on the meta leader. On other servers, it only tracks removals."""
 
     def __init__(self, logs: ClusterLogs, roster: Roster) -> None:
         self._logs = logs
@@ -35,7 +35,7 @@ class MembershipManager:
         self._unknown_servers: dict[ServerId, None] = {}
 
     def look_after(self, jetstream: JetStream, now: Nanos) -> None:
-        """Take in who came, and find servers for the streams of who went, and for those that lack replicas."""
+        """Add new servers, move streams off removed servers, and add replicas to under-replicated streams."""
         meta = self._logs.groups[META]
         self._note_removed(meta, now)
         self._forget_short(jetstream)
@@ -44,18 +44,19 @@ class MembershipManager:
         voters, learners = meta.raft.peers, meta.raft.members.learners
         self._complete(jetstream, now)
         there = self._joining_servers(now)
-        wanted = tuple(sorted({*voters, *learners, *there}))  # who is left out counts as removed
+        wanted = tuple(sorted({*voters, *learners, *there}))  # a server omitted from this list would be removed
         if (wanted, ()) != (voters, learners):
             reshape(meta.raft, wanted, now, away=tuple([each for each in learners if each not in there]))
             meta.touch()
         self._move_from_removed(jetstream, meta, now)
 
     def _complete(self, jetstream: JetStream, now: Nanos) -> None:
-        """Give one more replica to each stream that has fewer than it asks for, as soon as a member can keep it.
+        """Add one replica to each under-replicated stream for which a suitable member exists.
 
-        Not a member that it was taken from: that one is being emptied (CLU-CHG-007).
+        A member that the stream was removed from is not suitable, because that member is being drained (CLU-CHG-007).
         """
-        short, asleep = self._logs.short, jetstream.sleeping_accounts()  # of which no stream is counted
+        # ``short`` does not track the streams of accounts that have no JetStream on this server.
+        short, asleep = self._logs.short, jetstream.sleeping_accounts()
         away = [str(server) for server in self._members if not self._roster.online(server, now)]
         for known in jetstream.assignments() if short or asleep else []:
             if known.move is None and (known.group in short or known.account in asleep):
@@ -64,7 +65,7 @@ class MembershipManager:
                     jetstream.propose(moved(known, known.config, chosen, now))
 
     def _one_more(self, known: AssignStream, unfit: list[str]) -> list[str]:
-        """Return the servers of a stream and another one; none where it needs no other, or there is none."""
+        """Return the stream's servers plus one more, or an empty list if no server is needed or available."""
         without = [server for server in unfit if server not in known.peers]
         if all(server in known.peers or server in without for server in self._members):
             return []
@@ -75,14 +76,14 @@ class MembershipManager:
         return [] if isinstance(chosen, ApiError) or any(peer not in chosen for peer in known.peers) else chosen
 
     def _forget_short(self, jetstream: JetStream) -> None:
-        """Forget streams that were deleted, and that a stream was taken from a server which is no member any more."""
+        """Drop deleted streams and former cluster members from the record of under-replicated streams."""
         short = self._logs.short
         if short:
             groups = [known.group for known in jetstream.assignments() if known.group in short]
             self._logs.short = {group: [each for each in short[group] if each in self._members] for group in groups}
 
     def note_members(self, meta: Group) -> None:
-        """Remember who has become a member: it may be removed again before we look next."""
+        """Record the committed members now, because a member may be removed again before the next periodic check."""
         members = meta.raft.state.members
         if members.last_change <= meta.raft.commit:
             self._members.update(dict.fromkeys(members.now.everybody()))
@@ -93,29 +94,32 @@ class MembershipManager:
             self._removed[gone] = now
             text = f"JetStream cluster server {gone} was removed; it may come back {format_duration(ABSENCE)} from now"
             self._logs.log(Level.INFO, text)
-            for group in self._logs.groups.values():  # it is heard no more
+            for group in self._logs.groups.values():  # messages from the removed server are ignored from now on
                 group.raft.lose(gone, now)
                 group.touch()
         self._members = members
 
     def _joining_servers(self, now: Nanos) -> list[ServerId]:
-        """Return the servers that speak to us and may belong to the cluster."""
+        """Return the online servers that are eligible to be members of the cluster."""
         there = [server for server in self._roster.others if self._keeps_streams(server, now)]
         return [server for server in there if now - self._removed.get(server, -ABSENCE) >= ABSENCE]
 
     def _keeps_streams(self, server: ServerId, now: Nanos) -> bool:
-        """Tell whether a server is there and will stay: one without JetStream says that it leaves."""
+        """Return whether a server is online, is not leaving, and does not belong to another cluster.
+
+        A server without JetStream always reports that it is leaving.
+        """
         status = self._roster.status(server)
         if status is None or status.leaving or not self._roster.online(server, now):
             return False
         if server in self._members or not status.leader or status.leader in self._members:
             return True
-        if status.leader not in self._removed:  # else it has not heard of that yet
+        if status.leader not in self._removed:  # otherwise the server has just not learned of its leader's removal yet
             self._refuse(server, status.leader)
         return False
 
     def _refuse(self, server: ServerId, leader: str) -> None:
-        """Say, once, that ``server`` has metadata of its own: only an operator can tell which of the two count."""
+        """Log once that ``server`` belongs to another cluster. Only an operator can decide which metadata to keep."""
         if server not in self._unknown_servers:
             self._unknown_servers[server] = None
             text = (
@@ -124,7 +128,7 @@ class MembershipManager:
             self._logs.log(Level.WARN, text)
 
     def _move_from_removed(self, jetstream: JetStream, meta: Group, now: Nanos) -> None:
-        """Move streams away from servers that are no members any more, and do with fewer where there are no others."""
+        """Move streams off removed servers. A stream keeps fewer replicas if no replacement is available."""
         members = [str(server) for server in meta.raft.members.everybody()]
         for assignment in jetstream.assignments():
             left = [peer for peer in assignment.peers if peer in members]
@@ -136,13 +140,13 @@ class MembershipManager:
         return left if isinstance(chosen, ApiError) else chosen
 
     def report_members_final(self, jetstream: JetStream, message: GroupMembersFinal) -> None:
-        """Let the metadata know that a group has its members."""
+        """Record in the metadata that a group has completed its membership change."""
         known = jetstream.assignment_of(message.group)
         if jetstream.leads() and known is not None and known.move is not None and known.revision == message.revision:
             jetstream.propose(FinalizeStream(known.account, known.name, known.group, known.revision, message.term))
 
     def abandoned(self, jetstream: JetStream, message: GroupAbandoned) -> None:
-        """Let the metadata forget a stream that could not be restored (STR-RST-004)."""
+        """Remove a stream whose restore failed from the metadata (STR-RST-004)."""
         known = jetstream.assignment_of(message.group)
         if jetstream.leads() and known is not None and known.upload is not None:
             jetstream.propose(RemoveStream(known.account, known.name, known.group))

@@ -1,8 +1,8 @@
-"""Going on without a majority, because an operator gave the other servers up (CLU-MET-010).
+"""Continuing without a majority after an operator has declared the other servers lost (CLU-MET-010).
 
-For the metadata the operator says so by ``META.RESCUE``, of which there is an end: by then the lost servers should
-have been removed from the cluster.  The streams whose majority was removed follow on their own.  Nor does a stream
-wait for the vote of a removed server where its logs are empty, and would else need the votes of all.
+An operator lowers the meta group's quorum with ``META.RESCUE``. The override expires, so the operator must remove the
+lost servers from the cluster before then. A stream lowers its own quorum automatically if a majority of its servers was
+removed. An election among servers with empty logs normally needs every vote, but it does not wait for removed servers.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ RESCUE: Final[Nanos] = 5 * MINUTE
 
 
 def begin(meta: Group, quorum: int, now: Nanos) -> None:
-    """Let ``quorum`` servers decide on the metadata, and look for a leader at once."""
+    """Temporarily lower the meta group's quorum to ``quorum`` servers, and start an election immediately."""
     meta.rescued_until = now + RESCUE
     meta.raft.lower_quorum(quorum, now)
     meta.touch()
@@ -27,14 +27,14 @@ def begin(meta: Group, quorum: int, now: Nanos) -> None:
 
 @final
 class QuorumOverride:
-    """Looks after the groups of one server that lack a majority for good."""
+    """Manages the groups on this server that have permanently lost their majority."""
 
     def __init__(self, logs: ClusterLogs, engine: Engine) -> None:
         self._logs = logs
         self._engine = engine
 
     def look_after(self, now: Nanos) -> None:
-        """End what was allowed for a while, and let streams go on whose other servers were removed."""
+        """End an expired meta quorum override, and lower the quorum of streams whose servers were removed."""
         meta = self._logs.groups[META]
         if meta.rescued_until and (now >= meta.rescued_until or not meta.raft.state.members.lowered):
             meta.rescued_until = 0
@@ -54,7 +54,7 @@ class QuorumOverride:
                     group.raft.give_up(())
 
     def _go_on(self, group: Group, known: set[str], now: Nanos) -> None:
-        """Let a majority of those decide that are members of the cluster, or shall keep the stream."""
+        """Lower a group's quorum to a majority of the voters that are still cluster members or assigned servers."""
         raft = group.raft
         left = [peer for peer in raft.peers if peer in known]
         if raft.me in left and len(left) < raft.state.members.quorum:

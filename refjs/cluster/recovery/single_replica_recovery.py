@@ -1,7 +1,8 @@
-"""Streams with one replica whose log the disk has damaged: they go on with what can be read.
+"""Recovery of single-replica streams with a damaged log, which resume from the data that is still readable.
 
-No other server has the rest.  A group with other members heals from them.  Whether there are any is asked of the
-metadata, and not of the damaged log, which may be older; and another leader of the group would have been heard of.
+No other server has the lost data of such a stream. A group with more members is instead repaired from the other
+members. The metadata decides whether a group has other members, because the damaged log may be out of date. As a
+further safeguard, recovery waits long enough for any other leader of the group to make contact.
 """
 
 from __future__ import annotations
@@ -24,19 +25,19 @@ from refjs.types.log_line import Level
 from refjs.types.units import SECOND, Nanos
 
 TIMEOUT: Final[Nanos] = 10 * SECOND
-"""For so long after the start another member may turn up."""
+"""How long to wait after startup for contact from another member of the group."""
 
 
 @final
 class SingleReplicaRecovery:
-    """Looks after the damaged logs of one server."""
+    """Recovers the damaged single-replica streams on one server."""
 
     def __init__(self, logs: ClusterLogs, engine: Engine) -> None:
         self._logs = logs
         self._engine = engine
 
     def look_after(self, jetstream: JetStream, now: Nanos) -> None:
-        """Let those groups go on that have no other member to wait for."""
+        """Recover each fenced group that has no other member to restore it."""
         if not self._logs.groups[META].raft.leader:
             return
         for group in list(self._logs.groups.values()):
@@ -57,20 +58,24 @@ class SingleReplicaRecovery:
             text = f"{label} without what its log has lost, {last - raft.last_index} entries"
         else:
             found = self._rebuild(raft)
-            if found is None:  # then the operator decides, who may have a backup
+            if found is None:  # leave the decision to the operator, who may have a backup
                 return
             replica, salvaged, lost = found
             applied, stream = salvaged.index, replica.stream
             more = f", and {last - applied} entries of its log" if last > applied else ""
             text = f"{label} with what can be read of its state: {lost}{more}"
         self._engine.log(Level.ERROR, f"{text}; the damaged file is kept beside it")
-        given = stream.store.last_seq + max(0, last - applied)  # at most, so that no sequence is given twice
+        # Use an upper bound for the last assigned sequence so that no sequence is assigned twice.
+        given = stream.store.last_seq + max(0, last - applied)
         farewell = b"" if stream.config.mirror is not None else GroupCodec().encode(PassOver(given))
         raft.recover_as_sole_member(farewell, now, salvaged)
         group.touch()
 
     def _rebuild(self, raft: Raft) -> tuple[Replica, Snapshot, str] | None:
-        """Return the state that can be read of a log that begins with a damaged one, as a snapshot, too."""
+        """Rebuild a replica from the readable part of a damaged snapshot and the entries after it.
+
+        Return the replica, its snapshot and a description of the loss, or None if nothing can be recovered.
+        """
         remains = raft.state.store.remains()
         if remains is None:
             return None
