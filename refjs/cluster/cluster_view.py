@@ -228,7 +228,7 @@ class GroupedClusterView(ClusterView):
 def _desired(assignment: AssignStream, group: Group) -> DesiredInfo:
     """Return the target placement and the progress of a stream that is being moved or scaled (CLU-INF-003)."""
     move = assignment.move
-    assert move is not None, "the stream is on its way"
+    assert move is not None, "the stream must have a move in progress"
     before, after = decode_stream_config(move.config), decode_stream_config(assignment.config)
     desired = DesiredInfo(move.began, sorted(assignment.peers))
     if (before.num_replicas, before.placement) != (after.num_replicas, after.placement):

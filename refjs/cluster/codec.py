@@ -220,7 +220,7 @@ def _read(reader: Reader, last_target: LastTarget) -> PeerMessage:
 
 def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:
     if tag not in (_STATUS, _LEADER_QUERY, _LEADER_REPLY, _MEMBERS_FINAL, _ABANDONED):
-        raise CorruptData(f"no message between servers has the tag {tag}")
+        raise CorruptData(f"unknown cluster message tag {tag}")
     sender = ServerId(reader.text())
     if tag == _STATUS:
         cluster, tags, storage_room, memory_room = reader.text(), reader.texts(), reader.i64(), reader.i64()
@@ -275,7 +275,7 @@ def _read_routed(reader: Reader, last_target: LastTarget) -> RouteTo:
     target, subject, reply, header_size = reader.blob(), reader.blob(), reader.blob(), reader.u64()
     queues, body = reader.blobs(), reader.blob()
     if not target or subject == target:
-        raise CorruptData("a message between servers has no subject of its own")
+        raise CorruptData("a routed message has an empty target or a redundant subject")
     if header_size > len(body):
         raise CorruptData(f"headers of {header_size} bytes do not fit into a message of {len(body)}")
     published = Message(subject or target, reply, header_size, body)
@@ -297,9 +297,9 @@ def _read_interest(reader: Reader) -> list[PeerInterest]:
     for _ in range(reader.count()):
         each = PeerInterest(reader.text(), reader.blob(), reader.blob(), reader.u64())
         if not is_valid_pattern(each.subject):
-            raise CorruptData("somebody subscribes to what is no subject")
+            raise CorruptData("a subscription has an invalid subject")
         if each.weight == 0:
-            raise CorruptData("nobody subscribes to a subject")
+            raise CorruptData("a subscription has a weight of zero")
         interest.append(each)
     return interest
 
@@ -311,6 +311,6 @@ def _without_gap(message: RaftMessage) -> RaftMessage:
         for entry in message.entries:
             index += 1
             if entry.index != index or not term <= entry.term <= message.term:
-                raise CorruptData("the entries of a group do not follow each other")
+                raise CorruptData("the Raft entries in a message are out of sequence")
             term = entry.term
     return message

@@ -219,14 +219,14 @@ class RouteParser:
         """Parse the next handshake line, or return None if the line is incomplete."""
         end = self._buffer.find(_END)
         if end < 0 or end > LINE_MAX:
-            return self._violated("a line is too long") if len(self._buffer) > LINE_MAX else None
+            return self._violated("a handshake line is too long") if len(self._buffer) > LINE_MAX else None
         line = bytes(self._buffer[:end])
         del self._buffer[: end + len(_END)]
         verb, _, rest = line.partition(b" ")
         if verb in (b"INFO", b"CONNECT"):
             hello = parse_hello(rest)
             if hello is None:
-                return self._violated(f"{verb.decode()} says nothing that can be read")
+                return self._violated(f"malformed {verb.decode()} line")
             self._framed = verb == b"CONNECT" and hello.protocol != 0
             return Greeted(hello) if verb == b"INFO" else Answered(hello)
         if line == b"+OK":
@@ -235,7 +235,7 @@ class RouteParser:
         if verb == b"-ERR":
             self._over = True
             return RouteRefused(rest.decode("utf-8", "replace").strip("'"))
-        return self._violated("this is no server of a cluster")
+        return self._violated("the remote side did not send a route handshake")
 
     def _frames(self, data: bytes, operations: list[Operation]) -> None:
         """Parse all complete frames and buffer the remaining bytes."""
@@ -245,7 +245,7 @@ class RouteParser:
         while size - at >= _HEAD:
             length = data[at] << 24 | data[at + 1] << 16 | data[at + 2] << 8 | data[at + 3]
             if not 0 < length <= FRAME_MAX:
-                operations.append(self._violated(f"a frame of {length} bytes"))
+                operations.append(self._violated(f"invalid frame length of {length} bytes"))
                 return
             end = at + _HEAD + length
             if end > size:
@@ -278,8 +278,8 @@ class RouteParser:
             return RoutePong()
         if content[0] == _HELLO_UPDATE:
             hello = parse_hello(content[1:])
-            return HelloUpdate(hello) if hello is not None else self._violated("news that say nothing that can be read")
-        return self._violated(f"no frame begins with {content[0]}")
+            return HelloUpdate(hello) if hello is not None else self._violated("malformed hello update")
+        return self._violated(f"unknown frame type {content[0]}")
 
     def _violated(self, reason: str) -> RouteViolation:
         self._over = True

@@ -109,9 +109,9 @@ def why_not(ours: Hello, theirs: Hello) -> str:
     if theirs.protocol == 0:
         return NOT_REFJS_TEXT
     if theirs.protocol != ours.protocol:
-        return f"version {theirs.protocol} of refjs's route protocol does not go together with version {ours.protocol}"
+        return f"version {theirs.protocol} of refjs's route protocol is incompatible with version {ours.protocol}"
     if not theirs.server_id or not theirs.name or " " in theirs.name:
-        return "a server has an id, and a name without spaces"
+        return "a server must have an ID and a name without spaces"
     if theirs.cluster != ours.cluster and not (ours.dynamic or theirs.dynamic):
         return f'Rejecting connection, cluster name "{theirs.cluster}" does not match "{ours.cluster}"'
     if theirs.name == ours.name and theirs.server_id != ours.server_id:

@@ -146,7 +146,7 @@ class ClusterLogs(Logs):
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         if self._disk.list("streams/"):
-            self.log(Level.WARN, "JetStream streams that were kept here without a cluster are not served in one")
+            self.log(Level.WARN, "JetStream streams that were stored in standalone mode are not served in cluster mode")
         log = self._open(META, [] if self._options.joins else self._options.servers, MetadataCodec())
         memory_log = self.groups[META].raft.state.memory_log
         self._metadata_found = memory_log.last_index
@@ -163,7 +163,7 @@ class ClusterLogs(Logs):
 
     def _closed(self, assignment: AssignStream, error: Exception) -> Log[GroupEntry]:
         """Stay out of a group whose files are unusable, and leave the files untouched until the next restart."""
-        text = f"JetStream stream {assignment.label} is not kept here as long as its files cannot be used: {error}"
+        text = f"JetStream stream {assignment.label} is offline on this server because its files are unusable: {error}"
         self.log(Level.ERROR, text)
         return ClosedLog(fault_of(error), hidden=True)
 
@@ -213,7 +213,7 @@ class ClusterLogs(Logs):
 
     def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:
         group = self.groups[assignment.group]
-        assert group.body_store is not None, "every stream has one"
+        assert group.body_store is not None, "every stream group must have a body store"
         replica = group.body_store.restore(snapshot, profile)
         if not group.has_others():
             lost = go_on_without_lost(replica)
@@ -229,7 +229,7 @@ class ClusterLogs(Logs):
     def note_damage(self, group: Group, damage: str, health: ReplicaHealth = ReplicaHealth.INCOMPLETE) -> None:
         """Record that the disk has lost part of a replica that the other replicas can restore."""
         if group.lose(health):
-            self.log(Level.ERROR, f"JetStream group {group.name}: {damage}; the others are asked for their state")
+            self.log(Level.ERROR, f"JetStream group {group.name}: {damage}; requesting a snapshot from the leader")
             group.is_damage_logged = True
         group.touch()
 
@@ -327,8 +327,8 @@ class ClusterLogs(Logs):
             self.log(Level.WARN, f"JetStream group {name}: {recovered.repaired}")
         is_damaged = recovered.damage != "" or recovered.hard_state_lost
         if is_damaged:
-            damage = recovered.damage or "the vote is lost"
-            self.log(Level.ERROR, f"JetStream group {name}: {damage}; no vote here until it is healed")
+            damage = recovered.damage or "the stored term and vote are lost"
+            self.log(Level.ERROR, f"JetStream group {name}: {damage}; this server cannot vote until it is healed")
         raft = Raft.start(config, store, recovered, self._rng.split(), self.now)
         group = Group(name, raft, self.touched)
         group.is_damage_logged = is_damaged

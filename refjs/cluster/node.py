@@ -213,7 +213,7 @@ class Node:
                 self._logs.fault = event.reason
                 self.broker.take(event, now)
             case JetStreamSwitched():
-                raise AssertionError("JetStream of a cluster is not switched on or off")
+                raise AssertionError("JetStream cannot be enabled or disabled at run time in a cluster")
             case _:  # the broker handles all other events
                 self.broker.take(event, now)
 

@@ -170,7 +170,7 @@ class SingleServer(ClusterView):
         return []
 
     def abandon(self, assignment: AssignStream) -> None:
-        raise AssertionError("a lone server restores streams that are not assigned yet")
+        raise AssertionError("a standalone server assigns a stream only after restoring it")
 
     def dismiss(self, server: str, done: Callable[[], None]) -> ApiError:
         return table.CLUSTER_REQUIRED

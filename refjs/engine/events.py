@@ -176,7 +176,7 @@ class LeafOpened:
 @final
 @dataclass(slots=True)
 class HubReached:
-    """This server connected to a hub as a leaf node and received ``info``. ``remote`` configures the response."""
+    """The server connected to a hub as a leaf node and received ``info``. ``remote`` configures the response."""
 
     conn: ConnId
     host: str

@@ -171,17 +171,17 @@ class LocalLogs(Logs):
 
         log, held = open_sealed(self._disk, "meta", self._keys, MetadataCodec())
         if log.damage is not None:
-            self._lines.append(LogLine(Level.ERROR, f"JetStream log {log.damage}; it takes nothing new"))
+            self._lines.append(LogLine(Level.ERROR, f"JetStream log {log.damage}; the log accepts no new entries"))
         elif log.torn_bytes:
-            text = f"JetStream log meta.log: {log.torn_bytes} bytes at its end were never synced and are cut off"
+            text = f"JetStream log meta.log: truncated the last {log.torn_bytes} bytes, which were never fsynced"
             self._lines.append(LogLine(Level.WARN, text))
         elif not log.last_index and self._disk.list("streams/"):
-            text = "JetStream log meta.log is gone: nobody knows the streams whose files are in streams/"
-            self._lines.append(LogLine(Level.ERROR, f"{text}; they are left as they are"))
+            text = "JetStream log meta.log is missing, so the streams in streams/ cannot be loaded"
+            self._lines.append(LogLine(Level.ERROR, f"{text}; their files are left untouched"))
         if log.repaired:
             self._lines.append(LogLine(Level.WARN, f"JetStream log {log.repaired}"))
         if self._disk.list("_meta_/"):
-            text = "JetStream streams that were kept here as a member of a cluster are not served without it"
+            text = "JetStream streams that were stored in cluster mode are not served in standalone mode"
             self._lines.append(LogLine(Level.WARN, text))
         known: list[tuple[int, MetaEntry]] = [(0, each) for each in read_assignments(log.snapshot)]
         self._known = {entry.group for _, entry in known + held if isinstance(entry, AssignStream)}
@@ -294,7 +294,7 @@ class LocalLogs(Logs):
 
     def take_lines(self) -> list[LogLine]:
         for name in self._emptied.values():
-            text = f"JetStream stream {name} has no files: what it held is lost, and it begins anew"
+            text = f"JetStream stream {name} has no files, so its messages are lost and it starts empty"
             self._lines.append(LogLine(Level.ERROR, text))
         if not self._lines:  # the common case
             return []

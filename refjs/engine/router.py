@@ -299,7 +299,7 @@ class Router:
                 self.propose_deferred()
             return sink(message)
         connection = subscription.client
-        assert isinstance(connection, Connection), "who is no service and no server is a client"
+        assert isinstance(connection, Connection), "a local subscription without a sink must belong to a client"
         options = connection.options
         if connection is message.origin and not options.echo:
             return False

@@ -317,9 +317,9 @@ class DiskStore(Store):
 
     def whole(self, snapshot: Snapshot) -> Snapshot:
         if self._state_elsewhere:
-            raise DiskError(f"{self._wal.name}: the state is elsewhere")
+            raise DiskError(f"{self._wal.name}: the stored snapshot does not contain the full state")
         whole = decode_snapshot(self._wal.read_checkpoint())
-        assert whole.index == snapshot.index, "the log begins with the newest snapshot"
+        assert whole.index == snapshot.index, "the log's checkpoint must be the latest snapshot"
         return whole
 
     @property

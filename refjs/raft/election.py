@@ -1,8 +1,7 @@
 """Leader election: pre-votes, vote requests and vote counting.
 
 Each server casts at most one vote per term, so at most one candidate wins a term (Election Safety). A server votes only
-for a candidate whose log is at least as up to date as its own, so the winner has every committed entry (Leader
-Completeness).
+if the candidate's log is at least as up to date as its own, so the winner has every committed entry.
 """
 
 from __future__ import annotations
@@ -35,6 +34,7 @@ def _become_candidate(state: State, *, transfer: bool) -> None:
 
 
 def _ask(state: State, *, pre: bool, transfer: bool) -> None:
+    """Send RequestVote to the other voters. A pre-vote request names the next term without entering that term."""
     me, memory_log = state.config.me, state.memory_log
     state.reset_election()
     if memory_log.last_index == 0 and state.config.rules.guard_empty_votes and me == state.members.peers[0]:
@@ -58,16 +58,24 @@ def count_own_vote(state: State) -> None:
 
 def on_request_vote(state: State, request: RequestVote) -> None:
     """Handle a vote request or a pre-vote request."""
+    # A server with an active leader does not respond to a request for a higher term, so a disruptive server cannot
+    # depose the leader (thesis, 4.2.3). A leadership transfer is exempt. The request is saved so that `Raft.lose` can
+    # process it if the leader turns out to be gone.
     if _hears_its_leader(state) and not request.transfer and request.term > state.term:
         state.early = request
         return
+    # A real vote request with a higher term makes this server a follower in that term, with no vote cast yet. A pre-
+    # vote request never changes the voter's term.
     if request.term > state.term and not request.pre:
         state.follow(request.term, NOBODY)
     granted = _grants(state, request)
+    # Only a real vote is stored and restarts the election timer. The outbox holds the response until the vote is
+    # durable, unless the unsafe switch `vote_before_sync` is on.
     if granted and not request.pre:
         if state.hard_state.vote != request.source:
             state.set_hard_state(HardState(state.term, request.source, state.hard_state.fence))
         state.reset_election()
+    # A rejection carries this server's term, so that a candidate with a stale term can update its own.
     term = request.term if granted else state.term
     state.send(VoteReply(state.config.me, request.source, term, granted, request.pre, _may_have_forgotten(state)))
 
@@ -78,16 +86,27 @@ def _may_have_forgotten(state: State) -> bool:
 
 
 def _hears_its_leader(state: State) -> bool:
+    """Return whether ``sticky`` is on and this server is the leader or had a recent message from the leader."""
     if not state.config.sticky or not state.leader:
         return False
     return state.role is Role.LEADER or state.now < state.heard_at + state.config.election_min
 
 
 def _grants(state: State, request: RequestVote) -> bool:
+    """Return whether this server grants the vote or pre-vote (the RequestVote rules in Figure 2 of the paper)."""
     rules = state.config.rules
+    # Reject a candidate whose term is stale (paper, 5.1). Reject every candidate if this server is fenced and cannot
+    # know which entries it has lost.
     if request.term < state.term or not _has_vote(state):
         return False
+    # A server votes for at most one candidate per term (paper, 5.2). The vote is available if this server has not voted
+    # in this term, or if the same candidate is repeating its request. A pre-vote is not binding, so an earlier vote
+    # does not prevent it. The unsafe switch `double_vote` skips this check, so two candidates can win the same term,
+    # which violates Election Safety.
     free = request.pre or state.hard_state.vote in (NOBODY, request.source) or rules.double_vote
+    # The candidate's log must be at least as up to date as this server's log (paper, 5.4.1). The unsafe switch
+    # `blind_vote` skips this check, so a candidate that lacks committed entries can win, which violates Leader
+    # Completeness.
     return free and (rules.blind_vote or _at_least_as_good(state, request))
 
 
@@ -111,6 +130,7 @@ def _at_least_as_good(state: State, request: RequestVote) -> bool:
 
 def on_vote_reply(state: State, reply: VoteReply) -> None:
     """Handle the response to a vote request or a pre-vote request."""
+    # A granted pre-vote carries the proposed next term, which must not be mistaken for a newer term.
     asked = state.term + 1 if reply.pre and reply.granted else state.term
     if reply.term > asked:
         asks_again = state.config.prevote and state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE)
@@ -120,6 +140,7 @@ def on_vote_reply(state: State, reply: VoteReply) -> None:
             campaign(state)
         return
     role = Role.PRE_CANDIDATE if reply.pre else Role.CANDIDATE
+    # Count a vote only if it is for the current term and the current phase (pre-vote or real election).
     if reply.granted and reply.term == asked and state.role is role:
         state.votes[reply.source] = reply.empty
         _count(state)
@@ -134,6 +155,8 @@ def _count(state: State) -> None:
     votes = [state.votes[peer] for peer in state.members.peers if peer in state.votes]
     full = votes.count(False) if state.config.rules.guard_empty_votes else len(votes)
     awaited = [peer for peer in state.members.peers if peer not in state.votes and peer not in state.members.given_up]
+    # The candidate wins with a quorum of votes that count in full. Votes from empty logs can complete the quorum only
+    # when no vote is still awaited.
     if full < state.members.quorum and (awaited or len(votes) < state.members.quorum):
         return
     if state.role is Role.PRE_CANDIDATE:

@@ -127,7 +127,7 @@ def decode(data: bytes) -> Message:
     elif tag == _TIMEOUT_NOW:
         message = TimeoutNow(source, target, term)
     else:
-        raise CorruptData(f"no message has the tag {tag}")
+        raise CorruptData(f"unknown Raft message tag {tag}")
     reader.end()
     return message
 
@@ -152,7 +152,7 @@ def decode_entry(data: bytes) -> Entry:
     reader = Reader(data)
     index, term, kind = reader.u64(), reader.u64(), reader.u64()
     if kind > EntryKind.PEERS:
-        raise CorruptData(f"no entry has the kind {kind}")
+        raise CorruptData(f"unknown log entry kind {kind}")
     entry = Entry(index, term, _KINDS[kind], reader.blob())
     reader.end()
     if len(data) <= _KEPT_SIZE:

@@ -57,12 +57,12 @@ class MemoryLog:
     def append(self, entry: Entry) -> None:
         """Append ``entry``, whose index must directly follow the last index."""
         assert entry.index == self.last_index + 1
-        assert entry.term >= self.last_term, "terms never fall along a log"
+        assert entry.term >= self.last_term, "terms in a log must not decrease"
         self._entries.append(entry)
 
     def truncate_from(self, index: int) -> None:
         """Delete the entry at ``index`` and all later entries."""
-        assert index > self.base_index, "what was compacted was committed"
+        assert index > self.base_index, "compacted entries are committed and must not be truncated"
         del self._entries[index - self.base_index - 1 :]
 
     def free_memory(self) -> None:
@@ -125,6 +125,6 @@ class MemoryLog:
         """Assert that indexes are consecutive and that terms never decrease."""
         term = self.base_term
         for at, entry in enumerate(self._entries, self.base_index + 1):
-            assert entry.index == at, "a log is dense"
-            assert entry.term >= term, "terms never fall along a log"
+            assert entry.index == at, "log indexes must be consecutive"
+            assert entry.term >= term, "terms in a log must not decrease"
             term = entry.term

@@ -87,7 +87,7 @@ class Raft:
 
     @property
     def role(self) -> Role:
-        """This server's role in the current term."""
+        """The role of this server in the current term."""
         return self.state.role
 
     @property
@@ -131,7 +131,7 @@ class Raft:
 
     def step(self, message: Message, now: Nanos) -> None:
         """Process a message from another server."""
-        assert message.target == self.me, f"{self.me} got a message for {message.target}"
+        assert message.target == self.me, f"{self.me} received a message addressed to {message.target}"
         if self.halted or not self.state.open:
             return
         self.state.now = now
@@ -271,7 +271,7 @@ class Raft:
         try:
             if salvaged is not None:
                 state.restore(salvaged)
-            assert state.fenced and state.members.now == Members((self.me,)), "others may have it"  # noqa: PT018
+            assert state.fenced and state.members.now == Members((self.me,)), "not a fenced sole member"  # noqa: PT018
             state.store.truncate_from(state.memory_log.last_index + 1)
             state.set_hard_state(HardState(state.term + 1, self.me, 0))
             if data:
@@ -358,7 +358,7 @@ class Raft:
         snapshot at the same index is rewritten only if ``again`` is set or a follower needs a snapshot.
         """
         state = self.state
-        assert index <= state.applied, "a snapshot holds what was applied"
+        assert index <= state.applied, "a snapshot must cover only applied entries"
         is_newer = index > (state.snapshot.index if state.snapshot else 0)
         if self.halted or not (is_newer or again or state.snapshot_wanted):
             return

@@ -63,7 +63,7 @@ class Outbox:
 
         Messages from terms before ``term`` are dropped instead.
         """
-        assert ticket <= self.issued, f"ticket {ticket} was never handed out"
+        assert ticket <= self.issued, f"fsync ticket {ticket} was never issued"
         self.synced = max(self.synced, ticket)
         if not self._held:
             return

@@ -146,7 +146,7 @@ class Progress:
 
     def check(self, last_index: int) -> None:
         """Assert the invariants of the replication state, given that the leader's log ends at ``last_index``."""
-        assert 0 <= self.match <= last_index, "a follower matches no more than there is"
-        assert self.match < self.next <= last_index + 1, "the next entry follows what matches"
-        assert (self.mode is Mode.SNAPSHOT) == (self.snapshot_transfer is not None), "a snapshot is under way or not"
-        assert self.in_flight == sorted(set(self.in_flight)), "messages under way are in order"
+        assert 0 <= self.match <= last_index, "the match index must be within the leader's log"
+        assert self.match < self.next <= last_index + 1, "the next index must be in (match, last_index + 1]"
+        assert (self.mode is Mode.SNAPSHOT) == (self.snapshot_transfer is not None), "only snapshot mode has a transfer"
+        assert self.in_flight == sorted(set(self.in_flight)), "in-flight indexes must be strictly increasing"

@@ -156,7 +156,7 @@ class State:
         if self.offered is not None:
             return self.offered
         if self.snapshot is None:
-            raise DiskError("there is no snapshot yet")
+            raise DiskError("no snapshot has been taken yet")
         return self.store.whole(self.snapshot)
 
     def reset_election(self) -> None:
@@ -166,7 +166,7 @@ class State:
 
     def set_hard_state(self, hard_state: HardState) -> None:
         """Store a new term, vote or fence. All later messages are held until the change is durable."""
-        assert hard_state.term >= self.hard_state.term, "terms never fall"
+        assert hard_state.term >= self.hard_state.term, "the current term must not decrease"
         self.hard_state = hard_state
         self.store.save_hard_state(hard_state)
         if not self.config.rules.vote_before_sync:
@@ -202,7 +202,7 @@ class State:
         for ticket, last_index in self.unsynced:
             if last_index >= index:
                 return ticket
-        raise AssertionError("a sync is wanted for all that was written")
+        raise AssertionError("every written entry must have a pending fsync ticket")
 
     def write(self, entry: Entry) -> None:
         """Append ``entry`` to the log, both in memory and in the store."""
@@ -226,7 +226,7 @@ class State:
         if self.config.rules.truncate_committed:
             self.commit = min(self.commit, index - 1)
             self.applied = min(self.applied, index - 1)
-        assert index > self.commit, "what is committed is never removed"
+        assert index > self.commit, "committed entries must never be truncated"
         self.memory_log.truncate_from(index)
         self.store.truncate_from(index)
         self.members.truncate_from(index)
@@ -330,14 +330,14 @@ class State:
     def check(self) -> None:
         """Assert the invariants that must hold between steps."""
         self.memory_log.check()
-        assert self.memory_log.last_term <= self.term, "no entry is of a term to come"
-        assert self.applied <= self.commit <= self.memory_log.last_index, "what is applied is committed and there"
-        assert self.durable <= self.memory_log.last_index, "only what is there is durable"
-        assert self.unsynced == sorted(self.unsynced), "later tickets cover more"
-        assert (self.role is Role.LEADER) == (self.leader == self.config.me), "a leader knows itself"
-        assert self.role is Role.LEADER or not self.progress, "only a leader tracks others"
-        assert self.role is not Role.LEADER or self.lead_began > 0, "a leader begins its term with an entry"
-        assert self.role is Role.FOLLOWER or not self.fenced, "a server without a vote follows"
+        assert self.memory_log.last_term <= self.term, "no entry's term may exceed the current term"
+        assert self.applied <= self.commit <= self.memory_log.last_index, "expected applied <= commit <= last index"
+        assert self.durable <= self.memory_log.last_index, "the durable index must be within the log"
+        assert self.unsynced == sorted(self.unsynced), "pending fsync tickets must be in order"
+        assert (self.role is Role.LEADER) == (self.leader == self.config.me), "role and leader ID must agree"
+        assert self.role is Role.LEADER or not self.progress, "only a leader may track replication progress"
+        assert self.role is not Role.LEADER or self.lead_began > 0, "a leader must start its term with an entry"
+        assert self.role is Role.FOLLOWER or not self.fenced, "a fenced server must be a follower"
         for progress in self.progress.values():
             progress.check(self.memory_log.last_index)
 

@@ -2,7 +2,8 @@
 
 A request body is a sequence of JSON values, all of which are decoded into the same request (STR-API-024). The parser
 therefore returns both a syntax error and the values that precede the error. An error offset counts bytes and points
-just past the offending input. The callers (``api_json.fields`` and ``account.claim_fields``) interpret the values.
+just past the offending input. The callers (``api_json.fields`` and ``account.claims.claim_fields``) interpret the
+values.
 """
 
 from __future__ import annotations
@@ -109,7 +110,7 @@ class _Reader:
     def at_end(self) -> bool:
         """Skip whitespace and return whether the end of the input has been reached."""
         blanks = _BLANKS.match(self.body, self.position)
-        assert blanks is not None, "the pattern matches nothing, too"
+        assert blanks is not None, "the pattern also matches an empty string"
         self.position = blanks.end()
         return self.position == len(self.body)
 
@@ -227,7 +228,7 @@ class _Reader:
         parts: list[str] = []
         while True:
             plain = _PLAIN.match(self.body, self.position)
-            assert plain is not None, "the pattern matches nothing, too"
+            assert plain is not None, "the pattern also matches an empty string"
             self.position = plain.end()
             if plain[0]:
                 parts.append(decode_text(plain[0]))
@@ -251,7 +252,7 @@ class _Reader:
         if char != b"u":
             raise self._bad_escape(start, 2)
         digits = _HEX.match(self.body, self.position + 1)
-        assert digits is not None, "the pattern matches nothing, too"
+        assert digits is not None, "the pattern also matches an empty string"
         if len(digits[0]) < 4:  # noqa: PLR2004 - \uXXXX
             if digits.end() == len(self.body):
                 raise JsonSyntaxError(UNEXPECTED_END)

@@ -147,7 +147,7 @@ def _typed(name: str, default: object, value: object) -> object:
 
 def _source(value: object) -> StreamSource:
     """Convert a JSON object back to a ``StreamSource``, which reverses ``_plain_source``."""
-    assert isinstance(value, dict), "a source is written as an object"
+    assert isinstance(value, dict), "a stream source must be encoded as a JSON object"
     external, consumer = value["external"], value["consumer"]
     records = {
         "subject_transforms": [SubjectTransform(*pair) for pair in value["subject_transforms"]],

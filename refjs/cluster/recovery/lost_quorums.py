@@ -25,7 +25,7 @@ TIMEOUT: Final[Nanos] = 10 * SECOND
 """How long a majority may be silent before clients are notified, and the repeat interval (CLU-MET-005)."""
 
 _ALONE: Final = (
-    "JetStream has not established contact with a meta leader: most servers are away, or this one was removed"
+    "JetStream has not established contact with a meta leader: most servers are offline, or this server was removed"
 )
 
 

@@ -92,7 +92,7 @@ class MembershipManager:
         members = dict.fromkeys(meta.raft.members.everybody())
         for gone in [server for server in self._members if server not in members]:
             self._removed[gone] = now
-            text = f"JetStream cluster server {gone} was removed; it may come back {format_duration(ABSENCE)} from now"
+            text = f"JetStream cluster server {gone} was removed; it can rejoin in {format_duration(ABSENCE)}"
             self._logs.log(Level.INFO, text)
             for group in self._logs.groups.values():  # messages from the removed server are ignored from now on
                 group.raft.lose(gone, now)
@@ -123,7 +123,8 @@ class MembershipManager:
         if server not in self._unknown_servers:
             self._unknown_servers[server] = None
             text = (
-                f"JetStream server {server} belongs to another cluster, led by {leader}: it may join without its store"
+                f"JetStream server {server} belongs to another cluster, led by {leader}: "
+                "it can join only with an empty store"
             )
             self._logs.log(Level.WARN, text)
 

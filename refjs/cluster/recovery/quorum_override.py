@@ -59,6 +59,6 @@ class QuorumOverride:
         left = [peer for peer in raft.peers if peer in known]
         if raft.me in left and len(left) < raft.state.members.quorum:
             gone = ", ".join(peer for peer in raft.peers if peer not in known)
-            self._engine.log(Level.WARN, f"JetStream group {group.name} goes on without {gone}, removed for good")
+            self._engine.log(Level.WARN, f"JetStream group {group.name} continues without removed servers: {gone}")
             raft.lower_quorum(len(left) // 2 + 1, now)
             group.touch()

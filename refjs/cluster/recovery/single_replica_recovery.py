@@ -50,21 +50,21 @@ class SingleReplicaRecovery:
         if host is None or host.assignment.holders() != [raft.me]:
             return
         last, stream = raft.state.store.last_found(), host.replica.stream
-        label = f"JetStream stream '{host.account.name} > {host.name}' goes on"
+        label = f"JetStream stream '{host.account.name} > {host.name}' resumes"
         applied, salvaged = raft.state.applied, None
         if raft.last_index:
             if raft.members.everybody() != (raft.me,):
                 return
-            text = f"{label} without what its log has lost, {last - raft.last_index} entries"
+            text = f"{label} after losing {last - raft.last_index} log entries"
         else:
             found = self._rebuild(raft)
             if found is None:  # leave the decision to the operator, who may have a backup
                 return
             replica, salvaged, lost = found
             applied, stream = salvaged.index, replica.stream
-            more = f", and {last - applied} entries of its log" if last > applied else ""
-            text = f"{label} with what can be read of its state: {lost}{more}"
-        self._engine.log(Level.ERROR, f"{text}; the damaged file is kept beside it")
+            more = f", and {last - applied} log entries" if last > applied else ""
+            text = f"{label} from the readable part of its state: {lost}{more}"
+        self._engine.log(Level.ERROR, f"{text}; the damaged file is kept next to the log")
         # Use an upper bound for the last assigned sequence so that no sequence is assigned twice.
         given = stream.store.last_seq + max(0, last - applied)
         farewell = b"" if stream.config.mirror is not None else GroupCodec().encode(PassOver(given))

@@ -201,17 +201,20 @@ def test_any_bytes_are_operations_or_one_violation(framed: bool, noise: list[byt
 @pytest.mark.parametrize(
     ("message", "reason"),
     [
-        (RouteTo("b", "A", Message(b"", b"", 0, b""), []), "a message between servers has no subject of its own"),
+        (
+            RouteTo("b", "A", Message(b"", b"", 0, b""), []),
+            "a routed message has an empty target or a redundant subject",
+        ),
         (RouteTo("b", "A", Message(b"s", b"", 3, b"xx"), []), "headers of 3 bytes do not fit into a message of 2"),
         (
             InterestSnapshot(ServerId("a"), 1, 1, [PeerInterest("A", b"a..b", b"")]),
-            "somebody subscribes to what is no subject",
+            "a subscription has an invalid subject",
         ),
         (
             GroupMessage(
                 "g", AppendEntries(ServerId("a"), ServerId("b"), 1, 0, 0, 0, [Entry(2, 1, EntryKind.NOOP, b"")])
             ),
-            "the entries of a group do not follow each other",
+            "the Raft entries in a message are out of sequence",
         ),
     ],
 )

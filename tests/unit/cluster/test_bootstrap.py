@@ -97,10 +97,10 @@ ALIKE = 'Remote server has a duplicate name: "a" is at h:7 and at h:8; give one 
         (Hello("IDB", "b", "C"), ""),
         (Hello("IDB", "b", "D", dynamic=True), ""),
         (Hello("IDB", "b", "C", protocol=0), NOT_REFJS_TEXT),
-        (Hello("IDB", "b", "C", protocol=7), "version 7 of refjs's route protocol does not go together with version 2"),
+        (Hello("IDB", "b", "C", protocol=7), "version 7 of refjs's route protocol is incompatible with version 2"),
         (Hello("IDB", "b", "D"), 'Rejecting connection, cluster name "D" does not match "C"'),
         (Hello("IDB", "a", "C", route="h:7"), ALIKE),
-        (Hello("", "b", "C"), "a server has an id, and a name without spaces"),
+        (Hello("", "b", "C"), "a server must have an ID and a name without spaces"),
     ],
 )
 def test_who_does_not_belong_together_is_told_why(theirs: Hello, reason: str) -> None:

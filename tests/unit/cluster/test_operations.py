@@ -193,7 +193,7 @@ def test_a_dead_server_is_removed_and_taken_in_again() -> None:
     net.start(dead)
     net.run(MINUTE)
     assert dead not in net.groups(META)[net.leader()].raft.peers
-    removed = f"JetStream cluster server {dead} was removed; it may come back 5m0s from now"
+    removed = f"JetStream cluster server {dead} was removed; it can rejoin in 5m0s"
     assert {name for name, line in net.lines if line.text == removed} == {*net.names} - {dead}
     warned = [name for name, line in net.lines if "contact with a meta leader" in line.text]
     assert warned == [dead], "it says why nobody hears of it"

@@ -171,7 +171,7 @@ def test_a_stream_without_files_is_told_of() -> None:
     request(server, b"$JS.API.STREAM.CREATE.T", {"name": "T", "subjects": ["t"]})
     request(server, b"$JS.API.STREAM.DELETE.T")
     server.restart()
-    assert _errors(server) == ["JetStream stream '$G > S' has no files: what it held is lost, and it begins anew"]
+    assert _errors(server) == ["JetStream stream '$G > S' has no files, so its messages are lost and it starts empty"]
     server.restart()
     assert len(_errors(server)) == 1
 
@@ -183,7 +183,7 @@ def test_metadata_that_is_gone_is_told_of() -> None:
     before = disk.list("streams/")
     server.restart()
     (error,) = _errors(server)
-    assert "meta.log is gone" in error
+    assert "meta.log is missing" in error
     assert disk.list("streams/") == before
 
 

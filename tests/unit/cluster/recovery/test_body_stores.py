@@ -106,7 +106,7 @@ def test_a_message_that_one_disk_lost_comes_back(running: bool) -> None:  # noqa
     assert healed(net)
     assert len(set(net.digests("S"))) == 1
     assert len(net.digests("S")) == 3
-    assert [line.level for who, line in net.lines if who == hurt and "are asked for their state" in line.text] == [
+    assert [line.level for who, line in net.lines if who == hurt and "requesting a snapshot" in line.text] == [
         Level.ERROR
     ]
     damage(net, next(name for name in net.names if name != hurt), 7)
@@ -152,7 +152,7 @@ def test_a_lost_message_is_found_at_a_start_whatever_else_is_damaged(at: int) ->
             net.disks[hurt].overwrite(name, at, b"\xff")
     net.start(hurt)
     net.run(20 * SECOND)
-    assert [line.level for who, line in net.lines if who == hurt and "are asked for their state" in line.text]
+    assert [line.level for who, line in net.lines if who == hurt and "requesting a snapshot" in line.text]
     assert healed(net)
     assert len(set(net.digests("S"))) == 1
     assert len(net.digests("S")) == 3

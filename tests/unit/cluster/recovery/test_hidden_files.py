@@ -41,7 +41,7 @@ def test_others_serve_what_one_may_not_read() -> None:
     """The server says so, serves all else, and catches up when it is started with the files there."""
     net, client, hidden = filled(3)
     (line,) = [line.text for who, line in net.lines if who == hidden and line.level is Level.ERROR]
-    assert line.startswith("JetStream stream '$G > S' is not kept here as long as its files cannot be used: ")
+    assert line.startswith("JetStream stream '$G > S' is offline on this server because its files are unusable: ")
     assert client.store("s", b"more")["seq"] == 11
     assert client.store("t", b"more")["seq"] == 1
     assert client.api("STREAM.INFO.S")["state"]["messages"] == 11

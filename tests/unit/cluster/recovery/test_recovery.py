@@ -419,8 +419,8 @@ def test_streams_that_only_another_kind_of_server_serves_are_told_of() -> None:
     net.start(member)
     net.run(SECOND)
     reported = [line.text for name, line in net.lines if name == member and "not served" in line.text]
-    assert reported == ["JetStream streams that were kept here without a cluster are not served in one"]
+    assert reported == ["JetStream streams that were stored in standalone mode are not served in cluster mode"]
     alone = VirtualServer(disk=before)
     alone.connect()
     reported = [line.text for line in alone.log if "not served" in line.text]
-    assert reported == ["JetStream streams that were kept here as a member of a cluster are not served without it"]
+    assert reported == ["JetStream streams that were stored in cluster mode are not served in standalone mode"]

@@ -108,7 +108,8 @@ def test_two_clusters_do_not_become_one() -> None:
         assert jetstream is not None
         assert [known.name for known in jetstream.assignments()] == [f"of-{name}"]
         (other,) = {*net.names} - {name}
-        text = f"JetStream server {other} belongs to another cluster, led by {other}: it may join without its store"
+        advice = "it can join only with an empty store"
+        text = f"JetStream server {other} belongs to another cluster, led by {other}: {advice}"
         assert [line.text for who, line in net.lines if who == name and "belongs" in line.text] == [text]
 
 

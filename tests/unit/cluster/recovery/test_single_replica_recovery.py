@@ -85,7 +85,7 @@ def test_what_is_left_of_a_single_replica_is_served(tenth: int) -> None:
     again = client.store("s", b"x")["seq"]
     assert again > STORED
     errors = [line.text for name, line in net.lines if name == keeper and line.level is Level.ERROR]
-    assert errors[-1].startswith("JetStream stream '$G > S' goes on without what its log has lost, ")
+    assert errors[-1].startswith("JetStream stream '$G > S' resumes after losing ")
     net.restart(keeper)
     assert net.run_until(lambda: net.leader("/S-") == keeper)
     net.run(5 * SECOND)  # until the others hear of it
@@ -125,7 +125,7 @@ def test_what_is_left_of_a_badly_damaged_state_is_served() -> None:
     net.disks[keeper].overwrite(name, len(data) * 2 // 5, b"?" * 10_000)
     net.start(keeper)
     assert net.run_until(lambda: net.leader("/S-") == keeper)
-    (text,) = [line.text for who, line in net.lines if who == keeper and "goes on with what can be read" in line.text]
+    (text,) = [line.text for who, line in net.lines if who == keeper and "resumes from the readable part" in line.text]
     found = re.search(r"messages (\d+) to (\d+) and its consumers are lost", text)
     assert found is not None
     first, last = int(found[1]), int(found[2])
@@ -196,4 +196,4 @@ def test_others_heal_a_damaged_log(before: int) -> None:
     assert client.api("STREAM.INFO.S")["state"]["messages"] == STORED
     assert len(set(net.digests("S"))) == 1
     assert len(net.digests("S")) == 3
-    assert not [line for _, line in net.lines if "goes on without" in line.text]
+    assert not [line for _, line in net.lines if "resumes after losing" in line.text]
