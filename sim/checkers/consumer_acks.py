@@ -80,13 +80,21 @@ def double_acks_final(evidence: Evidence) -> Verdict:
         (record.consumer, record.seq): record for record in reversed(evidence.confirmed_acks)
     }  # the earliest confirmation wins
     sent = sent_after(evidence) if acked else {}
+    inconsistent: list[str] = []
     for delivered in evidence.delivered:
         record = acked.get((delivered.consumer, delivered.seq))
-        if record is not None and sent.get((delivered.consumer, delivered.consumer_seq), delivered.at) > record.at:
-            findings.append(
-                f"the ack of sequence {delivered.seq} on {delivered.consumer} was confirmed at {seconds(record.at)}, "
-                f"but the message was redelivered at {seconds(delivered.at)}"
+        earliest = sent.get((delivered.consumer, delivered.consumer_seq), delivered.at)
+        if record is None or earliest <= record.at:
+            continue
+        ack = f"the ack of sequence {delivered.seq} on {delivered.consumer} was confirmed at {seconds(record.at)}"
+        if delivered.at > record.at:
+            findings.append(f"{ack}, but the message was redelivered at {seconds(delivered.at)}")
+        else:  # The delivery arrived before it can have been sent, for example because consumer sequences were reused.
+            inconsistent.append(
+                f"{ack}, but other records imply that consumer sequence {delivered.consumer_seq}, which delivered the "
+                f"message, was not sent before {seconds(earliest)}"
             )
+    findings = findings or inconsistent
     findings += [
         f"the ack of sequence {each.seq} on {each.consumer} was confirmed at {seconds(each.confirmed)}, "
         "but is missing from the stream's Raft log"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from sim.checkers.verdict import Kind
-from sim.histories.records import Acked, ConsumerTerms, Record, StreamTerms
+from sim.histories.records import AckConfirmed, Acked, ConsumerTerms, Delivered, Record, StreamTerms
 from tests.sim.histories import CONSUMER, SECOND, acked, breaks, created, got, holds, published, quiet, verdict
 
 END: Final = quiet(10 * SECOND, 60 * SECOND)
@@ -78,3 +78,14 @@ def test_an_answer_to_all_before_stands_for_deliveries_that_were_lost() -> None:
     assert breaks(
         verdict("C4", *created(CONSUMER, terms=ConsumerTerms()), *seen), Kind.LIVENESS, "v2", "never delivered"
     )
+
+
+def test_a_delivery_before_the_confirmed_ack_is_not_called_a_redelivery() -> None:
+    """A reused consumer sequence makes the first delivery look late. C6 must report the real redelivery instead."""
+    first = published(1, 1, 5), got(1, 10, number=1), AckConfirmed(11, "c1", CONSUMER, 1), published(2, 1, 3 * SECOND)
+    again = Delivered(4 * SECOND, "c1", CONSUMER, 1, 1, "v2", 1)
+
+    (finding,) = verdict("C6", *first, again).findings
+
+    assert finding.endswith("redelivered at 4.000 s")
+    assert breaks(verdict("C6", *first, got(2, 4 * SECOND, number=1)), Kind.SAFETY, "consumer sequence 1", "3.000 s")

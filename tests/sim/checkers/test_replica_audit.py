@@ -64,7 +64,7 @@ def test_servers_that_have_come_as_far_are_compared() -> None:
     ("left_out", "field"),
     [
         ("consumer.pending.queue(seq)", "deliveries that are due again of c"),
-        ("consumer.stamp = stamp", "time of c"),
+        ("consumer.timestamp = timestamp", "time of c"),
     ],
 )
 def test_what_a_snapshot_does_not_bring_back_is_found(left_out: str, field: str) -> None:
@@ -125,8 +125,8 @@ def test_a_consumer_is_what_its_log_makes_of_it() -> None:
     [
         ("self.config.ack_policy is AckPolicy.NONE", "unanswered messages of c"),
         ("self.deliveries[seq] = count", "delivery count of message 3 of c"),
-        ("entry.stamp + entry.delay", "ack wait of message 1 of c"),
-        ("entry.stamp + self.ack_wait(self.deliveries.get(entry.seq, 1))", "ack wait of message 3 of c"),
+        ("entry.timestamp + entry.delay", "ack wait of message 1 of c"),
+        ("entry.timestamp + self.ack_wait(self.deliveries.get(entry.seq, 1))", "ack wait of message 3 of c"),
     ],
 )
 def test_a_fault_that_all_servers_have_is_found(before: str, field: str) -> None:

@@ -107,7 +107,9 @@ def test_each_fault_is_told_in_a_sentence() -> None:
     details = {
         detail
         for file in (ROOT / "sim" / "faults").glob("*.py")
-        for detail in re.findall(r"struck\([^,]*, f?\"([^\"]*)\"|STRUCK, detail=f?\"([^\"]*)\"", file.read_text())
+        for detail in re.findall(
+            r"record_injected\([^,]*, f?\"([^\"]*)\"|STRUCK, detail=f?\"([^\"]*)\"", file.read_text()
+        )
     }
     texts = [
         re.sub(r"\{[^}]*\}", "3", "".join(each)).replace("3 in 3", "an old piece came back in 3") for each in details
