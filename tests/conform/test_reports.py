@@ -20,13 +20,14 @@ import pytest
 from rich.console import Console
 
 from refjs.cli.main import main
+from refjs.conform import corpus
 from refjs.conform.deviation import Deviation
 from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.matching import Json
 from refjs.conform.reports.as_program import program_of
 from refjs.conform.reports.as_vector import as_vector
 from refjs.conform.reports.as_wire import wire_of
-from refjs.conform.reports.attribution import rules_for
+from refjs.conform.reports.attribution import ORIGINAL_PHRASES, rules_for
 from refjs.conform.reports.baseline import with_current_ids
 from refjs.conform.reports.output import add_report_flags, print_deviation, write_reports
 from refjs.conform.reports.summary import identity, sentence
@@ -136,6 +137,23 @@ def test_a_baseline_survives_a_new_ranking_of_the_rules() -> None:
     )
     assert with_current_ids(excused, [unrelated, reranked, second]) == {**excused, identity(reranked): "known"}
     assert with_current_ids(excused, [reranked, PURGE]) == excused
+
+
+def test_a_baseline_from_release_0_2_excuses_the_same_deviations(tmp_path: Path) -> None:
+    """The deviation IDs equal those that release 0.2.0 wrote for this server, despite the reworded catalogue."""
+    stored, written = Path(__file__).with_name("baseline_0_2.json"), tmp_path / "written.json"
+    globs = [*(f"STR-{group}-*/[0-9]" for group in ("BAT", "CRT", "CFG", "PRG")), "STR-FST-012/1"]
+    flags = ["--baseline", str(stored), "--write-baseline", str(written), *(f"--vector={glob}" for glob in globs)]
+    with evening_server.running() as server:
+        assert main(["conform", "run", server.url, *flags]) == 0
+    assert json.loads(written.read_text()) == json.loads(stored.read_text())
+
+
+def test_the_ranking_knows_the_current_failure_messages() -> None:
+    """If a failure message is reworded again, its entry in ``ORIGINAL_PHRASES`` must be updated to keep IDs stable."""
+    files = ("interpreter.py", "matching.py", "link.py", "reports/differences.py")
+    source = "".join((corpus.VECTORS.parent / name).read_text(encoding="utf-8") for name in files)
+    assert [phrase for phrase in ORIGINAL_PHRASES if f'"{phrase}' not in source] == []
 
 
 def test_only_what_is_new_fails(tmp_path: Path) -> None:

@@ -1,68 +1,85 @@
-"""Which rule is broken: the catalogue's rules, ranked by what a script and its difference speak of.
+"""Ranks the catalogue's rules by how likely it is that a difference violates them.
 
-A script names endpoints, members, headers and error codes, and so do the words of the rules and the vectors that stand
-for them.  Rare names count more than frequent ones, and those of the difference more than those of the steps before.
+The ranking is a TF-IDF search for the endpoints, JSON fields, headers and error codes in a trace.  Keywords from the
+difference itself weigh more than keywords from earlier steps.
+
+A deviation's ID starts with the top-ranked rule, and users store these IDs in baselines.  The search therefore does not
+read the current catalogue, whose wording may change.  It reads ``keywords.json``, which holds the weighted keywords of
+the rules and vectors of release 0.2.0.  Changing that file or the weights in this module invalidates stored baselines.
+A rule that is missing from the file is still reported if one of its vectors fails.
 """
 
 from __future__ import annotations
 
-import json
 import math
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
-from typing import Final, TypeAlias, final
+from pathlib import Path
+from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform import corpus
-from refjs.conform.catalogue import Requirement
+import msgspec
+
 from refjs.conform.matching import Json
-from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import endpoint, error_of
-from refjs.conform.reports.vector_steps import steps_of
 from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe, Trace
-from refjs.conform.vector import Vector
 
 Keywords: TypeAlias = Mapping[str, float]
-"""Words, and how much each counts."""
+"""Maps each keyword to its weight."""
 
 _TOKEN: Final = re.compile(r"[+-][A-Z]{3,4}|[A-Za-z$][\w$-]*(?:\.[A-Z][A-Z]+)*|\d{3,5}")
 _PART: Final = re.compile(r"[a-z0-9]+")
 _SHOWING: Final = 3.0
-"""What the step counts whose answer differs, and what differs in it; every other step counts 1."""
+"""The weight of keywords from the step whose response differs.  Keywords from other steps have weight 1."""
 _DIFFERING: Final = 4.0
 _RULE_WORDS: Final = 2
 _OWN: Final = 1.0
 _ALSO: Final = 0.4
-"""What a vector counts for the rule it is about, and for the others that it stands for."""
+"""A vector's score is multiplied by ``_OWN`` for its main rule and by ``_ALSO`` for its other rules."""
 _NEAREST: Final = 3
 _UNSEEN: Final = 5.0
-_BEGINNING: Final = 60
-_SUBJECT: Final = re.compile(r"[:;(]")
 _COMMON: Final = frozenset({"the", "a", "an", "is", "of", "and", "to", "in", "or", "not", "with", "for", "by"})
 _LONGEST: Final = 200
-"""What is longer is no choice among words."""
+"""A string of this length or more is treated as data and yields no keywords."""
+ORIGINAL_PHRASES: Final = {
+    "no response before the timeout": "nothing came in time",
+    "a response": "an answer",
+    "one response": "one answer",
+    "a second one: ": "another one: ",
+    "an open connection": "it is open",
+    "no more data": "nothing more",
+    "only PONG": "nothing but PONG",
+    "no such connection": "nobody opened it",
+    "no such subscription": "nobody made it",
+    "valid NATS protocol": "a server that speaks NATS",
+    "the operation to succeed": "a server that obeys its operator",
+    "Cannot connect to": "Nobody answers at",
+    "an array containing ": "an array with ",
+    "text matching ": "text like ",
+    "any ": "a ",
+}
+"""Maps the start of each reworded failure message to its wording in 0.2.0, so that rewording does not change IDs."""
 
 
 def rules_for(trace: Trace, lane: str, location: str, expected: Json, actual: Json) -> Sequence[str]:
-    """Return the rules that a difference may break, the likeliest first; none where the catalogue is not there.
+    """Return the rules that a difference may violate, with the most likely rule first.
 
-    ``lane`` and ``location`` say where the answers part, ``expected`` is what a correct server says there.
+    ``lane`` and ``location`` identify the value that differs.  ``expected`` is the value that a correct server sends.
     """
     return ranked(keywords_of(trace.steps, lane, location, expected, actual))
 
 
-def ranked(keywords: Keywords, without: str = "") -> Sequence[str]:
-    """Return the rules that go with ``keywords``, the best first; the vector ``without`` is not asked."""
+def ranked(keywords: Keywords) -> Sequence[str]:
+    """Return the rules that match ``keywords``, with the best match first."""
     scores: defaultdict[str, float] = defaultdict(float)
-    for rule, score in _of_rules().search(keywords):
+    indexes = _indexes()
+    for rule, score in indexes.rules.search(keywords):
         scores[rule] += _RULE_WORDS * score
     nearest: defaultdict[str, list[float]] = defaultdict(list)
-    known = _vectors()
-    for name, score in _of_vectors().search(keywords):
-        if name != without:
-            for index, rule in enumerate(known[name].requirements):
-                nearest[rule].append(score * (_ALSO if index else _OWN))
+    for name, score in indexes.vectors.search(keywords):
+        for index, rule in enumerate(indexes.requirements[name]):
+            nearest[rule].append(score * (_ALSO if index else _OWN))
     for rule, found in nearest.items():
         best = sorted(found, reverse=True)[:_NEAREST]
         scores[rule] += best[0] + sum(best[1:]) / 10
@@ -70,20 +87,26 @@ def ranked(keywords: Keywords, without: str = "") -> Sequence[str]:
 
 
 def keywords_of(steps: Iterable[Step], lane: str, location: str, expected: Json, actual: Json) -> Keywords:
-    """Return what a script and a difference speak of."""
+    """Return the weighted keywords of a trace's steps and of the difference that they produced."""
     keywords: defaultdict[str, float] = defaultdict(float)
     for step in steps:
         weight = _SHOWING if getattr(step, "lane", None) == lane else 1.0
         for word in _words_of(step):
             keywords[word] = max(keywords[word], weight)
     for text in (location, *_differing(expected, actual)):
-        for word in _words(text):
+        for word in _words(_original(text)):
             keywords[word] = max(keywords[word], _DIFFERING)
     return keywords
 
 
+def _original(text: str) -> str:
+    """Return a failure message in the wording of release 0.2.0.  Other text is returned unchanged."""
+    start = next((phrase for phrase in ORIGINAL_PHRASES if text.startswith(phrase)), "")
+    return ORIGINAL_PHRASES.get(start, "") + text.removeprefix(start)
+
+
 def _differing(expected: Json, actual: Json) -> Iterator[str]:
-    """Yield the words in which two answers differ: of errors their code and text, else members and choices."""
+    """Yield the error codes and descriptions of two responses or, without errors, the fields and values that differ."""
     errors = error_of(expected), error_of(actual)
     if any(errors):
         yield from errors
@@ -115,7 +138,7 @@ def _words_of(step: Step) -> Iterator[str]:
 
 
 def _strings(value: Json) -> Iterator[str]:
-    """Yield the names of members, and words that stand for a choice."""
+    """Yield the field names in a JSON value, and the strings that could be enum values."""
     if isinstance(value, dict):
         for name, inner in value.items():
             yield str(name)
@@ -128,7 +151,7 @@ def _strings(value: Json) -> Iterator[str]:
 
 
 def _words(text: str) -> Iterator[str]:
-    """Yield the names in a text, whole and in parts."""
+    """Yield each identifier in ``text``, followed by its parts if it is a compound such as ``max_age``."""
     for token in _TOKEN.findall(text):
         word = token.lower()
         if word in _COMMON:
@@ -141,7 +164,7 @@ def _words(text: str) -> Iterator[str]:
 
 @final
 class _Index:
-    """Texts by the words in them, each as long as the others; ``rarity`` says how much a word tells."""
+    """An inverted index of length-normalised texts.  ``rarity`` gives the inverse document frequency of each word."""
 
     def __init__(self, texts: Mapping[str, Keywords], rarity: Mapping[str, float]) -> None:
         self._rarity = defaultdict(lambda: max(rarity.values()), rarity)
@@ -152,7 +175,7 @@ class _Index:
                 self._found[word].append((name, weight * self._rarity[word] / length))
 
     def search(self, keywords: Keywords) -> Iterable[tuple[str, float]]:
-        """Return the texts that share a word with ``keywords``, each with how alike it is, 1 at most."""
+        """Return each text that shares a word with ``keywords``, together with its cosine similarity."""
         scores: defaultdict[str, float] = defaultdict(float)
         length = math.sqrt(sum((weight * self._rarity.get(word, 0.0)) ** 2 for word, weight in keywords.items())) or 1.0
         for word, weight in keywords.items():
@@ -161,53 +184,39 @@ class _Index:
         return scores.items()
 
 
+class _Table(msgspec.Struct):
+    """The content of ``keywords.json``.  Keywords of equal weight are stored in one space-separated string."""
+
+    rules: dict[str, list[tuple[float, str]]]
+    vectors: dict[str, list[tuple[float, str]]]
+    requirements: dict[str, list[str]]
+    """The rules that each vector checks, with the main rule first."""
+
+
+class _Indexes(NamedTuple):
+    """The search indexes over the rules and the vectors, and the rules that each vector checks."""
+
+    rules: _Index
+    vectors: _Index
+    requirements: Mapping[str, Sequence[str]]
+
+
 @cache
-def _rarity() -> Mapping[str, float]:
-    """Return how much each word tells: little where it is in many scripts, or in many rules."""
-    scripts = _rarity_in([keywords.keys() for keywords in _scripts().values()])
-    texts = _rarity_in([_counted(rule).keys() for rule in rules.all_rules().values()])
-    return {word: scripts.get(word, _UNSEEN) * texts.get(word, _UNSEEN) for word in {**scripts, **texts}}
+def _indexes() -> _Indexes:
+    table = msgspec.json.decode(Path(__file__).with_name("keywords.json").read_bytes(), type=_Table)
+    rules, vectors = _unpacked(table.rules), _unpacked(table.vectors)
+    in_rules, in_vectors = _rarity_in(rules.values()), _rarity_in(vectors.values())
+    rarity = {word: in_vectors.get(word, _UNSEEN) * in_rules.get(word, _UNSEEN) for word in {**in_vectors, **in_rules}}
+    return _Indexes(_Index(rules, rarity), _Index(vectors, rarity), table.requirements)
 
 
-def _rarity_in(texts: Sequence[Iterable[str]]) -> Mapping[str, float]:
+def _unpacked(texts: Mapping[str, Sequence[tuple[float, str]]]) -> Mapping[str, Keywords]:
+    return {
+        name: {word: weight for weight, words in groups for word in words.split(" ")} for name, groups in texts.items()
+    }
+
+
+def _rarity_in(texts: Collection[Keywords]) -> Mapping[str, float]:
+    """Return the inverse document frequency of each word in ``texts``."""
     frequency = Counter(word for words in texts for word in words)
     return {word: math.log(len(texts) / count) + 0.02 for word, count in frequency.items()}
-
-
-@cache
-def _of_rules() -> _Index:
-    return _Index({rule.id: _counted(rule) for rule in rules.all_rules().values()}, _rarity())
-
-
-def _counted(rule: Requirement) -> Keywords:
-    """Return the words of a rule; what it begins with is what it is about."""
-    beginning = next(iter(_words(rule.text)), "")
-    about = dict.fromkeys(_words(_SUBJECT.split(rule.text, maxsplit=1)[0][:_BEGINNING]), _SHOWING)
-    about[beginning] = 2 * _SHOWING
-    counted = {word: 1.0 + math.log(count) for word, count in Counter(_words(f"{rule.section} {rule.text}")).items()}
-    return {**counted, **about}
-
-
-@cache
-def _vectors() -> Mapping[str, Vector]:
-    return {entry.vector.id: entry.vector for entry in corpus.read()}
-
-
-@cache
-def _scripts() -> Mapping[str, Keywords]:
-    return {name: _vector_keywords(vector) for name, vector in _vectors().items()}
-
-
-@cache
-def _of_vectors() -> _Index:
-    return _Index(_scripts(), _rarity())
-
-
-def _vector_keywords(vector: Vector) -> Keywords:
-    """Return what a vector speaks of, its last answers more than what leads to them."""
-    steps = steps_of(vector)
-    keywords = dict(keywords_of(steps, str(getattr(steps[-1], "lane", "")) if steps else "", "", None, None))
-    expected = json.dumps([str(getattr(step, "expect", "")) for step in vector.steps[-3:]])
-    for word in _words(f"{vector.title} {expected}"):
-        keywords.setdefault(word, 1.0)
-    return keywords

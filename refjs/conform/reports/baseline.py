@@ -1,4 +1,4 @@
-"""What may differ, and why: a JSON object from the ids of vectors and deviations to reasons."""
+"""Reads and writes baselines. A baseline is a JSON object that maps excused vector and deviation IDs to reasons."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ HELP: Final = 'excuse the vectors and deviations listed in FILE, a JSON object s
 
 
 class BaselineError(Exception):
-    """A file is no baseline; ``str(error)`` is one sentence."""
+    """A baseline file is unreadable or invalid. The exception message is one sentence."""
 
 
 def read(path: Path | None) -> Mapping[str, str]:
-    """Return the ids that are excused, each with its reason; raise ``BaselineError``."""
+    """Return the excused IDs with their reasons. Raise ``BaselineError`` if the file is unreadable or invalid."""
     if path is None:
         return {}
     try:
-        excused = json_file.decode(json_file.read_bytes(path), unique_keys=False)  # listing an ID twice is harmless
+        excused = json_file.decode(json_file.read_bytes(path), unique_keys=False)  # A repeated ID is harmless.
     except JsonFileError as error:
         raise BaselineError(f"{path}: {error}.") from error
     if not isinstance(excused, dict):
@@ -39,9 +39,9 @@ def read(path: Path | None) -> Mapping[str, str]:
 def with_current_ids(excused: Mapping[str, str], deviations: Sequence[Deviation]) -> Mapping[str, str]:
     """Return ``excused``, extended with the current ID of each deviation that it lists under an earlier ID.
 
-    An ID starts with the likeliest rule, which is ranked by the wording of the rules and the vectors.  A new wording
-    can therefore change the ID.  An entry that matches no deviation excuses one deviation whose ID differs only in the
-    rule, provided that the entry's rule is still a candidate for that deviation.
+    A deviation's ID starts with the most likely rule, and that rule can change if a different set of vectors fails. An
+    unmatched baseline entry therefore excuses one deviation whose ID differs only in the rule, provided that the
+    entry's rule is still a candidate for that deviation.
     """
     current = {identity(each) for each in deviations}
     unused = {name: reason for name, reason in excused.items() if name not in current}
@@ -57,10 +57,11 @@ def with_current_ids(excused: Mapping[str, str], deviations: Sequence[Deviation]
 
 
 def deviations_for(report: Report, cases: Mapping[str, Case], excused: Mapping[str, str]) -> Sequence[Deviation]:
-    """Return the deviations in ``report``, grouped in the way that the baseline ``excused`` describes best.
+    """Return the deviations in ``report``, using the grouping of failures that best matches the baseline.
 
-    A baseline that ``write`` made lists the groups of all failures.  Leaving out the vectors that it names would split
-    the other groups and change their IDs.  A baseline that lists only vectors needs exactly those left out.
+    A baseline from ``write`` lists the groups that result from all failures. Excluding its excused vectors before
+    grouping would split other groups and change their IDs. In contrast, a baseline that lists only vectors requires
+    those vectors to be excluded before grouping.
     """
     groupings = [deviations_of(report, cases)]
     if report.count(Verdict.EXPECTED):
@@ -75,7 +76,7 @@ def deviations_for(report: Report, cases: Mapping[str, Case], excused: Mapping[s
 
 
 def write(path: Path, deviations: Sequence[Deviation], excused: Mapping[str, str]) -> None:
-    """Write what differs now to ``path``, with the reasons that there were; a new one is the sentence itself."""
+    """Write the deviations to ``path`` as a baseline. Existing reasons are kept, and new entries get a summary."""
     found = {identity(each): sentence(each) for each in deviations}
     described = {name: excused.get(name, reason) for name, reason in found.items()}
     path.write_text(json.dumps(described, indent=2, ensure_ascii=False) + "\n", "utf-8", errors="backslashreplace")
