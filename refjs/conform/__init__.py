@@ -1,10 +1,13 @@
-"""The oracle: it judges any NATS server by vectors, and compares servers by random traces.
+"""The conformance oracle, which tests any NATS server with test vectors and random traces.
 
-A *vector* is a script in plain JSON that names the rules which it checks: ``vector`` reads one, ``corpus`` chooses
-among those that come with refjs, ``interpreter`` plays it over a ``link``, ``matching`` holds answers against patterns,
-``run`` plays many, and ``report`` writes the verdicts; ``check_server`` does all that for a program.  ``inprocess`` is
-the link to refjs itself, in virtual time.  ``catalogue`` reads the rules of ``docs/spec``.  Random traces have a
-package of their own: ``traces``.
+A *vector* is a JSON test script that lists the rules it checks.
+- ``vector`` parses a vector file, and ``corpus`` selects from the built-in vectors.
+- ``interpreter`` runs one vector over a ``link``, and ``matching`` compares responses with patterns.
+- ``run`` runs many vectors, and ``report`` formats the verdicts.
+- ``check_server`` is the entry point for Python programs.
+- ``inprocess`` provides a link to refjs itself, in virtual time.
+- ``catalogue`` parses the rules in ``docs/spec``.
+- The ``traces`` package generates and plays random traces.
 """
 
 from typing import TYPE_CHECKING

@@ -1,8 +1,8 @@
-"""The requirement catalogue as data: the rules of ``docs/spec``, each with its ID, its words and where it comes from.
+"""Parses the rule catalogue in ``docs/spec`` into records with an ID, a text and a source.
 
-A rule is a list item that begins with its ID in bold, or, for the API errors, a row of their table; a long one goes on
-in a list below it.  A property (what must hold in every run, ``properties.md``) is a row too.  Everything else in those
-files explains.  The matrix (``make matrix``) is made from what is read here, reports quote it.
+A rule is a Markdown list item that starts with its ID in bold. A long rule continues in a nested list. Each API error
+is a rule in a table row. ``properties.md`` lists the invariants of every run, also as table rows. The parser ignores
+all other text. The coverage matrix (``make matrix``) and the conformance reports use the parsed rules.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ ID: Final = re.compile(r"[A-Z]{2,4}(?:-[A-Z0-9]+)?-\d{3,5}")
 
 
 def installed(package: Path) -> Path:
-    """Return the catalogue's folder for the ``refjs.conform`` package in the folder ``package``.
+    """Return the catalogue's directory, given the directory of the ``refjs.conform`` package.
 
-    A built package contains the files.  In a clone, ``spec`` is a symbolic link to ``docs/spec``, or a text file if
-    the clone was made without symbolic links.
+    A built package contains the catalogue files. In a Git clone, ``spec`` is a symbolic link to ``docs/spec``, or a
+    text file if the clone was made without symbolic links.
     """
     return package / "spec" if (package / "spec").is_dir() else package.parents[1] / "docs" / "spec"
 
@@ -38,17 +38,17 @@ _RELEASE: Final = re.compile(r"(?<![\d.])2\.1[0-9](?![0-9])")
 
 
 class CatalogueError(Exception):
-    """The catalogue contradicts itself; ``str(error)`` is one sentence that names the place."""
+    """The catalogue is missing or inconsistent. The message is one sentence that names the file or directory."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Requirement:
-    """One rule of what a client can observe.
+    """One rule about server behaviour that a client can observe.
 
-    ``text`` is the rule without its source and marks; ``releases`` are the lines (``2.12``) the rule, or the heading
-    it stands under, names because they differ, none where all behave alike; ``observed`` are the words of the mark
-    that says which binary was watched, empty where none was.
+    ``text`` is the rule without its source and annotations. ``releases`` lists the release lines, such as ``2.12``,
+    that the rule or its heading mentions, and is empty if all releases behave the same. ``observed`` names the
+    nats-server binary on which the behaviour was observed, and is empty if the behaviour was not observed.
     """
 
     id: str
@@ -61,14 +61,14 @@ class Requirement:
 
     @property
     def group(self) -> str:
-        """The ID without its number: ``STR-DUP``, ``ERR``."""
+        """The rule ID without its number, such as ``STR-DUP`` or ``ERR``."""
         return self.id.rpartition("-")[0]
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Property:
-    """One property of every run: when it is judged, its words, and the requirements that stand on it."""
+    """An invariant of every run, with the way it is checked and the requirements that depend on it."""
 
     id: str
     checked_by: str
@@ -77,7 +77,7 @@ class Property:
 
 
 def find(start: Path) -> Path:
-    """Return the folder ``docs/spec`` of the repository that holds ``start``; raise ``CatalogueError`` without one."""
+    """Return ``docs/spec`` of the repository that contains ``start``, or raise ``CatalogueError``."""
     for folder in [start, *start.parents]:
         if (folder / "docs" / "spec").is_dir():
             return folder / "docs" / "spec"
@@ -85,9 +85,9 @@ def find(start: Path) -> Path:
 
 
 def load(folder: Path) -> dict[str, Requirement]:
-    """Return the rules of every file in ``folder`` by ID, in the order of file names and lines.
+    """Return the rules in all files of ``folder``, keyed by ID and ordered by file name and line.
 
-    Raises ``CatalogueError`` where an ID stands twice, or where there are no rules at all.
+    Raises ``CatalogueError`` if an ID is defined twice or if there are no rules.
     """
     rules: dict[str, Requirement] = {}
     for path in sorted(folder.glob("*.md")):
@@ -101,7 +101,7 @@ def load(folder: Path) -> dict[str, Requirement]:
 
 
 def parse(text: str, file: str) -> list[Requirement]:
-    """Return the rules of one file, in order."""
+    """Return the rules in the text of one catalogue file, in order."""
     rules: list[Requirement] = []
     section, general_source = "", ""
     for line in text.replace(_BELOW, " ").splitlines():
@@ -117,9 +117,9 @@ def parse(text: str, file: str) -> list[Requirement]:
 
 
 def load_properties(folder: Path) -> dict[str, Property]:
-    """Return the properties of ``folder/properties.md`` by ID, none where there is no such file.
+    """Return the properties in ``folder/properties.md`` by ID, or an empty dict if the file is missing.
 
-    Raises ``CatalogueError`` where an ID stands twice.
+    Raises ``CatalogueError`` if an ID is defined twice.
     """
     path = folder / "properties.md"
     properties: dict[str, Property] = {}

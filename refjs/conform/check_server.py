@@ -1,4 +1,4 @@
-"""Judging a server from a program: a URL and a choice of vectors in, verdicts out."""
+"""The Python API that runs selected test vectors against a server and returns the verdicts."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from refjs.types.profile import DEFAULT
 from refjs.types.profile import profile as profile_of_release
 
 IN_PROCESS: Final = "in-process"
-"""The URL of refjs itself, without sockets and without waiting."""
+"""The special URL that selects an in-process refjs broker, which uses no sockets and runs in virtual time."""
 
 
-def run_vectors(  # noqa: PLR0913 (what a run depends on)
+def run_vectors(  # noqa: PLR0913 (many independent options)
     url: str | None = None,
     *,
     vectors: Iterable[str] = (),
@@ -35,17 +35,20 @@ def run_vectors(  # noqa: PLR0913 (what a run depends on)
     start: str | None = None,
     release: str | None = None,
 ) -> Report:
-    """Run vectors against the server at ``url`` (``in-process``: refjs itself) and return the verdicts.
+    """Run test vectors against the server at ``url`` and return the verdicts.
 
-    ``vectors`` chooses by id or path, with wildcards, and ``requirements`` by rule; ``files`` takes the place of the
-    vectors that come with refjs; ``baseline`` maps ids that may fail to the reason; ``jobs`` run at a time.
+    The URL ``in-process`` selects refjs itself. ``vectors`` selects vectors by ID or path and accepts wildcards.
+    ``requirements`` selects vectors by rule ID. ``files`` replaces the built-in vectors. ``baseline`` maps the ID of
+    each vector that may fail to a reason. ``jobs`` is the number of vectors that run concurrently.
 
-    ``release`` is the release of nats-server, or the line, such as ``2.12``, by whose intentions the server is judged;
-    without it that is the one which the server says it is, and the newest one where it is no nats-server.
+    ``release`` is the nats-server release or release line, such as ``2.12``, whose intended behaviour is expected. The
+    default is the release that the server reports, or the newest release if the reported version is unknown.
 
-    ``start`` is a command that starts the server, as ``OwnedServer`` takes it: then vectors that restart, kill or
-    configure servers are judged, too, and a command with ``{port}`` needs no ``url``.  Raises ``TargetError`` where no
-    server answers, ``VectorError`` where a file is no vector, nothing is chosen, or the release is unknown.
+    ``start`` is a command that starts the server, in the format that ``OwnedServer`` accepts. With ``start``, the
+    vectors that restart, kill or reconfigure a server also run. ``url`` is optional if the command contains ``{port}``.
+
+    Raises ``TargetError`` if the server is unreachable. Raises ``VectorError`` if a vector file is invalid, no vector
+    is selected, or the release is unknown.
     """
     if url is None and start is None:
         raise TargetError("Pass the server's URL, or a command that starts it.")
@@ -58,7 +61,7 @@ def run_vectors(  # noqa: PLR0913 (what a run depends on)
     return check_server(url, entries, jobs=jobs, baseline=baseline, start=start, release=release)
 
 
-def check_server(  # noqa: PLR0913 (what a run depends on)
+def check_server(  # noqa: PLR0913 (many independent options)
     url: str | None,
     entries: list[corpus.Entry],
     *,
@@ -70,10 +73,11 @@ def check_server(  # noqa: PLR0913 (what a run depends on)
     more: Iterable[corpus.Entry] = (),
     on_done: Callable[[], None] = lambda: None,
 ) -> Report:
-    """Run ``entries`` against the server at ``url``; ``name`` replaces the URL in the report.
+    """Run the vectors in ``entries`` against the server at ``url``.
 
-    ``start`` is a command that starts the server, and ``release`` is the release or release line to check against.
-    ``more`` may be generated while ``entries`` run.  ``on_done`` is called once for each vector, from any thread.
+    ``name`` replaces the URL in the report. ``start`` is a command that starts the server. ``release`` is the release
+    or release line to check against. ``more`` yields additional vectors, which can be generated while ``entries`` run.
+    ``on_done`` is called once for each vector, from any thread.
     """
     salt = secrets.token_hex(8)
     judge_by = None if release is None else _release(release)
@@ -102,10 +106,10 @@ def _release(text: str) -> str:
 
 
 def link_factory(url: str) -> LinkFactory:
-    """Return what opens links to ``url``; raise ``TargetError`` where it is no address.
+    """Return a function that opens links to ``url``. Raise ``TargetError`` if the URL is invalid.
 
-    ``in-process`` is refjs itself, a fresh server for each vector, in virtual time; ``in-process:2.12.0`` behaves as
-    that release.
+    The URL ``in-process`` gives each vector a new refjs broker in virtual time. With ``in-process:2.12.0``, that broker
+    behaves like nats-server 2.12.0.
     """
     kind, _, release = url.partition(":")
     if kind == IN_PROCESS and "@" not in url:

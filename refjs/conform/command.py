@@ -1,7 +1,7 @@
-"""``refjs conform``: judge a server by the vectors, check vector files, put several servers side by side.
+"""The ``refjs conform`` command, which tests a server, validates vector files and compares several servers.
 
-Exit codes: 0 every vector is met (or excused), 1 some are not, 2 wrong usage or a vector file that does not fit its
-schema, 3 the target cannot be reached.
+The exit code is 0 if every vector passed or is excused, and 1 if a vector failed. The exit code is 2 for a usage error
+or an invalid vector file, and 3 if the server is unreachable.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from refjs.types.profile import DEFAULT, Profile
 from refjs.types.profile import profile as profile_of_release
 
 if TYPE_CHECKING:
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (it has no other name)
+    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)
 
 MET: Final = 0
 NOT_MET: Final = 1
@@ -89,11 +89,11 @@ _URL_HELP: Final = "nats://[user:password@]host:port, or in-process to test refj
 
 
 class UsageError(Exception):
-    """The command line is invalid; ``str(error)`` is one sentence."""
+    """The command line is invalid. The exception message is one sentence."""
 
 
 class _Parser(argparse.ArgumentParser):
-    """Keeps secrets and control characters out of usage errors, which quote the command line."""
+    """An argument parser that removes secrets and control characters from its error messages."""
 
     def error(self, message: str) -> NoReturn:
         super().error(printable(" ".join(public_words(message.split(" ")))))
@@ -104,9 +104,9 @@ class _Parser(argparse.ArgumentParser):
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add ``conform`` and its subcommands; pass the parsed arguments to ``run``."""
+    """Add the ``conform`` command and its subcommands to the parser. ``run`` executes the parsed arguments."""
     conform = _parser(subparsers, "conform", "test a NATS server for conformance", "")
-    conform.__class__ = _Parser  # add_parser cannot choose a class; the subcommands inherit this one
+    conform.__class__ = _Parser  # add_parser cannot set the parser class. The subcommands inherit this class.
     commands = conform.add_subparsers(dest="conform_command", required=True, metavar="COMMAND")
     running = _parser(commands, "run", "run the test vectors against a server", _RUN_EXAMPLES)
     running.add_argument("url", nargs="?", metavar="URL", help=_URL_HELP)
@@ -147,7 +147,7 @@ def _add_choice(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Carry out a parsed ``refjs conform`` and return the exit code."""
+    """Run a parsed ``refjs conform`` command and return the exit code."""
     commands: Mapping[str, Callable[[argparse.Namespace, Console], int]] = {
         "run": _run,
         "compare": _compare,
@@ -157,7 +157,7 @@ def run(args: argparse.Namespace) -> int:
         "hunt": hunting_command.run,
     }
     if getattr(args, "start", None) or getattr(args, "restarts", None):
-        signal.signal(signal.SIGTERM, signal.default_int_handler)  # no server is left behind
+        signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop the started servers on SIGTERM too.
     try:
         for wanted in ("json", "junit", "html", "write_baseline"):
             _check_writable(getattr(args, wanted, None))
@@ -168,12 +168,12 @@ def run(args: argparse.Namespace) -> int:
         return _print_error(str(error), UNREACHABLE)
     except BrokenPipeError:
         raise
-    except OSError as error:  # such as a full disk, or too many open files
+    except OSError as error:  # For example, the disk is full or too many files are open.
         return _print_error(f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE)
 
 
 def _check_writable(path: Path | None) -> None:
-    """Refuse a file that could not be written when all is judged."""
+    """Raise ``UsageError`` if an output file is not writable, so that the error comes before the tests run."""
     if path is None:
         return
     try:
@@ -231,7 +231,7 @@ def _list(args: argparse.Namespace, console: Console) -> int:
 
 
 def _profile(args: argparse.Namespace) -> Profile:
-    """Return the profile that the server is held to, and whose answers the generated vectors have."""
+    """Return the release profile to check the server against, which also determines the generated vectors."""
     if args.release is not None:
         return _named_release(args.release)
     if args.start is None:
@@ -248,9 +248,10 @@ def _named_release(text: str) -> Profile:
 
 
 def _cases(args: argparse.Namespace, profile: Profile) -> list[Case]:
-    """Return the generated vectors that are chosen.
+    """Return the selected generated test cases.
 
-    In this process they would hold refjs against its own answers: only those are run that are asked for by name.
+    With the in-process target, generated cases only compare refjs with itself, so they run only if ``--vector`` selects
+    them.
     """
     if args.file or (str(args.url).startswith(IN_PROCESS) and not args.vector):
         return []
@@ -283,7 +284,7 @@ def _compare(args: argparse.Namespace, console: Console) -> int:
         return check_server(url, entries, jobs=args.jobs, name=name, release=args.release, on_done=progress.advance)
 
     with Progress("Running vectors", len(entries) * len(targets)) as progress, ThreadPoolExecutor(len(targets)) as pool:
-        reports = list(pool.map(run_on, targets))  # concurrently, because vectors spend most of their time waiting
+        reports = list(pool.map(run_on, targets))  # Use threads, because vectors spend most of their time waiting.
     console.print(report.comparison_table(reports))
     for outcome, verdicts in report.differing(reports):
         words, vector = ", ".join(verdict.value for verdict in verdicts), outcome.entry.vector
@@ -313,7 +314,7 @@ def _chosen(args: argparse.Namespace) -> list[corpus.Entry]:
 
 
 def _named(argument: str) -> tuple[str, str]:
-    """Return the name and the URL in ``[NAME=]URL``.  An ``=`` inside a password or token does not end a name."""
+    """Split ``[NAME=]URL`` into the name and the URL. An ``=`` inside a password or token is not a separator."""
     name, equals, url = argument.partition("=")
     in_login = "://" not in url and "@" in url and (":" in name or url.lstrip("=").startswith("@"))
     if not equals or "://" in name or in_login:

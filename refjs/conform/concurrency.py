@@ -1,4 +1,4 @@
-"""Doing several things at a time, so that an interrupt ends all of them at once."""
+"""Runs work in daemon threads, so that Ctrl-C stops the program immediately."""
 
 from __future__ import annotations
 
@@ -12,10 +12,11 @@ R = TypeVar("R")
 
 
 def side_by_side(do: Callable[[T], R], groups: Sequence[tuple[Iterable[T], int]]) -> list[list[R]]:
-    """Return what ``do`` returns for each item of each group, of which so many are done at a time.
+    """Call ``do`` on every item of every group and return the results, group by group.
 
-    An item is taken when its turn has come: it may be made only then.  The first exception is raised here, and nothing
-    new is begun.  The threads do not keep a program from ending.
+    Each group is a pair of an iterable and a number of threads. Items are read lazily, so they can be generated on
+    demand. If a call raises an exception, no further calls start and this function raises that exception. The threads
+    do not prevent the program from exiting.
     """
     results: list[dict[int, R]] = [{} for _ in groups]
     failures: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()
@@ -31,7 +32,7 @@ def side_by_side(do: Callable[[T], R], groups: Sequence[tuple[Iterable[T], int]]
                 number, item = taken
                 done[number] = do(item)
             failures.put(None)
-        except BaseException as error:  # noqa: BLE001 (raised by the thread that waits)
+        except BaseException as error:  # noqa: BLE001 (re-raised in the calling thread)
             failures.put(error)
 
     running = 0

@@ -1,4 +1,4 @@
-"""The vectors that come with refjs, and the choice of those that concern a server."""
+"""Loads the built-in test vectors and selects the vectors that apply to a server."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from refjs.lazy_dataclass import dataclass
 VECTORS: Final = Path(__file__).parent / "vectors"
 NO_FEATURE: Final = "the server does not announce "
 OTHER_RELEASE: Final = "applies only to "
-"""How the two reasons from ``reason_to_skip`` start."""
+"""The prefixes of the two messages that ``reason_to_skip`` can return."""
 _DIGITS: Final = re.compile(r"\d{1,9}")
 _LONGEST_VERSION: Final = 100
 
@@ -25,7 +25,7 @@ Release: TypeAlias = tuple[int, int, int]
 @final
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A vector with its place: ``area`` is its directory, ``name`` its file name without the suffix."""
+    """A vector and its location. ``area`` is the directory, and ``name`` is the file name without its suffix."""
 
     area: str
     name: str
@@ -33,14 +33,14 @@ class Entry:
 
     @property
     def path(self) -> str:
-        """The place inside the corpus, such as ``streams/dedup``."""
+        """The vector's path within the corpus, such as ``streams/dedup``."""
         return f"{self.area}/{self.name}"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """What INFO says about a server, as far as vectors depend on it; ``checked_as`` is the release it is held to."""
+    """The server's version and features from INFO. ``checked_as`` is the release whose behaviour is expected."""
 
     version: str
     checked_as: str
@@ -48,7 +48,7 @@ class Profile:
 
 
 def read(files: Iterable[Path] | None = None) -> list[Entry]:
-    """Return the vectors in ``files`` (default: all that come with refjs); raise ``VectorError``."""
+    """Load the vectors in ``files``, or all built-in vectors. Raise ``VectorError`` if a file is invalid."""
     ours = files is None
     paths = sorted(VECTORS.glob("*/*.json")) if files is None else list(files)
     entries = [Entry(path.resolve().parent.name, path.stem, load(path, trusted=ours)) for path in paths]
@@ -65,7 +65,10 @@ def _check_unique(entries: list[Entry]) -> None:
 
 
 def choose(entries: list[Entry], globs: list[str], requirements: list[str]) -> list[Entry]:
-    """Return the entries whose id or path matches any glob and which name any of the requirements (empty: all)."""
+    """Return the vectors whose ID or path matches a glob and that check one of ``requirements``.
+
+    An empty list of globs or requirements matches every vector.
+    """
     return [
         entry
         for entry in entries
@@ -75,21 +78,21 @@ def choose(entries: list[Entry], globs: list[str], requirements: list[str]) -> l
 
 
 def release_of(version: str) -> Release:
-    """Return the numbers of a release name: ``2.12`` is ``(2, 12, 0)``, ``2.15.0-dev`` is ``(2, 15, 0)``."""
+    """Parse a version string. For example, ``2.12`` gives ``(2, 12, 0)`` and ``2.15.0-dev`` gives ``(2, 15, 0)``."""
     numbers = [int(digits) for digits in _DIGITS.findall(version.partition("-")[0])[:3]]
     major, minor, patch = [*numbers, 0, 0, 0][:3]
     return major, minor, patch
 
 
 def profile_of(info: dict[str, object], release: str | None = None) -> Profile:
-    """Return the profile that an INFO object shows; ``release`` says by which one to judge, whatever that says."""
+    """Build a server's profile from its INFO object. ``release`` overrides the release to check against."""
     version = str(info.get("version", ""))[:_LONGEST_VERSION]
     features = frozenset(name for name in ("headers", "jetstream") if info.get(name))
     return Profile(version, release or meant_by(version), features)
 
 
 def reason_to_skip(vector: Vector, profile: Profile) -> str:
-    """Return why a vector does not concern the server; empty where it does."""
+    """Return the reason why a vector does not apply to the server, or an empty string if it applies."""
     missing = sorted(set(vector.features) - profile.features)
     if missing:
         return f"{NO_FEATURE}{' or '.join(missing)}"

@@ -1,4 +1,4 @@
-"""What a hunt finds: one thing that a server gets wrong, with the shortest script that shows it."""
+"""The record of one way in which a server's behaviour differs from the reference."""
 
 from __future__ import annotations
 
@@ -13,40 +13,43 @@ from refjs.conform.traces.trace import Step, Trace
 
 @final
 class Deviation(msgspec.Struct, frozen=True, kw_only=True):
-    """One cause, and all that is known about it.
+    """One distinct bug in a server, with the shortest test that reproduces it.
 
-    ``lane`` and ``place`` say where the answers part: ``expected`` is what the reference says there, ``came`` what the
-    server said.  ``answer`` and ``reference`` are all that came on that lane.  What vectors find has the vector's id
-    and the ``step`` that was not met, and a trace only where the vector was generated from one.
+    ``lane`` and ``place`` identify the value that differs. ``expected`` is the value that refjs sends, and ``came`` is
+    the value that the server sent. ``reference`` and ``answer`` hold all messages on that lane from refjs and from the
+    server, respectively.
+
+    A deviation that a vector found also has the vector's ID and the failed ``step``. Such a deviation has a trace only
+    if the vector was generated from a trace.
     """
 
     rules: Sequence[str]
-    """The catalogue's rules that are broken, the likeliest first."""
+    """The IDs of the rules that the server may have violated, with the most likely rule first."""
     title: str
-    """What was tried, in one sentence: that of the vector or the case; empty for random traces."""
+    """The title of the vector or test case. The title is empty for a random trace."""
     trace: Trace | None = None
     vector: str = ""
     step: Step | None = None
-    """The step whose answers part, where ``lane`` names none of ``trace``."""
+    """The step whose response differs. This field is needed if ``lane`` does not identify a step of ``trace``."""
     earlier: Sequence[Step] = ()
-    """What was done before it, where there is no trace."""
+    """The vector's steps, which are used to describe the deviation if there is no trace."""
     lane: str = ""
     place: str = ""
     also: Sequence[str] = ()
-    """Other places in the same answers that differ as well."""
+    """The other fields that differ in the same responses."""
     expected: Json = None
     came: Json = None
     reference: Sequence[Json] = ()
     answer: Sequence[Json] = ()
     explains: int = 1
-    """How many scripts differ for this reason."""
+    """The number of tests that fail because of this deviation."""
     releases: Sequence[str] = ()
-    """The releases of nats-server that do the same, where that is known."""
+    """The nats-server releases that are known to have the same bug."""
     missing: bool = False
-    """The server does not have this feature at all."""
+    """Whether the server lacks the tested feature entirely."""
     fatal: bool = False
-    """The server ends behind the script."""
+    """Whether the test crashes or hangs the server."""
     needs: str = ""
-    """What the script needs beside requests: ``time``, ``restart``, ``cluster``, or nothing."""
+    """The test's extra requirement, which is ``time``, ``restart``, ``cluster`` or an empty string."""
     seconds: float = 0.0
-    """When it was found, since the hunt began."""
+    """The number of seconds from the start of the search until this deviation was found."""

@@ -1,4 +1,4 @@
-"""Drives one broker in memory and in virtual time.  ``BrokerLink`` and ``refjs.testing.VirtualServer`` build on it."""
+"""Runs one broker in memory and in virtual time, for ``BrokerLink`` and ``refjs.testing.VirtualServer``."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _FIRST_PORT: Final = 50_000
 
 
 class Steps(Protocol):
-    """The part of a broker that a driver needs."""
+    """The broker methods that a driver calls."""
 
     @property
     def max_payload(self) -> int:
@@ -41,7 +41,7 @@ class Steps(Protocol):
         """Handle one event and return its effects."""
 
     def next_deadline(self) -> Nanos | None:
-        """Return when ``DeadlineReached`` is due, or None if no timer is set."""
+        """Return the time of the broker's next timer, or None if no timer is set."""
 
 
 B = TypeVar("B", bound=Steps)
@@ -66,7 +66,7 @@ class Driver(Generic[B, C]):
         return ConnId(self._last_id + 1)
 
     def accept(self, client: C) -> None:
-        """Open a connection for ``client``."""
+        """Open a connection to the broker for ``client``."""
         conn = self.next_conn()
         self._last_id = conn
         self.clients[conn], self._parsers[conn] = client, Parser(max_payload=self.broker.max_payload)
@@ -83,7 +83,7 @@ class Driver(Generic[B, C]):
             self.turn(event)
 
     def advance_to(self, time: Nanos) -> None:
-        """Move time forward to ``time``.  Each timer that expires on the way fires at its own time."""
+        """Advance virtual time to ``time``, and fire each timer on the way at its scheduled time."""
         assert time >= self.now, "time does not run backwards"
         while (due := self.broker.next_deadline()) is not None and due <= time:
             self.now = max(self.now, due)
@@ -91,13 +91,13 @@ class Driver(Generic[B, C]):
         self.now = time
 
     def replace_broker(self, broker: B) -> None:
-        """Continue with another broker and no connections."""
+        """Replace the broker and drop all connections."""
         self.clients.clear()
         self._parsers.clear()
         self.broker = broker
 
     def turn(self, event: Event) -> None:
-        """Give the broker one event and perform its effects.  An fsync takes no time."""
+        """Pass one event to the broker and perform the resulting effects. An fsync completes instantly."""
         events = deque([event])
         while events:
             for effect in self._step(events.popleft()):
@@ -132,9 +132,9 @@ class Driver(Generic[B, C]):
             case LogLine():
                 self.log.append(effect)
             case Reload():
-                pass  # there is no configuration file
+                pass  # An in-memory broker has no configuration file to reload.
             case CheckPassword():
-                raise AssertionError("passwords are checked within the turn")
+                raise AssertionError("an in-memory broker must check passwords synchronously")
             case _:
                 assert_never(effect)
         return []

@@ -1,4 +1,4 @@
-"""What a request asks for, whatever the names in its subject are."""
+"""Extracts the JetStream API endpoint from a request's subject."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ _WORD: Final = re.compile(r"[A-Z]{3,}")
 
 
 def endpoint_of(subject: str) -> str:
-    """Return ``STREAM.MSG.GET`` of ``$JS.API.STREAM.MSG.GET.ORDERS``, and ``PUBLISH`` of what is not for the API."""
+    """Return the API endpoint in ``subject``, or ``PUBLISH`` if the subject is not an API subject.
+
+    For example, the endpoint of ``$JS.API.STREAM.MSG.GET.ORDERS`` is ``STREAM.MSG.GET``.
+    """
     if not subject.startswith(_API):
         return PUBLISH
     words: list[str] = []

@@ -1,4 +1,4 @@
-"""What a server's frames say in the words of vectors: text instead of bytes, headers as lists of values."""
+"""Converts between the bytes of protocol frames and the strings and header lists that vectors use."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ _LONGEST_STATUS: Final = 9
 
 
 def text_of(data: bytes) -> str:
-    """Return bytes as text; what is not UTF-8 survives the way back."""
+    """Decode bytes as UTF-8, and preserve invalid bytes so that ``bytes_of`` can restore them."""
     return data.decode("utf-8", "surrogateescape")
 
 
 def bytes_of(text: str) -> bytes:
-    """Return text as bytes: the way back of ``text_of``."""
+    """Encode text as UTF-8. This function is the inverse of ``text_of``."""
     return text.encode("utf-8", "surrogateescape")
 
 
 def status_of(block: bytes) -> tuple[int, str] | None:
-    """Return the status code and its text in a header block's first line, or None where it has none."""
+    """Return the status code and description of a header block, or None if the block has no status."""
     code, _, description = text_of(headers.status_line(block)).partition(" ")
     return (int(code), description) if code.isdecimal() and len(code) <= _LONGEST_STATUS else None
 
 
 def headers_of(block: bytes) -> dict[str, list[str]]:
-    """Return the values of every header, in order."""
+    """Return the values of each header in a header block, in order."""
     values: dict[str, list[str]] = {}
     for name, value in headers.parse(block):
         values.setdefault(text_of(name), []).append(text_of(value))
@@ -35,6 +35,6 @@ def headers_of(block: bytes) -> dict[str, list[str]]:
 
 
 def header_block_of(values: Mapping[str, list[str]]) -> bytes:
-    """Return the header block that says ``values``."""
+    """Encode header names and their values as a NATS header block."""
     pairs = [(bytes_of(name), bytes_of(value)) for name, each in values.items() for value in each]
     return headers.build(b"", pairs)

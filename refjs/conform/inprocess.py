@@ -1,7 +1,7 @@
-"""A link to a broker in this process, in virtual time: hours of a vector's waits take no time at all.
+"""A link to an in-process broker that runs in virtual time, so that waits complete instantly.
 
-Every link is a server of its own, so that vectors cannot disturb one another, and the same vector gives the same
-bytes in each run.
+Each link has its own broker. As a result, vectors cannot interfere with each other, and a vector produces the same
+bytes in every run.
 """
 
 from __future__ import annotations
@@ -22,24 +22,24 @@ from refjs.types.units import MICROSECOND, MILLISECOND, ConnId, Nanos
 __all__ = ["EPOCH", "BrokerLink", "Steps", "in_process", "new_broker"]
 
 _TRAVEL: Final = 10 * MICROSECOND
-"""How long bytes are on their way: two messages are never stored at the same time."""
+"""The simulated network delay, which ensures that two messages never get the same timestamp."""
 
 _RESTART: Final = 200 * MILLISECOND
-"""How long no server is there when a vector restarts it."""
+"""The simulated downtime when a vector restarts the server."""
 
 _SERVER_ID: Final = f"N{'REFJS' * 11}"
 
 
 @final
 class _Gone(Steps):
-    """What is there after a server ended: nothing that would do or refuse anything."""
+    """A placeholder for a stopped broker, which raises ``TargetError`` on every event."""
 
     @property
     def max_payload(self) -> int:
         return 0
 
     def step(self, event: Event, now: Nanos) -> list[Effect]:
-        raise TargetError("No server is there.")
+        raise TargetError("The server is not running.")
 
     def next_deadline(self) -> Nanos | None:
         return None
@@ -51,7 +51,7 @@ def _gone(_now: Nanos) -> Steps:
 
 @final
 class _Server(Driver[Steps, str]):
-    """Collects what the broker sends to all connections, which are known by name."""
+    """A driver that collects the broker's output for all connections, which are identified by name."""
 
     def __init__(self, broker: Steps, now: Nanos) -> None:
         super().__init__(broker, now)
@@ -72,9 +72,10 @@ class _Server(Driver[Steps, str]):
 
 @final
 class BrokerLink(Link):
-    """A link to ``broker``, started at ``now``; its clock moves with each wait, and a little with each send.
+    """A link to an in-process broker, with a virtual clock that starts at ``now``.
 
-    ``start`` makes the broker that follows when a vector restarts the server.
+    The clock advances during each wait, and slightly with each send. ``start`` creates the new broker when a vector
+    restarts the server.
     """
 
     def __init__(self, broker: Steps, now: Nanos = EPOCH, start: Callable[[Nanos], Steps] | None = None) -> None:
@@ -86,13 +87,13 @@ class BrokerLink(Link):
         return need is Need.RESTART and self._start is not None
 
     def operate(self, operation: Operation) -> None:
-        """End and start the broker: what it wrote is kept, also where a process is killed."""
+        """Stop or restart the broker. Data that the broker has written survives, even after a kill."""
         assert self._start is not None, "the broker cannot be restarted"
         self.restart(_gone if isinstance(operation, Stop) else self._start, _RESTART)
 
     def open(self, conn: str, server: str = "") -> None:
-        assert not server, "there is one server"
-        self._conns.pop(conn, None)  # so that ``close_all`` closes in the order of opening
+        assert not server, "an in-process link has only one server"
+        self._conns.pop(conn, None)  # Reinsert the key so that ``close_all`` closes in opening order.
         self._conns[conn] = self._server.next_conn()
         self._server.accept(conn)
 
@@ -128,12 +129,12 @@ class BrokerLink(Link):
 
 
 def new_broker(release: str = DEFAULT.release, now: Nanos = EPOCH, disk: MemoryDisk | None = None) -> Broker:
-    """Return a broker as a server would start it on ``disk``; raise ``ValueError`` for an unknown release."""
+    """Create a broker that uses ``disk``. Raise ``ValueError`` if the release is unknown."""
     return Broker(BrokerOptions(server_id=_SERVER_ID, profile=profile(release)), now=now, seed=1, disk=disk)
 
 
 def in_process(release: str = DEFAULT.release) -> Callable[[], Link]:
-    """Return what opens links, each to a new broker that behaves as ``release``."""
+    """Return a function that opens a link to a new broker, which behaves like the given nats-server release."""
 
     def connect() -> Link:
         disk = MemoryDisk()

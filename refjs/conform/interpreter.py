@@ -1,7 +1,7 @@
-"""The interpreter of vectors: one conversation with one server over a ``Link``, and the verdict.
+"""Runs the steps of one test vector against a server over a ``Link`` and collects the failures.
 
-Every expectation waits on the link's clock and fails with the first difference.  The engine itself reads no clock and
-no socket: on a link with virtual time it never waits.
+Each expectation waits on the link's clock and fails at the first difference. The interpreter never uses the system
+clock or a socket directly, so it does not block on a link with virtual time.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ STANDARD_OPTIONS: Final[dict[str, object]] = {
     "no_responders": True,
     "protocol": 0,
 }
-"""The CONNECT object of a ``connect`` step that gives none."""
+"""The CONNECT options that a ``connect`` step uses by default."""
 
 NOTHING_RECEIVED: Final = "no response before the timeout"
 CLOSED: Final = "the server closed the connection"
@@ -71,10 +71,10 @@ _STEP: Final = re.compile(r"steps\[(\d+)\]")
 _STATUS: Final = b"NATS/1.0 "
 _ERROR: Final = b'"error":'
 _MOST: Final = 64 << 20
-"""So many bytes on one connection are more than any vector asks for: a server may not fill this machine's memory."""
+"""The limit on bytes received per connection, which stops a faulty server from exhausting the oracle's memory."""
 _LONGEST_INFO: Final = 1 << 20
 _FAILURES: Final = 20
-"""So many failures of one vector are enough."""
+"""A vector stops after this number of failures."""
 TIMEOUT: Final = 5 * SECOND
 _ASK_AGAIN: Final = 50 * MILLISECOND
 _TRANSCRIPT_LINE: Final = 400
@@ -83,21 +83,21 @@ _TRANSCRIPT_LINE: Final = 400
 @final
 @dataclass(slots=True)
 class Failure:
-    """Where a conversation left the vector: the step, what it expected and what came."""
+    """A failed step of a vector, with the expected and the actual result."""
 
     location: str
     step: str
     expected: str
     actual: str
     asked: Single | None = None
-    """The step itself."""
+    """The step that failed."""
     wanted: Message | None = None
-    """What the message should have been like, where one came."""
+    """The pattern that the received message did not match, or None if no message arrived."""
     received_message: MsgReceived | None = None
 
     @property
     def lets_go_on(self) -> bool:
-        """Whether the next steps still say something: an answer came, though another one, and it is no error."""
+        """Whether the vector can continue, which is the case if the mismatched response was not an error."""
         return (
             self.received_message is not None
             and not self.received_message.headers.startswith(_STATUS)
@@ -106,7 +106,7 @@ class Failure:
 
 
 class _StepFailedError(Exception):
-    """A step's expectation was not met."""
+    """The server's behaviour did not match a step's expectation."""
 
     def __init__(
         self, difference: Difference, wanted: Message | None = None, actual: MsgReceived | None = None
@@ -118,7 +118,7 @@ class _StepFailedError(Exception):
 
 
 def step_index(location: str) -> int | None:
-    """Return the index of the step in ``steps`` that a failure's ``location`` is in; None for any other place."""
+    """Return the step index in a failure's ``location``, or None if the location is not in ``steps``."""
     found = _STEP.match(location)
     return None if found is None else int(found[1])
 
@@ -126,15 +126,15 @@ def step_index(location: str) -> int | None:
 @final
 @dataclass(slots=True)
 class VectorRun:
-    """Carries a vector's steps out over a link; ``scope`` holds what ``{{name}}`` stands for."""
+    """Runs a vector's steps over a link. ``scope`` holds the values of the ``{{name}}`` variables."""
 
     link: Link
     scope: Scope
     timeout: Nanos = TIMEOUT
-    """How long an answer may take."""
+    """The maximum time to wait for a response."""
     transcript: list[str] = field(default_factory=list)
     failures: list[Failure] = field(default_factory=list)
-    """Everything that was not as the vector says."""
+    """All failures that occurred in the vector's steps."""
     _sessions: dict[str, Session] = field(default_factory=dict)
     _subscriptions: dict[str, Subscription] = field(default_factory=dict)
     _first: str = ""
@@ -146,14 +146,15 @@ class VectorRun:
         self._secrets = Secrets(value for name, value in self.link.login.items() if name != "user")
 
     def run(self, vector: Vector) -> Failure | None:
-        """Do the steps, then the cleanup; return the first failure.  Raises ``PatternError`` for a name not saved.
+        """Run the vector's steps and its cleanup, and return the first failure.
 
-        After an answer that is only another one, the steps go on: ``failures`` tells all that is found.
+        The run continues after a mismatched response that is not an error, and ``failures`` collects every failure.
+        Raises ``PatternError`` if a step uses a variable that no earlier step saves.
         """
         self._first = vector.servers[0] if vector.servers else ""
         try:
             self._do_all(vector.steps, "steps")
-        except PatternError:  # what came saved no name
+        except PatternError:  # An earlier failed step may have left a variable unset.
             if not self.failures:
                 raise
         found = list(self.failures)
@@ -162,7 +163,7 @@ class VectorRun:
         return found[0] if found else None
 
     def ask_info(self) -> dict[str, object]:
-        """Open a connection and return the INFO object; raise ``TargetError`` where the target is no NATS server."""
+        """Connect and return the INFO object. Raise ``TargetError`` if the target is not a NATS server."""
         try:
             session = self._open(Open(on="probe"), raw=True)
         except _StepFailedError as failed:
@@ -172,7 +173,7 @@ class VectorRun:
         return dict(json.loads(session.info))
 
     def _do_all(self, steps: list[Step], location: str) -> bool:
-        """Do ``steps``; tell whether what comes behind them still says something."""
+        """Run ``steps`` and return whether the vector can continue."""
         return all(self._continues(step, f"{location}[{number}]") for number, step in enumerate(steps))
 
     def _continues(self, step: Step, location: str) -> bool:
@@ -204,7 +205,7 @@ class VectorRun:
                 return False
         return True
 
-    def _step(self, step: Single) -> None:  # noqa: C901, PLR0912 (one arm for each kind of step)
+    def _step(self, step: Single) -> None:  # noqa: C901, PLR0912 (one case per step type)
         match step:
             case Request():
                 self._request(step)
@@ -266,7 +267,7 @@ class VectorRun:
         self._flush(step.on)
 
     def _operate(self, step: Operation) -> None:
-        """Let the operator of a server do something; after a stop nothing is left of the connections to it."""
+        """Start, stop, restart or reload a server. A stop or restart closes all connections to that server."""
         server = fill_text(step.server, self.scope) or self._first
         self.transcript.append(f"({_summary(step)})")
         operation = replace(step, server=server)
@@ -434,7 +435,7 @@ class VectorRun:
             raise _StepFailedError(Difference("", "only PONG", _seen(session, session.received)))
         session.received = b""
 
-    # ------------------------------------------------------------------------------------------------ plumbing
+    # ------------------------------------------------------------------------------------------------- helpers
 
     def _check(self, difference: Difference | None) -> None:
         if difference is not None:
@@ -478,7 +479,7 @@ class VectorRun:
     def _bytes(self, step: Send | Pub | Request) -> bytes:
         is_json = step.json is not ABSENT
         data = _json_bytes(fill(step.json, self.scope)) if is_json else self._raw_bytes(step.text, step.base64)
-        check_step_size(len(data) * step.repeat)  # again, because variables have been filled in
+        check_step_size(len(data) * step.repeat)  # Check again, because variables can increase the size.
         return data * step.repeat
 
     def _raw_bytes(self, text: str | None, encoded: str | None) -> bytes:
@@ -503,7 +504,7 @@ class VectorRun:
         self._until(lambda: False, time)
 
     def _until(self, done: Callable[[], bool], timeout: Nanos) -> None:
-        """Take what arrives until ``done`` holds or the time is over."""
+        """Process incoming data until ``done`` returns True or the timeout expires."""
         deadline = self.link.now() + timeout
         while not done():
             arrivals = self.link.arrivals(deadline)
@@ -531,13 +532,14 @@ class VectorRun:
             self._send(conn, answer)
 
     def _note(self, prefix: str, data: bytes) -> None:
-        text = self._secrets.redact(text_of(data[: 4 * _TRANSCRIPT_LINE]))  # before a secret could be cut in two
+        # Redact first, as truncation could split a secret.
+        text = self._secrets.redact(text_of(data[: 4 * _TRANSCRIPT_LINE]))
         shown = text[:_TRANSCRIPT_LINE].encode("unicode_escape").decode()
         self.transcript.append(prefix + shown + ("..." if len(text) > _TRANSCRIPT_LINE else ""))
 
 
 def _take(subscriptions: list[Subscription], count: int) -> list[MsgReceived]:
-    """Take up to ``count`` messages from several subscriptions in the order in which they came."""
+    """Remove and return up to ``count`` messages from several subscriptions, in order of arrival."""
     taken: list[MsgReceived] = []
     while len(taken) < count:
         filled = [each.waiting for each in subscriptions if each.waiting]
@@ -575,7 +577,7 @@ def _seen(session: Session, data: bytes) -> str:
 
 
 def _summary(step: Step) -> str:
-    """Return a step in a few words, for a report."""
+    """Return a short description of a step for a report."""
     words = [type(step).__name__.lower()]
     for name in ("subject", "sub", "server"):
         value: object = getattr(step, name, None)

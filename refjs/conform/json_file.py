@@ -1,4 +1,4 @@
-"""Strict reading of the JSON files that users write: vectors and baselines."""
+"""Strictly parses the JSON files that users write, namely vectors and baselines."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from refjs.conform.matching import Json, show
 from refjs.types.saved_text import as_utf8
 
 _MAX_DIGITS: Final = 400
-"""Enough for a vector that sends a number beyond the range of a 64-bit float."""
+"""The limit on the digits in a number, which still lets a vector send a number that overflows a 64-bit float."""
 
 
 class JsonFileError(ValueError):
-    """A file is unreadable or is not acceptable JSON; ``str(error)`` is a clause that follows the file's name."""
+    """A file is unreadable or contains invalid JSON. The message is meant to follow the file name."""
 
 
 def read_bytes(path: Path) -> bytes:
-    """Return the text of a file in UTF-8, whatever its encoding is."""
+    """Read a text file and return its content converted to UTF-8."""
     try:
         with path.open("rb") as file:
             data = file.read(MAX_FILE_BYTES + 1)
@@ -32,7 +32,7 @@ def read_bytes(path: Path) -> bytes:
 
 
 def decode(data: bytes, *, unique_keys: bool = True) -> Any:  # noqa: ANN401 (the caller checks the shape)
-    """Return the JSON value in ``data``, and refuse what another JSON reader would read differently or not at all."""
+    """Parse ``data`` as JSON, and reject input that other JSON parsers might reject or read differently."""
     too_deep = f"the JSON is nested more than {MAX_NESTING} levels deep"
     try:
         value = json.loads(

@@ -1,4 +1,4 @@
-"""Upper limits on the numbers in flags and vector files.  Input beyond a limit is refused before anything runs."""
+"""Limits on command-line flags and vector files. Input that exceeds a limit is rejected before any test runs."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from typing import Final
 from refjs.types.units import HOUR
 
 MAX_JOBS: Final = 1000
-"""Vectors that run at the same time.  Each needs a thread and a few sockets."""
+"""The maximum number of concurrent vectors. Each vector needs a thread and a few sockets."""
 MAX_SEED: Final = 2**64 - 1
 MAX_HOURS: Final = 168
-"""The budget of a hunt, and the sum of all durations in a vector."""
+"""The limit, in hours, on the ``--budget`` of a hunt and on the sum of all durations in a vector."""
 MAX_RETRY_TIME: Final = HOUR
-"""The ``eventually`` of a request, which is sent again every 50 ms."""
+"""The limit on a request's ``eventually`` duration, during which the request is retried every 50 ms."""
 MAX_STEPS: Final = 1_000_000
-"""The steps of a vector, with each repetition counted."""
+"""The maximum number of steps in a vector, counting each repetition."""
 MAX_STEP_BYTES: Final = 128 << 20
-"""The bytes that one step sends."""
+"""The maximum number of bytes that one step can send."""
 MAX_VECTOR_BYTES: Final = 1 << 30
 MAX_FILE_BYTES: Final = 64 << 20
-"""The size of a vector file or a baseline."""
+"""The maximum size of a vector file or a baseline file."""
 MAX_NESTING: Final = 100
-"""The depth of a vector file, and of JSON in a server's response."""
+"""The maximum JSON nesting depth in a vector file or in a server's response."""
 
 
 def whole_number(lowest: int, highest: int) -> Callable[[str], int]:
@@ -41,7 +41,7 @@ def whole_number(lowest: int, highest: int) -> Callable[[str], int]:
 
 
 def is_too_deep(value: object) -> bool:
-    """Return whether a JSON value has more than ``MAX_NESTING`` levels."""
+    """Return whether a JSON value is nested more than ``MAX_NESTING`` levels deep."""
     level = [value]
     for _ in range(MAX_NESTING):
         containers = (

@@ -1,7 +1,7 @@
-"""How the oracle reaches a server: the ``Link`` seam, and the one over TCP.
+"""Defines the ``Link`` interface through which the oracle reaches a server, and implements it over TCP.
 
-A link carries bytes of named connections and knows the time.  Everything above it is the same for a server behind a
-socket and for a broker in this process whose clock the vector moves (``inprocess``).
+A link transfers bytes on named connections and provides a clock. Code that uses a link works the same way for a remote
+server and for an in-process broker in virtual time (see ``inprocess``).
 """
 
 from __future__ import annotations
@@ -22,51 +22,51 @@ _CONNECT_SECONDS: Final = 5.0
 _SEND_SECONDS: Final = 10.0
 _DEFAULT_PORT: Final = 4222
 CANNOT_CONNECT: Final = "Cannot connect to"
-"""How the error for a failed connection starts.  A hunt recognises a crashed server by it."""
+"""The prefix of the error message for a failed connection. A hunt uses this prefix to detect a server crash."""
 
 
 class TargetError(Exception):
-    """The target cannot be reached or is no NATS server; ``str(error)`` is one sentence."""
+    """The target is unreachable or is not a NATS server. The exception message is one sentence."""
 
 
 class Arrival(NamedTuple):
-    """Bytes that came on a connection; None: the server closed it."""
+    """Bytes received on a connection. ``data`` is None if the server closed the connection."""
 
     conn: str
     data: bytes | None
 
 
 class Link(Protocol):
-    """Named connections to one server, and its clock."""
+    """A set of named connections to one server, together with a clock."""
 
     login: Mapping[str, str] = {}
-    """What CONNECT says of the user, by its names there."""
+    """The credentials to send in CONNECT, keyed by CONNECT field name."""
 
     def grants(self, _need: Need) -> bool:
-        """Tell whether ``operate`` does what a vector with this need asks of it."""
+        """Return whether this link supports the server operations that a vector needs."""
         return False
 
     def operate(self, operation: Operation) -> None:
-        """Do what an operator does to a server; raise ``TargetError`` where it does not obey or come back."""
+        """Start, stop, restart or reload a server. Raise ``TargetError`` if the operation fails."""
         raise AssertionError(f"this link does not support {operation}")
 
     def open(self, conn: str, server: str = "") -> None:
-        """Open a connection under a new name; raise ``TargetError`` where no server answers.
+        """Open a connection with a new name. Raise ``TargetError`` if the server is unreachable.
 
-        ``server`` is one of a cluster; empty for the first, or for the only one there is.
+        ``server`` names a cluster member. An empty name selects the first or only server.
         """
 
     def send(self, conn: str, data: bytes) -> None:
-        """Send bytes; nothing happens on a connection that the server closed."""
+        """Send bytes on a connection. Do nothing if the server has closed the connection."""
 
     def close(self, conn: str) -> None:
-        """Close a connection from the client's side; nothing more arrives on it."""
+        """Close a connection from the client's side and stop receiving on it."""
 
     def arrivals(self, until: Nanos) -> list[Arrival]:
-        """Return what comes as soon as anything does, and an empty list at the time ``until``."""
+        """Wait for incoming data and return it. Return an empty list if no data arrives by ``until``."""
 
     def now(self) -> Nanos:
-        """Return the time in ns, from any origin."""
+        """Return the current time in nanoseconds, measured from an arbitrary origin."""
 
     def close_all(self) -> None:
         """Close every connection."""
@@ -74,7 +74,7 @@ class Link(Protocol):
 
 @final
 class SocketLink(Link):
-    """A link to ``nats://host:port``, or ``nats://user:password@host:port``, over blocking sockets and real time."""
+    """A link to ``nats://[user:password@]host:port`` that uses blocking sockets and the real clock."""
 
     def __init__(self, url: str) -> None:
         self._address = parse_url(url)
@@ -87,7 +87,7 @@ class SocketLink(Link):
         self.open_at(conn, self._address)
 
     def open_at(self, conn: str, address: tuple[str, int]) -> None:
-        """Open a connection to another server."""
+        """Open a connection to the server at ``address`` instead of the link's own server."""
         try:
             sock = socket.create_connection(address, _CONNECT_SECONDS)
         except (OSError, UnicodeError) as error:
@@ -106,7 +106,7 @@ class SocketLink(Link):
         try:
             sock.sendall(data)
         except OSError:
-            return  # the server closed the connection: reading tells
+            return  # The server closed the connection, which the next read will report.
 
     def close(self, conn: str) -> None:
         sock = self._sockets.pop(conn, None)
@@ -150,14 +150,14 @@ def parse_url(url: str) -> tuple[str, int]:
         parts = urlsplit(url if "://" in url else f"nats://{url}")
         host, port = parts.hostname, parts.port
     except ValueError:
-        raise TargetError(f"{problem}.") from None  # the cause may quote a part of the password
+        raise TargetError(f"{problem}.") from None  # The original error may quote part of the password.
     if parts.scheme != "nats" or not host or port == 0 or "@" in f"{parts.path}{parts.query}{parts.fragment}":
         raise TargetError(f"{problem}.")
     return host, port or _DEFAULT_PORT
 
 
 def login_of(url: str) -> Mapping[str, str]:
-    """Return what CONNECT says of the user that ``url`` names: a user alone is a token."""
+    """Return the CONNECT credentials in ``url``. A user name without a password is treated as a token."""
     parts = urlsplit(url if "://" in url else f"nats://{url}")
     user, password = unquote(parts.username or ""), parts.password
     if password is None:

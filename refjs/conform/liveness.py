@@ -1,4 +1,4 @@
-"""Whether the server is still there: one that greets no client any more is not asked thousands of times."""
+"""Detects that the server has become unreachable, so that the remaining vectors can be skipped."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from refjs.conform.link import TargetError
 from refjs.conform.vector import Connect, Open
 
 _ENOUGH: Final = 3
-"""After so many connections in turn that came to nothing the server is asked whether it is there."""
+"""The server is probed after this number of consecutive vectors have failed to connect."""
 
 
 @final
 class Liveness:
-    """Watches how the vectors of a run are greeted; ``ask`` raises ``TargetError`` where the server is not there."""
+    """Tracks connection failures during a run. ``ask`` probes the server and raises ``TargetError`` if it is down."""
 
     def __init__(self, ask: Callable[[], object]) -> None:
         self._ask = ask
         self._unmet = 0
         self.lost = ""
-        """What became of the server, in a sentence; empty as long as it is there."""
+        """The error that shows that the server is unreachable, or an empty string while the server is reachable."""
 
     def note(self, failure: Failure | None) -> None:
-        """Learn from how a vector ended."""
+        """Record a vector's result, and probe the server if several vectors in a row have failed to connect."""
         self._unmet = self._unmet + 1 if is_unmet(failure) else 0
         if self._unmet < _ENOUGH or self.lost:
             return
@@ -36,5 +36,5 @@ class Liveness:
 
 
 def is_unmet(failure: Failure | None) -> bool:
-    """Tell whether a vector has not even met the server: its first connection came to nothing."""
+    """Return whether a vector failed while opening its first connection."""
     return failure is not None and failure.location == "steps[0]" and isinstance(failure.asked, Connect | Open)

@@ -1,8 +1,10 @@
-"""Patterns of JSON: which values a vector accepts, what it saves of them, and how ``{{name}}`` is filled in.
+"""Matches JSON values against the patterns in a vector, and substitutes ``{{name}}`` variables.
 
-A pattern is a JSON value.  Scalars and arrays match themselves; an object matches any object that has its members
-(others may stand beside them).  An object whose keys all begin with ``$`` is a matcher: every operator in it must hold
-(docs/conformance.md lists them), and ``$as`` saves the value under a name.  Pure: knows nothing of servers.
+A pattern is a JSON value. A scalar must be equal to the actual value, and an array must match element by element. An
+object pattern matches any object that has the listed fields, even if that object has additional fields.
+
+An object whose keys all start with ``$`` is a matcher, and all of its operators must match. docs/vector-format.md lists
+the operators. The ``$as`` operator saves the matched value in a variable. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -15,10 +17,10 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple, TypeAlias, final
 
 Json: TypeAlias = object
-"""A JSON value: None, bool, int, float, str, list of them, dict of them by str."""
+"""A JSON value, represented as None, a bool, an int, a float, a str, a list or a dict with string keys."""
 
 Scope: TypeAlias = dict[str, Json]
-"""The values that ``{{name}}`` stands for."""
+"""Maps the name of each ``{{name}}`` variable to its value."""
 
 _VARIABLE: Final = re.compile(r"\{\{([A-Za-z][A-Za-z0-9_]*)\}\}")
 _DECIMAL: Final = re.compile("0|[1-9][0-9]{0,399}")
@@ -28,12 +30,12 @@ _HUGE: Final = 1e300
 
 
 class PatternError(Exception):
-    """A pattern is not one; ``str(error)`` says what is wrong and where."""
+    """A pattern is invalid. The exception message describes the problem and its location."""
 
 
 @final
 class Absent:
-    """The value of a member that is not there."""
+    """The type of the sentinel that represents a missing JSON field."""
 
     def __repr__(self) -> str:
         return "nothing"
@@ -43,7 +45,7 @@ ABSENT: Final = Absent()
 
 
 class Difference(NamedTuple):
-    """The first place where a value is not as expected."""
+    """The first location at which a value does not match its pattern."""
 
     location: str
     expected: str
@@ -51,7 +53,7 @@ class Difference(NamedTuple):
 
 
 def show(value: object) -> str:
-    """Return ``value`` as short JSON for a report."""
+    """Format ``value`` as JSON for a report, and truncate the result if it is long."""
     if isinstance(value, Absent):
         return "nothing"
     text = json.dumps(value, ensure_ascii=False)
@@ -59,7 +61,7 @@ def show(value: object) -> str:
 
 
 def fill(value: Json, scope: Mapping[str, Json]) -> Json:
-    """Return ``value`` with every ``{{name}}`` replaced; a string that is nothing but one keeps the saved type."""
+    """Substitute every ``{{name}}`` in ``value``. A string that is a single variable takes the variable's type."""
     if isinstance(value, str):
         return _fill_string(value, scope)
     if isinstance(value, list):
@@ -70,7 +72,7 @@ def fill(value: Json, scope: Mapping[str, Json]) -> Json:
 
 
 def fill_text(text: str, scope: Mapping[str, Json]) -> str:
-    """Return ``text`` with every ``{{name}}`` replaced; raise ``PatternError`` for a name that no step saved."""
+    """Substitute every ``{{name}}`` in ``text``. Raise ``PatternError`` if a variable is not set."""
     return _VARIABLE.sub(lambda found: str(_value_of(found[1], scope)), text)
 
 
@@ -86,7 +88,10 @@ def _value_of(name: str, scope: Mapping[str, Json]) -> Json:
 
 
 def match(pattern: Json, actual: object, scope: Scope, location: str = "$") -> Difference | None:
-    """Return the first difference of ``actual`` from a filled ``pattern``, saving in ``scope`` what ``$as`` names."""
+    """Return the first difference between ``actual`` and ``pattern``, or None if they match.
+
+    The pattern's variables must already be substituted. Values that ``$as`` captures are saved in ``scope``.
+    """
     if isinstance(pattern, dict):
         if is_matcher(pattern):
             return _match_operators(pattern, actual, scope, location)
@@ -97,12 +102,12 @@ def match(pattern: Json, actual: object, scope: Scope, location: str = "$") -> D
 
 
 def is_matcher(pattern: Mapping[str, Json]) -> bool:
-    """Tell whether an object is a matcher: it has keys and all begin with ``$``."""
+    """Return whether an object is a matcher, that is, a non-empty object whose keys all start with ``$``."""
     return bool(pattern) and all(key.startswith("$") for key in pattern)
 
 
 def _equal(pattern: Json, actual: object) -> bool:
-    """Equality of JSON scalars: true is not 1."""
+    """Compare two JSON scalars by type and value, so that ``true`` does not equal 1."""
     return type(pattern) is type(actual) and pattern == actual
 
 
@@ -180,7 +185,7 @@ def _type(argument: Json, actual: object, _scope: Scope, location: str) -> Diffe
 
 
 def _regex(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
-    _check_regex(argument, location)  # again, because variables have been filled in
+    _check_regex(argument, location)  # Check again, because variables can make the regex invalid.
     if isinstance(actual, str) and re.fullmatch(str(argument), actual, re.DOTALL) is not None:
         return None
     return Difference(location, f"text matching {argument}", show(actual))
@@ -301,7 +306,7 @@ OPERATORS: Final[Mapping[str, Operator]] = {
 
 
 def assign(patterns: int, values: int, fits: Callable[[int, int], bool]) -> list[int] | None:
-    """Return for each pattern the index of a value that fits, none used twice; None where there is no such choice."""
+    """Assign a different matching value to each pattern and return the value indexes, or None if impossible."""
     table = [[value for value in range(values) if fits(pattern, value)] for pattern in range(patterns)]
     owners: dict[int, int] = {}
     if not all(_augment(pattern, table, owners) for pattern in range(patterns)):
@@ -310,11 +315,11 @@ def assign(patterns: int, values: int, fits: Callable[[int, int], bool]) -> list
 
 
 def _augment(pattern: int, table: list[list[int]], owners: dict[int, int]) -> bool:
-    """Give ``pattern`` a value, moving other patterns to other values if necessary (bipartite matching).
+    """Assign a value to ``pattern``, and reassign other patterns if necessary (bipartite matching).
 
-    ``owners`` maps each value that is taken to its pattern.  Returns whether there was a way.
+    ``owners`` maps each assigned value to its pattern. Returns whether an assignment was found.
     """
-    reached: dict[int, tuple[int, int | None]] = {}  # value: the pattern that wants it, and the value it would give up
+    reached: dict[int, tuple[int, int | None]] = {}  # value -> (new pattern, that pattern's current value)
     waiting: list[tuple[int, int | None]] = [(pattern, None)]
     for seeker, held in waiting:
         for value in table[seeker]:
@@ -330,7 +335,7 @@ def _augment(pattern: int, table: list[list[int]], owners: dict[int, int]) -> bo
     return False
 
 
-# ---------------------------------------------------------------------------------- what a pattern must look like
+# ---------------------------------------------------------------------------------------------- pattern validation
 
 _OBJECTS: Final = frozenset({"$exact", "$object"})
 _LISTS: Final = frozenset({"$unordered", "$contains", "$tokens", "$one_of"})
@@ -338,7 +343,7 @@ _PAIRS: Final = frozenset({"$range", "$approx"})
 
 
 def check_pattern(pattern: object, location: str) -> None:
-    """Raise ``PatternError`` where ``pattern`` has an unknown operator or an operator has a wrong argument."""
+    """Raise ``PatternError`` if ``pattern`` has an unknown operator or an invalid operator argument."""
     if isinstance(pattern, list):
         for number, item in enumerate(pattern):
             check_pattern(item, f"{location}[{number}]")
@@ -347,7 +352,7 @@ def check_pattern(pattern: object, location: str) -> None:
         for key, value in pattern.items():
             if matcher and key != "$as":
                 _check_operator(key, value, f"{location}.{key}")
-            if matcher and key in _OBJECTS:  # its keys are names, also where they begin with $
+            if matcher and key in _OBJECTS:  # These keys are field names, even if they start with $.
                 check_pattern(list(value.values()), f"{location}.{key}")
             else:
                 check_pattern(value, f"{location}.{key}")

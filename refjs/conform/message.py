@@ -1,4 +1,4 @@
-"""A delivered message held against what a vector says of it, member by member."""
+"""Matches a received message against a vector's message pattern, field by field."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from refjs.wire.client import MsgReceived
 
 
 class Received(NamedTuple):
-    """A delivered message and the name of the subscription that got it."""
+    """A received message and the name of the subscription that received it."""
 
     message: MsgReceived
     sub: str
 
 
 def match_message(pattern: Message, received: Received, scope: Scope, location: str = "") -> Difference | None:
-    """Return the first difference in what the pattern names, saving in ``scope`` what it captures."""
+    """Return the first difference between a message and its pattern, and save captured values in ``scope``."""
     for name, read in FACETS.items():
         wanted: Json = getattr(pattern, name)
         if wanted is not ABSENT:
@@ -35,7 +35,7 @@ def match_message(pattern: Message, received: Received, scope: Scope, location: 
 
 
 def brief(message: MsgReceived) -> str:
-    """Return a message in one short line."""
+    """Return a one-line summary of a message."""
     block = f" {show(text_of(message.headers))}" if message.headers else ""
     return f"{text_of(message.subject)}{block} {show(text_of(message.payload))}"
 
@@ -51,7 +51,10 @@ def _description(received: Received) -> Json:
 
 
 def _headers(received: Received, pattern: Json) -> Json:
-    """Return each header as its pattern wants it: all values where that is a list, else the first; None: no block."""
+    """Return a message's headers, or None if the message has no header block.
+
+    A header maps to all of its values if its pattern is a list, and to its first value otherwise.
+    """
     if not received.message.headers:
         return None
     wanted = pattern if isinstance(pattern, dict) else {}

@@ -1,7 +1,7 @@
 """Keeps passwords and tokens out of the oracle's output.
 
-They come from two places: the target's URL and the command that starts the target.  A server can also repeat them, in
-its log or in a response, so ``Secrets`` removes the known values from such text.
+Secrets come from the server's URL and from the command that starts the server. A server can also echo a secret in its
+log or in a response, so ``Secrets`` removes the known values from that text.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ _SECRET_NAME: Final = re.compile(
     r"(?!-*no[-_])(?:[\w.-]*[-_.])?(?:pass|passwd|passphrase|pwd|auth|key|apikey|nkey|jwt|\w*(?:password|token|secret))",
     re.IGNORECASE,
 )
-"""The name of a flag, an environment variable or a setting whose value is secret."""
+"""Matches the name of a flag, an environment variable or a setting whose value is secret."""
 _URL: Final = re.compile(
     r"(?P<scheme>[A-Za-z][\w+.-]*://)?(?:(?P<login>.*)@)?(?P<address>[^?#]*)(?P<query>.*)", re.DOTALL
 )
 _URL_IN_WORD: Final = re.compile(r"[A-Za-z][\w+.-]*://.*|[^=:@'\"]+:.*@.*|[^=@'\"]+@[\w.-]+:\d{1,5}\b.*", re.DOTALL)
 _SHELL_FLAGS: Final = ("-c", "-ec", "-lc")
 _SHORTEST: Final = 4
-"""A shorter secret is not searched for in a server's text, because it would match ordinary values."""
+"""Secrets shorter than this are not redacted from a server's output, because they would match ordinary values."""
 _DISTINCTIVE: Final = 12
-"""A secret of this length is removed wherever it appears.  A shorter one is removed only as a whole word."""
+"""Secrets of at least this length are redacted everywhere. Shorter secrets are redacted only as whole words."""
 
 
 def public_url(url: str) -> str:
@@ -38,7 +38,7 @@ def public_url(url: str) -> str:
 
 
 def public_command(command: str) -> str:
-    """Return ``command`` without the logins of its URLs and the values of options such as ``--pass``."""
+    """Return ``command`` without the credentials in its URLs and the values of options such as ``--pass``."""
     return _redact_command(command, [])
 
 
@@ -48,13 +48,13 @@ def public_words(words: Sequence[str]) -> list[str]:
 
 
 def public_target(url: str | None, command: str | None) -> str:
-    """Return the name of a target in reports: its URL if it has one, otherwise its start command."""
+    """Return the name of a server for reports, which is its redacted URL or else its redacted start command."""
     return public_url(url) if url else public_command(command or "")
 
 
 @final
 class Secrets:
-    """Known passwords and tokens, which are replaced in text that a server wrote."""
+    """A set of known passwords and tokens to redact from a server's output."""
 
     def __init__(self, values: Iterable[str] = ()) -> None:
         spellings = {spelling for value in values if len(value) >= _SHORTEST for spelling in _spellings(value)}
@@ -72,11 +72,11 @@ class Secrets:
         return cls(found)
 
     def redact(self, text: str) -> str:
-        """Return ``text`` with each secret replaced."""
+        """Return ``text`` with each secret redacted."""
         return text if self._pattern is None else self._pattern.sub(REDACTED, text)
 
     def redact_json(self, value: Json) -> Json:
-        """Return a JSON value with each secret in its string values replaced."""
+        """Return a JSON value with the secrets in its strings redacted."""
         if isinstance(value, dict):
             return {name: self.redact_json(each) for name, each in value.items()}
         if isinstance(value, list):
@@ -85,13 +85,13 @@ class Secrets:
 
 
 def _spellings(value: str) -> set[str]:
-    """Return ``value`` as it is, as a JSON string, and as a JSON string inside another one."""
+    """Return ``value`` in three forms, namely unescaped, JSON-escaped once and JSON-escaped twice."""
     once = {json.dumps(value, ensure_ascii=only_ascii)[1:-1] for only_ascii in (False, True)}
     return {value, *once, *(json.dumps(each, ensure_ascii=False)[1:-1] for each in once)}
 
 
 def _split_url(url: str) -> tuple[str, list[str]]:
-    """Return the public part of ``url`` and its secrets; a user without a password is a token."""
+    """Split ``url`` into its public part and its secrets. A user name without a password counts as a token."""
     parts = _URL.fullmatch(url)
     assert parts is not None, "every part of the pattern is optional"
     user, colon, password = (parts["login"] or "").partition(":")
@@ -103,7 +103,7 @@ def _split_url(url: str) -> tuple[str, list[str]]:
 def _redact_command(command: str, found: list[str]) -> str:
     try:
         words = shlex.split(command)
-    except ValueError:  # an unclosed quote: it is unknown where a secret ends, so stop at the first one
+    except ValueError:  # With an unclosed quote, the end of a secret is unknown, so stop at the first secret.
         words = command.split()
         public = _redact_words(words, found)
         last = next((at for at, word in enumerate(public) if word != words[at]), len(words))

@@ -1,7 +1,7 @@
-"""Releases of nats-server, as verdicts need them: by which one a server is judged, and which fail a vector, too.
+"""Selects the nats-server release to check a server against, and lists the vectors that each release fails.
 
-What a release meant to do is its profile (``refjs.types.profile``).  What it got wrong stands in ``releases.json``:
-``python -m tests.tools.releases`` runs every vector on every released server, and writes it.
+A release's profile (``refjs.types.profile``) describes its intended behaviour, and ``releases.json`` lists its known
+bugs. ``python -m tests.tools.releases`` generates that file by running every vector on every release.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ _RELEASE: Final = re.compile(r"(\d+\.\d+)\.(\d{1,9})")
 
 
 def named(text: str) -> str:
-    """Return the release that ``text`` names; a line, such as ``2.12``, stands for its newest one.
+    """Return the release that ``text`` names. A release line, such as ``2.12``, means its newest release.
 
-    Raises ``ValueError`` with one sentence where there is none.
+    Raises ``ValueError`` with a one-sentence message if the release is unknown.
     """
     found = text if text in RELEASES else _newest_of(text)
     if found is None:
@@ -33,10 +33,10 @@ def named(text: str) -> str:
 
 
 def meant_by(version: str) -> str:
-    """Return the release by whose intentions a server is judged that says it is ``version``.
+    """Return the release whose intended behaviour is expected of a server that reports ``version``.
 
-    A release of nats-server is judged by its own, and one that is newer than all that are known of its line by the
-    newest of these.  Whatever else a server calls itself, it is judged by the newest release of all.
+    A known nats-server release is checked against its own profile. A newer patch release of a known line is checked
+    against the newest known release of that line. Any other version is checked against the newest known release.
     """
     if version in RELEASES:
         return version
@@ -48,12 +48,12 @@ def meant_by(version: str) -> str:
 
 
 def known(vector: str) -> tuple[str, ...]:
-    """Return which releases of nats-server fail the vector with this id, such as ``2.10.25 to 2.12.8``."""
+    """Return the ranges of nats-server releases that fail a vector, such as ``2.10.25 to 2.12.8``."""
     return _record().get(vector, ())
 
 
 def defects_of(release: str) -> dict[str, str]:
-    """Return the vectors that a release of nats-server is known to fail, as a baseline that excuses them."""
+    """Return a baseline that excuses the vectors that a nats-server release is known to fail."""
     location = RELEASES.index(release)
     ends = {vector: [each.split(" to ") for each in by] for vector, by in _record().items()}
     return {

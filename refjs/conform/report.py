@@ -1,4 +1,4 @@
-"""Verdicts for people and for machines: tables, JSON and JUnit."""
+"""Formats the verdicts of a conformance run as terminal tables, JSON and JUnit XML."""
 
 from __future__ import annotations
 
@@ -31,21 +31,21 @@ _SKIP_LABELS: Final = {
     NO_TIME: "beyond the --budget",
     LOST: "after the server became unreachable",
 }
-"""Labels for the summary of skipped vectors, by the start of the reason."""
+"""Maps the prefix of each skip reason to its label in the summary of skipped vectors."""
 
 
 def areas_of(report: Report) -> list[str]:
-    """Return the areas of a report's vectors, in order."""
+    """Return the areas, such as ``streams``, that a report's vectors belong to, in order."""
     return list(dict.fromkeys(outcome.entry.area for outcome in report.outcomes))
 
 
 def counted(number: int, noun: str) -> str:
-    """Return ``1 vector`` or ``1,200 vectors``."""
+    """Format a count with its noun, such as ``1 vector`` or ``1,200 vectors``."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
 def print_report(console: Console, report: Report, *, verbose: bool = False) -> None:
-    """Print the verdicts by area and one line for all skipped vectors; ``verbose`` lists skipped and excused ones."""
+    """Print the verdict table and a summary of skipped vectors. ``verbose`` lists each skipped or excused vector."""
     version, judged_as = report.profile.version, report.profile.checked_as
     checked_as = "" if version == judged_as else f", checked as nats-server {judged_as}"
     console.print(printable(f"{report.target}, version {version}{checked_as}"), style="bold", soft_wrap=True)
@@ -67,7 +67,7 @@ def _skip_label(reason: str) -> str:
 
 
 def area_table(report: Report) -> Table:
-    """Return the table of verdicts for each area."""
+    """Return a table of the verdict counts for each area."""
     table = Table()
     table.add_column("area")
     for verdict in Verdict:
@@ -86,12 +86,12 @@ def _counts(outcomes: list[Outcome]) -> list[str]:
 
 
 def shorten(text: str) -> str:
-    """Return a requirement's text at a length fit for a terminal."""
+    """Truncate a rule's text for display in a terminal."""
     return text if len(text) <= _RULE_SHOWN else f"{text[:_RULE_SHOWN]}..."
 
 
 def comparison_table(reports: list[Report]) -> Table:
-    """Return the verdicts of several targets side by side: met of applicable, for each area."""
+    """Return a table that shows, for each server and area, how many of the applicable vectors passed."""
     table = Table(title="Vectors passed", title_justify="left")
     table.add_column("area")
     for report in reports:
@@ -115,13 +115,13 @@ def _met(report: Report, area: str | None) -> Text:
 
 
 def differing(reports: list[Report]) -> list[tuple[Outcome, list[Verdict]]]:
-    """Return the vectors on which the targets do not agree, with each one's verdict."""
+    """Return the vectors whose verdict differs between servers, together with each server's verdict."""
     rows = zip(*(report.outcomes for report in reports), strict=True)
     return [(row[0], [each.verdict for each in row]) for row in rows if len({each.verdict for each in row}) > 1]
 
 
 def as_json(report: Report) -> dict[str, object]:
-    """Return the report as JSON; what is not met carries its conversation."""
+    """Return the report as JSON. Each failed vector includes its protocol transcript."""
     return {
         "target": report.target,
         "version": report.profile.version,
@@ -155,10 +155,10 @@ def _outcome_json(outcome: Outcome) -> dict[str, object]:
 
 
 def as_junit(target: str, report: Report | None, further: ET.Element | None = None) -> str:
-    """Return JUnit XML: a suite for each area of ``report``, a case for each vector, and a ``further`` suite."""
+    """Return JUnit XML with a suite per area and a test case per vector. ``further`` is an extra suite."""
     root = ET.Element("testsuites", name=xml_text(f"refjs conform {target}"))
     for area in [] if report is None else areas_of(report):
-        assert report is not None, "only a report has areas"
+        assert report is not None, "areas exist only if there is a report"
         outcomes = [each for each in report.outcomes if each.entry.area == area]
         failures = sum(each.verdict is Verdict.FAILED for each in outcomes)
         skipped = sum(each.verdict not in {Verdict.FAILED, Verdict.PASSED} for each in outcomes)
@@ -173,7 +173,7 @@ def as_junit(target: str, report: Report | None, further: ET.Element | None = No
 
 
 def xml_text(text: str) -> str:
-    """Return ``text`` with what XML cannot hold as escapes."""
+    """Escape the non-printable characters in ``text``, which XML may not allow."""
     return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text)
 
 

@@ -1,4 +1,4 @@
-"""Running vectors against a target: the profile first, then one conversation for each, and the verdicts."""
+"""Probes a server's version and features, runs test vectors against the server and collects the verdicts."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from refjs.lazy_dataclass import dataclass
 from refjs.types.units import Nanos
 
 NOT_CHECKED: Final = "not run: the vector needs "
-"""How the reason starts if a vector is skipped because the oracle does not control the server; a ``Need`` follows."""
+"""The prefix of the skip reason for a vector that needs control over the server. A ``Need`` follows the prefix."""
 
 LOST: Final = "not run: the server became unreachable"
 NO_TIME: Final = "not run: the time budget ran out"
@@ -32,7 +32,7 @@ NO_LOGIN: Final = "not run: the vector uses a raw connection, which does not log
 
 TOKEN_LENGTH: Final = 8
 _CHANCE_MAX: Final = 10
-"""So many failures, or one vector in so many, may be chance: servers have races when many clients come and go."""
+"""Failed vectors are retried if at most 10 vectors and at most 10 % failed, since races can cause flaky failures."""
 _ALPHABET: Final = "ABCDEFGHJKLMNPQRSTUVWXYZ23456789"
 
 LinkFactory: TypeAlias = Callable[[], Link]
@@ -40,19 +40,19 @@ LinkFactory: TypeAlias = Callable[[], Link]
 
 @unique
 class Verdict(StrEnum):
-    """How a vector ended."""
+    """The result of running one vector."""
 
     PASSED = "passed"
     FAILED = "failed"
-    DEVIATES = "deviates"  # a SHOULD or MAY that is not met
-    EXPECTED = "expected"  # failed, as the baseline says
+    DEVIATES = "deviates"  # A vector of level SHOULD or MAY failed.
+    EXPECTED = "expected"  # The vector failed, but the baseline excuses the failure.
     SKIPPED = "skipped"
 
 
 @final
 @dataclass(slots=True)
 class Outcome:
-    """One vector's verdict; ``reason`` says why it was skipped or was expected to fail."""
+    """One vector's verdict. ``reason`` explains why the vector was skipped or was expected to fail."""
 
     entry: Entry
     verdict: Verdict
@@ -61,21 +61,21 @@ class Outcome:
     transcript: list[str] = field(default_factory=list)
     elapsed: Nanos = 0
     failures: list[Failure] = field(default_factory=list)
-    """All that was not met: ``failure`` is the first."""
+    """All failures of the vector. ``failure`` is the first element of this list."""
     names: Scope = field(default_factory=dict)
-    """What ``{{name}}`` stood for."""
+    """The values of the vector's ``{{name}}`` variables at the end of the run."""
 
 
 @final
 @dataclass(slots=True)
 class Report:
-    """All verdicts on one target."""
+    """The verdicts of all vectors that were run against one server."""
 
     target: str
     profile: Profile
     outcomes: list[Outcome]
     lost: str = ""
-    """Why the server was not there any more before the run ended, in a sentence."""
+    """The error message if the server became unreachable during the run, or else an empty string."""
 
     def count(self, *verdicts: Verdict) -> int:
         """Return how many vectors ended with one of ``verdicts``."""
@@ -83,13 +83,16 @@ class Report:
 
 
 def token_of(text: str) -> str:
-    """Return the eight characters that ``{{u}}`` stands for in a run known by ``text``."""
+    """Derive the eight-character value of the ``{{u}}`` variable from ``text``."""
     digest = hashlib.sha256(text.encode()).digest()
     return "".join(_ALPHABET[byte % len(_ALPHABET)] for byte in digest[:TOKEN_LENGTH])
 
 
 def probe(connect: LinkFactory, release: str | None = None) -> Profile:
-    """Return the profile of a target, which ``release`` may name; raise ``TargetError`` where it is no NATS server."""
+    """Connect to a server and return its profile. Raise ``TargetError`` if it is not a usable NATS server.
+
+    ``release`` overrides the release to check against.
+    """
     link = connect()
     try:
         info = VectorRun(link, {}).ask_info()
@@ -104,7 +107,7 @@ def probe(connect: LinkFactory, release: str | None = None) -> Profile:
         _close(link)
 
 
-def run(  # noqa: PLR0913 (what a run depends on)
+def run(  # noqa: PLR0913 (many independent options)
     target: str,
     connect: LinkFactory,
     entries: list[Entry],
@@ -117,14 +120,16 @@ def run(  # noqa: PLR0913 (what a run depends on)
     more: Iterable[Entry] = (),
     on_done: Callable[[], None] = lambda: None,
 ) -> Report:
-    """Run every entry on a link of its own and return the verdicts in the order of the entries.
+    """Run each vector on its own link and return the verdicts in the order of ``entries``.
 
-    ``more`` runs after them, and may be generated meanwhile.  ``on_done`` is called once for each vector.
+    The vectors in ``more`` run after ``entries`` and can be generated in the meantime. ``on_done`` is called once for
+    each vector. ``pool`` provides dedicated servers for the vectors that restart or reconfigure a server.
 
-    On a ``pool`` those that need the operator of a server have servers of their own.
-    ``salt`` makes the names of this run its own; ``baseline`` maps ids that may fail to the reason; ``release`` is the
-    one to judge by, where it is not the target's own.  Raises
-    ``TargetError`` where there is no server, ``VectorError`` where a vector uses a name that it never saved.
+    ``salt`` makes the stream and subject names of this run unique. ``baseline`` maps the ID of each vector that may
+    fail to a reason. ``release`` overrides the release to check against.
+
+    Raises ``TargetError`` if the server is unreachable. Raises ``VectorError`` if a vector uses a variable that it
+    never saved.
     """
     profile = probe(connect, release)
     expected = baseline or {}
@@ -155,7 +160,7 @@ def run(  # noqa: PLR0913 (what a run depends on)
 
 
 def _reported(target: str, profile: Profile, outcomes: list[Outcome], liveness: Liveness) -> Report:
-    """Return the report; a vector that did not meet the server because it was gone says nothing about it."""
+    """Build the report. If the server became unreachable, vectors that could not connect count as skipped."""
     if liveness.lost:
         outcomes = [Outcome(each.entry, Verdict.SKIPPED, LOST) if is_unmet(each.failure) else each for each in outcomes]
     return Report(target, profile, outcomes, liveness.lost)
@@ -226,7 +231,7 @@ def _check_server(
 
 
 def _close(link: Link) -> None:
-    with suppress(TargetError):  # a server that failed has had its verdict
+    with suppress(TargetError):  # The verdict already reflects any server failure.
         link.close_all()
 
 

@@ -1,4 +1,4 @@
-// Runs vectors against a server, as docs/vector-format.md describes them, with nothing but Node.js:
+// Runs the test vectors described in docs/vector-format.md against a server. The runner needs only Node.js:
 //   node runner.mjs nats://127.0.0.1:4222 [FILE or FOLDER ...]
 import { readFileSync, readdirSync, statSync } from "node:fs";
 import { createConnection } from "node:net";
@@ -8,7 +8,7 @@ const duration = (text) => parseInt(text) * { ms: 1, s: 1e3, m: 6e4, h: 36e5 }[t
 const isObject = (v) => v !== null && typeof v === "object" && !Array.isArray(v);
 const show = (v) => (v === undefined ? "nothing" : JSON.stringify(v).slice(0, 300));
 
-// ---- patterns: `match` throws the first difference
+// ---- patterns (`match` throws an error at the first difference)
 
 const TYPES = {
   int: Number.isInteger, array: Array.isArray, object: isObject, nonempty: (v) => Object.keys(v ?? "").length > 0,
@@ -54,11 +54,11 @@ function matchMembers(pattern, v, saved, place) {
 function fits(how, pattern, v, saved) {
   try { return how(pattern, v, saved); } catch { return false; }
 }
-function assign([first, ...others], values, saved, how = match) { // each pattern gets a value of its own
+function assign([first, ...others], values, saved, how = match) { // Match each pattern to a different value.
   const suits = (v, i) => fits(how, first, v, saved) && assign(others, values.toSpliced(i, 1), saved, how);
   return first === undefined || values.some(suits);
 }
-function fill(value, saved) { // in the place of `{{name}}` comes what was saved
+function fill(value, saved) { // Replace each `{{name}}` with the saved variable.
   if (Array.isArray(value)) return value.map((each) => fill(each, saved));
   if (isObject(value)) return Object.fromEntries(Object.entries(value).map((pair) => fill(pair, saved)));
   const whole = /^\{\{(\w+)\}\}$/.exec(value);
@@ -90,14 +90,14 @@ function matchMessage(template, { sub, subject, reply, block, payload }, saved, 
   return match(pattern, message, saved, place);
 }
 
-// ---- a conversation
+// ---- running one vector
 
-async function play(vector, url) { // returns the first difference
+async function play(vector, url) { // Return the first difference, "met" or "skipped".
   const saved = { u: Math.random().toString(36).toUpperCase().slice(2, 10).padEnd(8, "0") };
   const connections = {}, subs = {};
   let inbox = [], sids = 0, changed;
 
-  const until = (done, within = "5s") => new Promise((resolve) => { // whatever arrives calls `changed`
+  const until = (done, within = "5s") => new Promise((resolve) => { // Every socket event calls `changed`.
     const timer = setTimeout(resolve, duration(within));
     (changed = () => done() && resolve(clearTimeout(timer)))();
   });
@@ -115,7 +115,7 @@ async function play(vector, url) { // returns the first difference
       else if (fields[0] === "-ERR") c.error ??= fields.join(" ");
     }
   }
-  async function take(names, count, within) { // the next messages of some subscriptions, in order
+  async function take(names, count, within) { // Return the next messages of these subscriptions, in order.
     const waiting = () => inbox.filter(({ sub }) => names.includes(sub)).slice(0, count);
     await until(() => waiting().length === count, within);
     const taken = waiting();
@@ -124,7 +124,7 @@ async function play(vector, url) { // returns the first difference
     return taken;
   }
 
-  const STEPS = { // `c` is the connection of a step
+  const STEPS = { // `c` is the step's connection.
     async open(_, { on = "c", info = {} }) {
       const socket = createConnection(url.port || 4222, url.hostname).setNoDelay();
       const c = (connections[on] = { socket, raw: true, bytes: Buffer.alloc(0), pongs: 0, names: {} });
@@ -200,7 +200,7 @@ async function play(vector, url) { // returns the first difference
     },
   };
   async function follow(steps) {
-    for (const [i, { messages, steps: inner, ...step }] of steps.entries()) { // those two are filled in one by one
+    for (const [i, { messages, steps: inner, ...step }] of steps.entries()) { // Messages and nested steps are filled in later.
       try { await STEPS[step.op](connections[step.on ?? "c"], { ...fill(step, saved), messages, steps: inner }); }
       catch (error) { throw new Error(`[${i}] ${step.op} ${error.message}`); }
     }
@@ -213,7 +213,7 @@ async function play(vector, url) { // returns the first difference
   return difference ?? "met";
 }
 
-// ---- the run
+// ---- running all vectors
 
 const [address = "nats://127.0.0.1:4222", ...paths] = process.argv.slice(2), url = new URL(address);
 const files = (path) => (statSync(path).isFile() ? path : readdirSync(path).flatMap((name) => files(`${path}/${name}`)));
@@ -229,11 +229,11 @@ const concerns = ({ since = "0", until = "999", features = [], servers }) =>
   !servers && features.every((name) => info[name]) &&
   number(since) <= number(info.version) && number(info.version) < number(until);
 const outcomes = [];
-await Promise.all(Array.from({ length: 16 }, async () => { // so many at a time
+await Promise.all(Array.from({ length: 16 }, async () => { // Run 16 vectors concurrently.
   for (let vector; (vector = vectors.shift()); ) outcomes.push([vector, concerns(vector) ? await play(vector, url) : "skipped"]);
 }));
 const count = { met: 0, skipped: 0, "not met": 0 }, failed = outcomes.filter(([, verdict]) => !(verdict in count));
-for (const each of failed.length > 10 ? [] : failed) each[1] = await play(each[0], url); // alone, in case it was chance
+for (const each of failed.length > 10 ? [] : failed) each[1] = await play(each[0], url); // Retry alone in case of a race.
 for (const [vector, verdict] of outcomes) {
   count[verdict in count ? verdict : "not met"]++;
   if (verdict in count) continue;

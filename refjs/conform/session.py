@@ -1,4 +1,4 @@
-"""One client connection as a vector sees it: raw bytes, or frames sorted into subscriptions.  Sans-IO."""
+"""Holds the state of one client connection of a vector. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from refjs.wire.client import PONG, ClientParser, ErrReceived, InfoReceived, Msg
 @final
 @dataclass(slots=True)
 class Subscription:
-    """A subscription: where its messages wait until a step asks for them."""
+    """A subscription, with a queue of the received messages that no step has consumed yet."""
 
     conn: str
     sid: bytes
@@ -25,10 +25,10 @@ class Subscription:
 @final
 @dataclass(slots=True)
 class Session:
-    """What has arrived on a connection and was not asked for yet.
+    """The data received on a connection that no step has consumed yet.
 
-    A raw session collects bytes.  A parsed one answers the server's PING, counts PONG and keeps errors and messages.
-    ``greeting`` is the first line that came, ``info`` the newest INFO object.
+    A raw session only collects bytes. A parsed session replies to PING, counts PONGs, and stores errors and messages.
+    ``greeting`` is the first line that the server sent, and ``info`` is the latest INFO object.
     """
 
     raw: bool = False
@@ -36,7 +36,7 @@ class Session:
     received: bytes = b""
     closed: bool = False
     size: int = 0
-    """How many bytes have come."""
+    """The total number of bytes received."""
     pongs: int = 0
     greeting: str = ""
     info: str = ""
@@ -45,9 +45,9 @@ class Session:
     _parser: ClientParser = field(default_factory=ClientParser)
 
     def take_info(self, data: bytes, order: Iterator[int]) -> bytes:
-        """Read up to the first INFO line; what follows it is the conversation, as ``feed`` takes it.
+        """Read the initial INFO line and pass the remaining bytes to ``feed``.
 
-        Where the greeting came too late to be waited for, that may be answers already.
+        If INFO arrives after its timeout, the remaining bytes may already contain responses.
         """
         self.received += data
         line, found, rest = self.received.partition(b"\r\n")
@@ -59,9 +59,10 @@ class Session:
         return b""
 
     def feed(self, data: bytes, order: Iterator[int]) -> bytes:
-        """Take bytes from the server and return what to answer at once; ``order`` numbers all messages.
+        """Process bytes from the server and return the bytes to send in reply.
 
-        Raises ``ProtocolError`` on what no NATS server sends.
+        ``order`` numbers the messages across all connections. Raises ``ProtocolError`` if the bytes are not valid NATS
+        protocol.
         """
         if self.raw:
             self.received += data
@@ -81,5 +82,5 @@ class Session:
                 case InfoReceived():
                     self.info = text_of(event.json)
                 case _:
-                    pass  # +OK: the parsed connections of a vector need not know
+                    pass  # Parsed connections ignore +OK.
         return answer

@@ -1,4 +1,4 @@
-"""What a server leaves without an answer: it is waited for a few times, and not thousands of times."""
+"""Tracks the API endpoints that a server never responds to, so that later vectors do not wait for a timeout."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from refjs.conform.vector import Repeat, Request, Step, Vector
 from refjs.types.units import SECOND, Nanos
 
 _ENOUGH: Final = 3
-"""A request of the API that so many vectors have tried in vain, and none with success, is one that is not there."""
+"""An endpoint counts as unsupported after this number of timeouts, unless a vector has used it successfully."""
 _MANY: Final = 10
 _GREETING: Final = "a greeting"
 _LESS: Final = SECOND
@@ -21,7 +21,7 @@ _LESS: Final = SECOND
 
 @final
 class TimeoutTracker:
-    """What the vectors of one run have learned from each other."""
+    """Records which endpoints timed out and which responded, across all vectors of one run."""
 
     def __init__(self) -> None:
         self._silent: Counter[str] = Counter()
@@ -29,11 +29,11 @@ class TimeoutTracker:
 
     @property
     def timeout(self) -> Nanos:
-        """How long an answer may take: less where many have not come at all."""
+        """The time to wait for a response, which is reduced after many requests have timed out."""
         return TIMEOUT if self._silent.total() < _MANY else _LESS
 
     def note(self, vector: Vector, failure: Failure | None) -> None:
-        """Learn from how a vector ended."""
+        """Record a vector's timeout, or record the endpoints that the vector used if it passed."""
         silent = "" if failure is None or failure.actual != NOTHING_RECEIVED else _endpoint(failure.asked) or _GREETING
         if silent:
             self._silent[silent] += 1
@@ -42,7 +42,7 @@ class TimeoutTracker:
             self._answered |= asked
 
     def predict_failure(self, vector: Vector) -> Failure | None:
-        """Return how a vector will fail that asks for what is not there; None where all of it is to be tried."""
+        """Return the timeout failure that a vector would hit on an unsupported endpoint, or else None."""
         for endpoint, location, step in _requests(vector.steps, "steps"):
             if self._silent[endpoint] >= _ENOUGH and endpoint not in self._answered:
                 return Failure(location, f"request {step.subject}", "a response", NOTHING_RECEIVED, step)
@@ -50,14 +50,14 @@ class TimeoutTracker:
 
 
 def without(vector: Vector, failure: Failure) -> Vector:
-    """Return the part of a vector before the step that ``failure`` is about."""
+    """Return a copy of ``vector`` that ends just before the step named in ``failure``."""
     index = step_index(failure.location)
     assert index is not None, "the failure must be in one of the steps"
     return replace(vector, steps=vector.steps[:index])
 
 
 def _endpoint(step: Step | None) -> str:
-    """Return the endpoint of the API that a step asks; empty where it asks none."""
+    """Return the API endpoint that a step calls, or an empty string if the step is not an API request."""
     asked = endpoint_of(step.subject) if isinstance(step, Request) else PUBLISH
     return "" if asked == PUBLISH else asked
 

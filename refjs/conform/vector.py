@@ -1,9 +1,10 @@
-"""What a conformance vector is: plain JSON that fits ``vector.schema.json``, read into records.
+"""Parses conformance vectors, which are JSON files that follow ``vector.schema.json``.
 
-A vector is a short conversation with a server: steps that send and steps that expect, on named connections.  It names
-the requirements it stands for and runs against any server, in any language (docs/conformance.md tells how).  The
-schema is the definition; the records below carry its names and its defaults (a test compares the two), and ``load``
-says in one sentence what does not fit, and where.
+A vector is a short protocol exchange with a server. Its steps send data and expect responses on named connections, and
+it lists the requirements that it checks. docs/vector-format.md explains how to write a vector runner in any language.
+
+The JSON schema defines the format. The records in this module use the schema's names and defaults, and a test checks
+that they agree. ``load`` reports an invalid file in one sentence that includes the location of the error.
 """
 
 from __future__ import annotations
@@ -31,16 +32,16 @@ SCHEMA: Final[Mapping[str, Json]] = json.loads(SCHEMA_PATH.read_text(encoding="u
 _SHOWN: Final = 200
 _UNITS: Final = {"ms": MILLISECOND, "s": SECOND, "m": MINUTE, "h": HOUR}
 _INTEGERS: Final = jsonschema.Draft202012Validator.TYPE_CHECKER.redefine("integer", lambda _, value: type(value) is int)
-"""JSON Schema counts ``2.0`` and ``1e10`` as integers, but Python reads them as floats."""
+"""A strict integer check. JSON Schema accepts ``2.0`` and ``1e10`` as integers, but Python parses them as floats."""
 _VALIDATOR: Final = jsonschema.validators.extend(jsonschema.Draft202012Validator, type_checker=_INTEGERS)(SCHEMA)  # type: ignore[no-untyped-call]
 
 
 _Object: TypeAlias = dict[str, Any]
-"""A JSON object that fits the schema: the only place where the type checker is asked to trust it."""
+"""A JSON object that has passed schema validation. Its values are typed as ``Any`` for that reason."""
 
 
 class VectorError(Exception):
-    """A vector file does not fit its schema; ``str(error)`` is one sentence naming the file and the place."""
+    """A vector file is invalid. The message is one sentence that names the file and the location of the error."""
 
 
 # ------------------------------------------------------------------------------------------------------- records
@@ -48,7 +49,7 @@ class VectorError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Body:
-    """Bytes to send, in one of three spellings; none means no bytes."""
+    """The bytes to send, given as text, base64 or JSON. The body is empty if none of the three is set."""
 
     text: str | None = None
     base64: str | None = None
@@ -69,7 +70,7 @@ class Outgoing(Body):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Message:
-    """What a delivered message must be like; what is ``ABSENT`` does not matter."""
+    """A pattern that a received message must match. Fields that are ``ABSENT`` are not checked."""
 
     sub: Json = ABSENT
     subject: Json = ABSENT
@@ -87,7 +88,7 @@ class Message:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Open:
-    """Open a raw connection."""
+    """A step that opens a raw connection."""
 
     on: str = "c"
     server: str = ""
@@ -97,7 +98,7 @@ class Open:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Connect:
-    """Open a connection and send CONNECT; ``options`` None stands for the standard ones."""
+    """A step that opens a connection and sends CONNECT. If ``options`` is None, the default options are sent."""
 
     on: str = "c"
     server: str = ""
@@ -108,7 +109,7 @@ class Connect:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Close:
-    """Close a connection."""
+    """A step that closes a connection."""
 
     on: str = "c"
 
@@ -116,7 +117,7 @@ class Close:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Send(Body):
-    """Send bytes as they stand."""
+    """A step that sends raw bytes unchanged."""
 
     on: str = "c"
 
@@ -124,7 +125,7 @@ class Send(Body):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Recv:
-    """Expect bytes, or a line."""
+    """A step that expects specific bytes, or one line that matches a pattern."""
 
     on: str = "c"
     text: str | None = None
@@ -136,7 +137,7 @@ class Recv:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Closed:
-    """Expect the server to close the connection."""
+    """A step that expects the server to close the connection."""
 
     on: str = "c"
     within: str = "5s"
@@ -145,7 +146,7 @@ class Closed:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Flush:
-    """Wait until the server has read all that was sent."""
+    """A step that waits until the server has processed all data sent on the connection."""
 
     on: str = "c"
 
@@ -153,7 +154,7 @@ class Flush:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sub:
-    """Subscribe; an empty ``queue`` is a plain subscription."""
+    """A step that subscribes to a subject. If ``queue`` is empty, the subscription has no queue group."""
 
     on: str = "c"
     sub: str
@@ -164,7 +165,7 @@ class Sub:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Unsub:
-    """Unsubscribe; ``max`` 0 means at once."""
+    """A step that unsubscribes after ``max`` messages, or immediately if ``max`` is 0."""
 
     sub: str
     max: int = 0
@@ -173,7 +174,7 @@ class Unsub:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pub(Outgoing):
-    """Publish."""
+    """A step that publishes a message."""
 
     reply: str = ""
 
@@ -181,7 +182,7 @@ class Pub(Outgoing):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request(Outgoing):
-    """Publish and expect an answer; ``eventually`` None asks once."""
+    """A step that sends a request and expects a response. The request is retried only if ``eventually`` is set."""
 
     expect: Message = field(default_factory=Message)
     eventually: str | None = None
@@ -190,7 +191,7 @@ class Request(Outgoing):
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Expect:
-    """Expect messages."""
+    """A step that expects messages on one or more subscriptions."""
 
     sub: str | list[str]
     messages: list[Message]
@@ -201,7 +202,7 @@ class Expect:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Silent:
-    """Expect nothing more; ``sub`` None means the raw connection ``on``."""
+    """A step that expects no further messages on ``sub``, or no further data on ``on`` if ``sub`` is None."""
 
     on: str = "c"
     sub: str | list[str] | None = None
@@ -211,7 +212,7 @@ class Silent:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wait:
-    """Let time pass."""
+    """A step that waits for a given time."""
 
     time: str
 
@@ -219,7 +220,7 @@ class Wait:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Repeat:
-    """Do steps several times."""
+    """A step that runs a list of steps several times."""
 
     times: int
     counter: str = "i"
@@ -229,9 +230,9 @@ class Repeat:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Restart:
-    """End a server, or ``kill`` it, and start it again on what it stored; its connections are gone.
+    """A step that stops or kills a server and starts it again with its existing store.
 
-    ``config`` None leaves its configuration as it is.
+    All connections to the server are closed. If ``config`` is None, the server's configuration is unchanged.
     """
 
     server: str = ""
@@ -242,7 +243,7 @@ class Restart:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stop:
-    """End a server, or ``kill`` it; its connections are gone."""
+    """A step that stops or kills a server, which closes all connections to that server."""
 
     server: str = ""
     kill: bool = False
@@ -251,7 +252,7 @@ class Stop:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """Start a server that was stopped."""
+    """A step that starts a stopped server."""
 
     server: str = ""
 
@@ -259,19 +260,19 @@ class Start:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reload:
-    """Let a running server read another configuration."""
+    """A step that makes a running server load a new configuration."""
 
     server: str = ""
     config: Mapping[str, Json]
 
 
 Operation: TypeAlias = Restart | Stop | Start | Reload
-"""What only the operator of a server can do."""
+"""The steps that require control over the server process."""
 
 
 @unique
 class Need(StrEnum):
-    """The control over the server that a vector needs, in words that follow "needs"."""
+    """The kind of control over the server that a vector needs. Each value is used in the skip message."""
 
     RESTART = "a server restart"
     CONFIGURATION = "a configuration change"
@@ -323,7 +324,7 @@ STEPS: Final[Mapping[str, Callable[..., Step]]] = {
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Vector:
-    """One conversation that a conforming server carries on as written."""
+    """A protocol exchange that a conforming server must follow."""
 
     id: str
     title: str
@@ -339,7 +340,7 @@ class Vector:
 
     @property
     def need(self) -> Need | None:
-        """The most that a step needs of the operator of a server; None where any server will do."""
+        """The highest level of server control that a step needs, or None if a client connection is enough."""
         if self.servers:
             return Need.CLUSTER
         operations = list(_operations(self.steps))
@@ -360,16 +361,17 @@ def _operations(steps: list[Step]) -> Iterator[Operation]:
 
 
 def duration(text: str) -> Nanos:
-    """Return a duration such as ``300ms`` in nanoseconds."""
-    text = text.rstrip()  # the `$` in the schema's pattern allows a final line feed
+    """Convert a duration such as ``300ms`` to nanoseconds."""
+    text = text.rstrip()  # The `$` in the schema's pattern allows a trailing newline.
     digits = text.rstrip("msh")
     return int(digits) * _UNITS[text[len(digits) :]]
 
 
 def load(path: Path, *, trusted: bool = False) -> Vector:
-    """Return the vector in ``path``; raise ``VectorError`` if the file is unreadable or invalid.
+    """Load the vector in ``path``. Raise ``VectorError`` if the file is unreadable or invalid.
 
-    A ``trusted`` file is one that the tests validate.  It is not validated again, because that takes most of the time.
+    Schema validation takes most of the loading time, so it is skipped for ``trusted`` files, which the test suite
+    validates.
     """
     try:
         data = json_file.read_bytes(path)
@@ -381,7 +383,7 @@ def load(path: Path, *, trusted: bool = False) -> Vector:
 
 
 def parse(data: bytes) -> Vector:
-    """Return the vector in ``data``; raise ``JsonFileError`` for invalid JSON, ``PatternError`` for other faults."""
+    """Parse a vector. Raise ``JsonFileError`` for invalid JSON and ``PatternError`` for other errors."""
     value = json_file.decode(data)
     misfit = best_match(_VALIDATOR.iter_errors(value))
     if misfit is not None:
@@ -396,7 +398,7 @@ def parse(data: bytes) -> Vector:
 
 
 class _Cost(NamedTuple):
-    """What steps take at most, with each repetition counted."""
+    """An upper bound on the steps, bytes and time that a list of steps uses, counting each repetition."""
 
     steps: int
     size: int
@@ -423,7 +425,7 @@ def _cost_of_step(step: Step) -> _Cost:
 
 
 def check_step_size(size: int) -> None:
-    """Raise ``PatternError`` if one step may not send ``size`` bytes."""
+    """Raise ``PatternError`` if ``size`` exceeds the limit on the bytes that one step can send."""
     if size > limits.MAX_STEP_BYTES:
         raise PatternError(f"a step sends {size:,} bytes, but the limit is {limits.MAX_STEP_BYTES >> 20} MiB")
 
@@ -438,7 +440,7 @@ def _check_totals(cost: _Cost) -> None:
 
 
 def build(value: _Object) -> Vector:
-    """Return the vector of a JSON object that fits the schema; raise ``PatternError`` for what a schema cannot say."""
+    """Build a vector from schema-valid JSON. Raise ``PatternError`` for errors that the schema cannot detect."""
     if value["id"].split("/")[0] not in value["requirements"]:
         raise PatternError("at $.requirements: the list must include the requirement that the ID starts with")
     steps, cleanup = _steps(value["steps"], "$.steps"), _steps(value.get("cleanup", []), "$.cleanup")
@@ -447,7 +449,7 @@ def build(value: _Object) -> Vector:
 
 
 def _sentence(misfit: ValidationError) -> str:
-    """Return what does not fit, and where, in one line."""
+    """Return a one-line description of a schema violation and its location."""
     if misfit.validator == "pattern":
         return f"at {misfit.json_path}: {show(misfit.instance)} does not match the pattern {misfit.validator_value}"
     if misfit.validator == "maximum":
@@ -460,7 +462,7 @@ def _steps(values: list[_Object], location: str) -> list[Step]:
 
 
 def _step(value: _Object, location: str) -> Step:
-    """Return the record of a step that fits the schema; raise ``PatternError`` for what a schema cannot say."""
+    """Build a step from schema-valid JSON. Raise ``PatternError`` for errors that the schema cannot detect."""
     members = {name: given for name, given in value.items() if name != "op"}
     for name in ("info", "line"):
         check_pattern(members.get(name, ABSENT), f"{location}.{name}")

@@ -1,4 +1,4 @@
-"""A run over the random traces of one seed.  Its state is a small JSON file, so it can be interrupted and resumed."""
+"""Checks the random traces of one seed, and saves its progress in a JSON file so that a run can be resumed."""
 
 from __future__ import annotations
 
@@ -20,31 +20,31 @@ from refjs.conform.traces.trace import Trace, TraceError
 from refjs.terminal import Progress
 
 Source: TypeAlias = Callable[[int], Trace]
-"""Returns the trace with a given number."""
+"""A function that returns the trace with a given number."""
 
 _BATCH: Final = 2000
 _BATCH_OF_A_JOB: Final = 200
-"""Smaller, because a worker process reports its verdicts only at the end of a batch."""
+"""Worker processes use smaller batches, because they report their verdicts only at the end of a batch."""
 _SAVE_SECONDS: Final = 2.0
 
 
 class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
-    """The progress of a run.  Each trace below number ``played`` is counted in exactly one of the other fields."""
+    """The progress of a run. Each trace with a number below ``played`` is counted in exactly one other field."""
 
     seed: int
     played: Annotated[int, msgspec.Meta(ge=0)] = 0
     same: int = 0
     untold: int = 0
-    """How many traces were inconclusive."""
+    """The number of inconclusive traces."""
     different: list[int] = []
     doubtful: list[int] = []
-    """The traces that have no verdict yet.  A resumed run plays them first."""
+    """The numbers of the traces that have no verdict yet. A resumed run plays these traces first."""
 
     def __str__(self) -> str:
         return f"{self.same:,} same, {len(self.different):,} different, {self.untold:,} inconclusive"
 
     def record(self, number: int, finding: Finding | None) -> None:
-        """Count the verdict on trace ``number``."""
+        """Record the verdict of the trace with this number."""
         self.doubtful += range(self.played, number + 1)
         self.played = max(self.played, number + 1)
         self.doubtful.remove(number)
@@ -57,7 +57,10 @@ class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
 
 
 def load(path: Path, seed: int) -> CampaignState:
-    """Return the state in ``path``, or a new one if there is no such file.  Raise ``TraceError`` if it is unusable."""
+    """Load the state in ``path``, or return a new state if the file does not exist.
+
+    Raises ``TraceError`` if the file is invalid or belongs to a different seed.
+    """
     try:
         state = msgspec.json.decode(path.read_bytes(), type=CampaignState)
     except FileNotFoundError:
@@ -70,7 +73,7 @@ def load(path: Path, seed: int) -> CampaignState:
 
 
 def save(path: Path, state: CampaignState) -> None:
-    """Replace ``path`` atomically.  Raise ``TraceError`` if it cannot be written."""
+    """Write the state to ``path`` atomically. Raise ``TraceError`` if the file cannot be written."""
     fresh = path.with_name(f"{path.name}.new")
     try:
         fresh.write_bytes(msgspec.json.encode(state) + b"\n")
@@ -81,7 +84,7 @@ def save(path: Path, state: CampaignState) -> None:
 
 @final
 class Campaign:
-    """Checks the traces of ``source``.  If there is a ``path``, the state is loaded from it and saved to it."""
+    """Checks the traces that ``source`` generates. If ``path`` is given, the progress is kept in that file."""
 
     def __init__(self, source: Source, seed: int, path: Path | None = None) -> None:
         self.state = state = CampaignState(seed=seed) if path is None else load(path, seed)
@@ -93,7 +96,7 @@ class Campaign:
         self._save()
 
     def run(self, target: Target, count: int, progress: Progress, *, jobs: int = 1) -> None:
-        """Check the first ``count`` traces in ``jobs`` processes, except those that already have a verdict."""
+        """Check the first ``count`` traces in ``jobs`` processes, and skip traces that already have a verdict."""
         state = self.state
 
         def report(number: int, finding: Finding | None) -> None:
@@ -126,7 +129,7 @@ class Campaign:
 
 
 def _prepare_worker() -> None:
-    """Leave Ctrl-C to the parent, and clean up on the server when the parent ends this process."""
+    """Ignore Ctrl-C in this worker, and exit cleanly on SIGTERM so that the worker deletes its streams."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 

@@ -1,4 +1,4 @@
-"""Known causes: what a hunt has found so far, and whether it explains what is found next."""
+"""Tracks the distinct bugs that a hunt has found, and decides whether a new difference is a duplicate."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Request, Step, Trace
 
 _CREATES: Final = ("STREAM.CREATE", "STREAM.UPDATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
-"""Requests without which the rest of a trace says little: members are left out of them, not they of the trace."""
+"""Requests that later steps depend on. To avoid a known bug, only fields of these requests are removed."""
 _VARIANTS: Final = 6
-"""So many causes may look alike; what looks so behind them is told as the last of them."""
+"""The maximum number of causes with the same symptom. Further findings are attributed to the last such cause."""
 _VARIANTS_AT_ONCE: Final = 2
-"""The same where a request alone, with nothing special before it, is answered otherwise: its members vary."""
+"""The lower limit on causes with the same symptom, for a create request or a request that needs no special setup."""
 
 
 @final
 class Cause:
-    """One thing that a server does otherwise: the smallest finding that shows it, and all that it explains."""
+    """One distinct server bug, with its smallest reproduction and the number of findings that it explains."""
 
     def __init__(self, finding: Finding) -> None:
         self.finding = finding
@@ -35,7 +35,7 @@ class Cause:
 
 @final
 class Causes:
-    """All causes that were found, in this order."""
+    """All causes that have been found, in order of discovery."""
 
     def __init__(self) -> None:
         self._all: list[Cause] = []
@@ -44,7 +44,7 @@ class Causes:
         return iter(self._all)
 
     def explain(self, finding: Finding) -> Cause | None:
-        """Return the known cause of a difference, counted in; None where it is a new one, for all that can be seen."""
+        """Return the known cause of a finding and increment its count, or return None if the finding looks new."""
         symptom, parts = symptom_of(finding), features(finding.trace.steps)
         alike = [cause for cause in self._all if symptom in cause.symptoms]
         known = next((cause for cause in alike if cause.parts <= parts), None)
@@ -56,9 +56,9 @@ class Causes:
         return known
 
     def add(self, finding: Finding) -> tuple[Cause, bool]:
-        """Return the cause of a finding that was made small, and whether it is a new one.
+        """Record a shrunk finding, and return its cause and whether that cause is new.
 
-        What the same steps lead to has the same cause, whichever request shows it.
+        Findings that the same steps trigger have the same cause, regardless of which request reveals the difference.
         """
         found = Cause(finding)
         for cause in self._all:
@@ -71,7 +71,7 @@ class Causes:
 
 
 def beyond(finding: Finding, cause: Cause) -> Trace | None:
-    """Return a trace like that of ``finding`` without what shows the known ``cause``; None where none is left."""
+    """Return the finding's trace modified to avoid the known ``cause``, or None if that is not possible."""
     trace = finding.trace
     shown = step_of(trace, finding.mismatch.lane)
     if not isinstance(shown, Request):
@@ -86,7 +86,7 @@ def beyond(finding: Finding, cause: Cause) -> Trace | None:
 
 
 def _spared(step: Step, cause: Cause) -> Step:
-    """Return ``step`` without the members that the cause's own script has in such a request."""
+    """Remove from a create or update request the fields that appear in the cause's reproduction."""
     if not isinstance(step, Request) or not endpoint_of(step.subject).startswith(_CREATES):
         return step
     return msgspec.structs.replace(step, json=_without(step.json, cause.parts, name_of(step)))

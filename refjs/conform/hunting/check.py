@@ -1,4 +1,4 @@
-"""The engine's mode for ``refjs conform trace``: one verdict for each trace, with no grouping by cause."""
+"""Implements ``refjs conform trace``, which gives each trace a verdict and does not group differences by cause."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from refjs.conform.traces.trace import Trace
 _Key = TypeVar("_Key")
 
 _SPEEDS: Final = (FAST, SLOWER, SLOWEST, SLOWEST)
-"""A difference must show in four runs.  A result that the server leaves to chance usually changes in one of them."""
+"""A difference must appear in four runs, because a nondeterministic result usually changes in at least one run."""
 
 
 def check(
@@ -24,10 +24,9 @@ def check(
     traces: Mapping[_Key, Trace],
     report: Callable[[_Key, Finding | None], None] = lambda _key, _finding: None,
 ) -> dict[_Key, Finding]:
-    """Return the finding of each trace that differs in every run.  Some findings may be inconclusive.
+    """Return a finding for each trace that differs in every run. Some findings may be inconclusive.
 
-    ``report`` receives each verdict as soon as it is known.  Raises
-    ``TargetError`` if the server cannot be reached.
+    ``report`` is called with each verdict as soon as it is known. Raises ``TargetError`` if the server is unreachable.
     """
     findings: dict[_Key, Finding] = {}
 
@@ -42,7 +41,7 @@ def check(
 
 
 def shrink_all(target: Target, findings: Sequence[Finding]) -> list[Finding]:
-    """Return ``findings`` with the smallest traces that still show them."""
+    """Shrink each finding to the smallest trace that still reproduces it."""
     results = list(findings)
 
     def task(index: int) -> Task[None]:

@@ -1,4 +1,4 @@
-"""``refjs conform hunt``: look for everything that a server does otherwise, for as long as there is time."""
+"""The ``refjs conform hunt`` command, which searches a server for bugs until a time budget runs out."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from refjs.conform.reports.output import add_report_flags, print_deviation, reda
 from refjs.terminal import Progress
 
 if TYPE_CHECKING:
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (it has no other name)
+    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)
 
 _BUDGET: Final = re.compile(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?")
 _SECONDS: Final = (3600, 60, 1)
@@ -42,7 +42,7 @@ exit codes:
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add ``hunt``; the parsed result is for ``run``."""
+    """Add the ``hunt`` subcommand to the parser. ``run`` executes the parsed arguments."""
     parser = subparsers.add_parser(
         "hunt",
         help="search for bugs in a server for a given time",
@@ -67,7 +67,7 @@ def add_parser(subparsers: SubParsers) -> None:
 
 
 def duration(text: str) -> float:
-    """Return the seconds that ``1h30m``, ``10m`` or ``90s`` stand for; raise ``ValueError`` for anything else."""
+    """Convert a duration such as ``1h30m`` or ``90s`` to seconds. Raise ``ValueError`` if it is invalid."""
     match = _BUDGET.fullmatch(text)
     if match is None or not text:
         raise ValueError(text)
@@ -82,13 +82,13 @@ def _budget(text: str) -> float:
 
 
 def run(args: argparse.Namespace, console: Console) -> int:
-    """Carry out a parsed ``refjs conform hunt`` and return the exit code.
+    """Run a parsed ``refjs conform hunt`` command and return the exit code.
 
-    Raises ``TargetError`` where the server cannot be reached, or there is neither a URL nor a command.
+    Raises ``TargetError`` if the server is unreachable, or if neither a URL nor a start command was given.
     """
     if args.url is None and args.start is None:
         raise TargetError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
-    baseline.read(args.baseline)  # refuse an invalid file now, not when the budget is spent
+    baseline.read(args.baseline)  # Reject an invalid baseline before the time budget is spent.
     secrets = Secrets.of(args.url, args.start)
     minutes, seconds = divmod(int(args.budget), 60)
     activity = f"Hunting with a budget of {minutes}:{seconds:02}"

@@ -1,4 +1,4 @@
-"""The three ways to play traces on a server: in lockstep, on schedule, and on schedule with restarts."""
+"""Plays traces on a server in one of three modes: in lockstep, on schedule, or on schedule with restarts."""
 
 from __future__ import annotations
 
@@ -28,43 +28,43 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos
 STRETCHED: Final = (3, 5, 8)
 """The factor by which a timed trace is slowed down at each speed."""
 UNSTRETCHED: Final = (1, 1, 1)
-"""For traces from files.  They may contain durations that ``stretched`` does not know, such as a message TTL."""
+"""Traces from files are not slowed down, because ``stretched`` cannot scale some durations, such as message TTLs."""
 _SILENCES: Final = (25 * MILLISECOND, 150 * MILLISECOND, 600 * MILLISECOND)
-"""How long lockstep waits, at each speed, after a step that refjs does not answer."""
+"""The time to wait in lockstep mode, at each speed, after a step to which refjs sends no reply."""
 _TIMEOUT: Final = (SECOND, 4 * SECOND, 15 * SECOND)
-"""How long lockstep waits, at each speed, for a reply that refjs sends.  nats-server retries a source after 10 s."""
+"""The reply timeout in lockstep mode at each speed. The longest covers the 10 s source retry of nats-server."""
 _CLEANUP: Final = 10 * SECOND
 """How long the server may take to delete the streams of aborted traces."""
 _GREETING: Final = 10 * SECOND
 _LATENESS: Final = 40 * MILLISECOND
-"""If a step was later than this, the machine was busy and a difference is inconclusive."""
+"""If a step is sent later than this, the machine counts as busy and any difference is inconclusive."""
 _SHORTEST_LIFE: Final = 4 * SECOND
-"""An idle ephemeral consumer lives at least this long.  The server deletes it after five seconds."""
+"""The minimum lifetime of an idle ephemeral consumer, which the server deletes after five seconds."""
 _SLOW: Final = SECOND
-"""A lockstep trace takes less than this, unless the server is busy or a reply is missing."""
+"""A lockstep trace finishes within this time unless the server is busy or a reply is missing."""
 _FEWEST: Final = 8
 _AT_A_TURN: Final = 8
-"""How many traces start before the running ones are served again.  refjs plays each one first, which takes time."""
+"""The maximum number of traces to start per turn. Starting a trace takes time, because refjs plays it first."""
 _TIMERS: Final = frozenset({"Nats-Schedule", "Nats-TTL"})
 """Headers that start a timer of at least one second."""
 _SHARING: Final = 100
-"""How many traces share the restarts of a server."""
+"""The maximum number of traces in a batch that shares the same server restarts."""
 _TRIES: Final = 3
-"""How often a trace is played if it differs while the machine is too busy."""
+"""The maximum number of attempts for a trace whose result is inconclusive because the machine is busy."""
 
 Evaluate: TypeAlias = Callable[[Recording], Finding | None]
 
 
 class Target(NamedTuple):
-    """A server, and how to compare it with refjs."""
+    """A server under test, with the settings for comparing it with refjs."""
 
     url: str
     profile: Profile = DEFAULT
-    """The release that refjs imitates."""
+    """The nats-server release that refjs imitates."""
     restart: Restarter | None = None
     factors: Sequence[int] = STRETCHED
     at_first: int = 16
-    """How many timed traces start at once.  Hundreds would all be late.  On a busy machine, half as many run."""
+    """The initial number of concurrent timed traces. The number is halved on a busy machine to keep steps on time."""
 
     def comparison(self, need: Need) -> Comparison:
         """Return a new comparison for traces that have this ``need``."""
@@ -76,12 +76,12 @@ class Target(NamedTuple):
 
 
 def restarter(server: OwnedServer) -> Restarter:
-    """Return a function that restarts ``server`` as a ``Restart`` step asks."""
+    """Return a function that performs a ``Restart`` step on ``server``."""
     return lambda step: server.restart(kill=step.kill)
 
 
 def check_alive(url: str) -> None:
-    """Raise ``TargetError`` unless the server at ``url`` sends something to a new connection."""
+    """Raise ``TargetError`` unless the server at ``url`` sends data on a new connection."""
     link = SocketLink(url)
     try:
         link.open("new")
@@ -93,7 +93,7 @@ def check_alive(url: str) -> None:
 
 
 def _new_prefix() -> str:
-    """Return a unique prefix that is as long as the one refjs uses, and sorts like it."""
+    """Return a unique name prefix with the same length and sort order as the prefix that refjs uses."""
     return f"x0{secrets.token_hex(4)}"
 
 
@@ -102,7 +102,7 @@ def _clock_offset() -> Nanos:
 
 
 class _Try(NamedTuple):
-    """A running trace.  ``name`` is the key of its first try."""
+    """One attempt at playing a trace. ``name`` is the key of the trace's first attempt."""
 
     name: str
     trace: Trace
@@ -112,7 +112,10 @@ class _Try(NamedTuple):
 
 
 class _Concurrent(Comparison):
-    """Plays each trace on its own connection: ``at_first`` at the start, then between ``fewest`` and ``at_once``."""
+    """Plays traces concurrently, each on its own connection.
+
+    The concurrency starts at ``at_first`` and then adapts between ``fewest`` and ``at_once``.
+    """
 
     at_once: int
 
@@ -137,7 +140,7 @@ class _Concurrent(Comparison):
         return self._begun < _AT_A_TURN and len(self._stage) < self._room
 
     def _adapt(self, recording: Recording) -> None:
-        """Raise the concurrency until a trace is slow.  Then lower it, and raise it again gradually."""
+        """Raise the concurrency quickly until a trace is slow. After that, lower and raise it gradually."""
         if self._was_slow(recording):
             self._was_ever_slow = True
             self._room = max(self._fewest, self._room * (1 - 1 / (2 * self._room)))
@@ -158,7 +161,7 @@ class _Concurrent(Comparison):
         self._begun = 0
         ended = self._stage.turn()
         if any(recording.errors[-1:] == [LOST] for recording in ended.values()):
-            check_alive(self._target.url)  # a crash is not a difference in every running trace
+            check_alive(self._target.url)  # Report a crash once, not as a difference in each trace.
         findings: dict[str, Finding | None] = {}
         for name, recording in ended.items():
             self._adapt(recording)
@@ -171,7 +174,7 @@ class _Concurrent(Comparison):
         return findings
 
     def close(self) -> None:
-        with suppress(TargetError):  # the server is gone
+        with suppress(TargetError):  # The server may already be down.
             self._stage.clear(_CLEANUP)
         self._stage.link.close_all()
 
@@ -186,7 +189,7 @@ def is_outlived(trace: Trace, recording: Recording, lane: str) -> bool:
 
 @final
 class InSteps(_Concurrent):
-    """Plays traces that do not depend on time.  Each step is sent after the replies to the previous one."""
+    """Plays traces that do not depend on time. Each step is sent after the replies to the previous step arrive."""
 
     at_once = 160
 
@@ -208,7 +211,7 @@ class InSteps(_Concurrent):
 
 @final
 class _OnSchedule(Performer):
-    """Sends each step when it is due."""
+    """Sends each step of a trace at its scheduled time."""
 
     def __init__(self, trace: Trace) -> None:
         self.player = Player(trace, _new_prefix(), checks=True)
@@ -218,7 +221,7 @@ class _OnSchedule(Performer):
 
 
 def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording, *, jitter: bool) -> Finding | None:
-    """Compare the ``recording`` of a stretched ``trace`` with refjs.  The finding holds the original trace."""
+    """Compare the recording of a slowed-down trace with refjs. The returned finding holds the original trace."""
     factor = target.factors[speed]
     finding = find(stretched(trace, factor), recording, factor, target.profile, jitter=jitter and speed != FAST)
     return finding and finding._replace(trace=trace)
@@ -226,9 +229,9 @@ def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording, 
 
 @final
 class InTime(_Concurrent):
-    """Plays traces on schedule, slowed down.  refjs then replays each one at the recorded times."""
+    """Plays slowed-down traces on schedule, and then replays each trace on refjs at the recorded times."""
 
-    at_once = 300  # most of them are waiting
+    at_once = 300  # Timed traces spend most of their time waiting.
 
     def _was_slow(self, recording: Recording) -> bool:
         return recording.late > _LATENESS
@@ -247,7 +250,7 @@ class InTime(_Concurrent):
 
 @final
 class Interrupted(Comparison):
-    """Plays traces that restart the server.  They run in batches, and all traces of a batch share the restarts."""
+    """Plays traces that restart the server. All traces in a batch share the same restarts."""
 
     def __init__(self, target: Target) -> None:
         self._target = target
@@ -263,7 +266,7 @@ class Interrupted(Comparison):
 
     def turn(self) -> Mapping[str, Finding | None]:
         target = self._target
-        speed = max(speed for _, speed in self._next.values())  # these are few, so they delay the others least
+        speed = max(speed for _, speed in self._next.values())  # Slow traces are rare, so run them first.
         batch = {prefix: trace for prefix, (trace, wanted) in self._next.items() if wanted == speed}
         self._next = {prefix: each for prefix, each in self._next.items() if prefix not in batch}
         slower = [stretched(trace, target.factors[speed]) for trace in batch.values()]

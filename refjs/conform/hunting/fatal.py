@@ -14,7 +14,7 @@ from refjs.conform.traces.trace import Trace
 
 
 def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Trace | None:
-    """Return the smallest trace that crashes or hangs ``server``, or None.  The server is running afterwards."""
+    """Return the smallest trace that crashes or hangs ``server``, or None, and leave the server running."""
     _revive(server)
     while len(suspects) > 1 and not is_over():
         half = len(suspects) // 2
@@ -25,7 +25,7 @@ def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable
 
 
 def _revive(server: OwnedServer) -> None:
-    """Restart ``server``.  If it does not start on its existing store, give it an empty one."""
+    """Restart ``server``, with an empty store if it fails to start with its existing store."""
     try:
         server.restart(kill=True)
     except TargetError:
@@ -34,7 +34,7 @@ def _revive(server: OwnedServer) -> None:
 
 
 def _smallest(server: OwnedServer, trace: Trace, is_over: Callable[[], bool]) -> Trace:
-    """Remove each step, starting with the last, unless the crash needs it."""
+    """Remove every step that the crash does not depend on, starting with the last step."""
     steps = list(trace.steps)
     for step in reversed(trace.steps):
         left = [each for each in steps if each is not step]
@@ -44,7 +44,7 @@ def _smallest(server: OwnedServer, trace: Trace, is_over: Callable[[], bool]) ->
 
 
 def _ends(server: OwnedServer, traces: Sequence[Trace]) -> bool:
-    """Play ``traces`` and return whether the server crashed or hung.  If it did, restart it."""
+    """Play ``traces`` and return whether the server crashed or hung. A failed server is restarted."""
 
     def play_once() -> Task[None]:
         yield Batch(traces)

@@ -1,7 +1,10 @@
-"""A hunt on one server: vectors first, then searches side by side, and each cause told once, as soon as it is known.
+"""Runs a hunt, which is a time-limited search for bugs in one server.
 
-What needs nothing but requests comes first.  Restarts come when the generated cases are through that need none, or when
-a good part of the time is over: a server may take as long to start as for hundreds of cases.
+A hunt runs the test vectors first, and then runs several searches in parallel. Each distinct bug is reported once, as
+soon as it is found.
+
+A server restart can take as long as hundreds of test cases. Tests that restart the server therefore start only after
+the request-only cases have finished, or after 40 % of the time budget.
 """
 
 from __future__ import annotations
@@ -33,22 +36,23 @@ from refjs.lazy_dataclass import dataclass
 
 _SPAWN: Final = get_context("spawn")
 _RULES: Final = 3
-"""So many rules are told that a random trace may break."""
+"""The number of candidate rules to report for a difference in a random trace."""
 _LEAST: Final = 5.0
-"""A hunt searches at least so many seconds, however long the vectors took."""
+"""The minimum search time in seconds, regardless of how long the vectors took."""
 _UNINTERRUPTED: Final = 0.4
-"""For so much of the time no server is restarted while there are cases that need none."""
+"""The fraction of the time budget during which request-only cases take priority over server restarts."""
 _GRACE: Final = 20.0
-"""So many seconds behind its time a search is ended."""
+"""A search is terminated if it overruns its deadline by this number of seconds."""
 
 
 @final
 @dataclass(slots=True, kw_only=True)
 class Hunt:
-    """What is hunted, and what was found; ``report`` is given each deviation as soon as it is known.
+    """The settings and results of one hunt. ``report`` is called with each deviation as soon as it is found.
 
-    The server is the one at ``url``, or those that ``command`` runs.  ``release`` names the profile that it is held to;
-    empty: that of the release which it says it is, or the newest one.
+    The hunt tests the server at ``url``, or the servers that ``command`` starts. ``release`` names the release to check
+    against. If ``release`` is empty, the hunt uses the release that the server reports, or the newest release if that
+    version is unknown.
     """
 
     url: str
@@ -59,21 +63,21 @@ class Hunt:
     deviations: list[Deviation] = field(default_factory=list)
     played: int = 0
     verdicts: Report | None = None
-    """Those of the vectors."""
+    """The verdicts of the test vectors."""
     _failed: list[FailedVector] = field(default_factory=list)
     _causes: Causes = field(default_factory=Causes)
     _reported: dict[int, int] = field(default_factory=dict)
-    """The place in ``deviations`` of each cause, by its identity."""
+    """Maps the ``id()`` of each reported cause to its index in ``deviations``."""
     _caught: dict[Need, list[Cause]] = field(default_factory=dict)
-    """The cause behind each one that a search has told, in its order."""
+    """The cause of each finding that a search has sent, in the order in which the findings arrived."""
     _location: str = ""
-    """Where searches find the server; empty where each has its own."""
+    """The URL that the searches connect to. The URL is empty if each search starts its own server."""
     _is_through: bool = False
-    """Whether all generated cases were tried that need nothing but requests."""
+    """Whether all generated cases that need only requests have run."""
     _began: float = field(default_factory=time.monotonic)
 
     def run(self, seconds: float) -> None:
-        """Hunt for so long; raise ``TargetError`` where no server answers."""
+        """Search for bugs for the given number of seconds. Raise ``TargetError`` if the server is unreachable."""
         entries = corpus.read()
         sample, others = portions(entries, owned=bool(self.command))
         self._check_vectors(sample, whole=False)
@@ -97,9 +101,10 @@ class Hunt:
     def _search_at_once(
         self, searches: dict[Connection, BaseProcess], operated: Operated, interrupted: float, end: float
     ) -> None:
-        """Let all searches run side by side, each on a server of its own where there is a command.
+        """Run all searches in parallel, each on its own server if there is a start command.
 
-        Servers are restarted from ``interrupted`` on, or once the cases without restarts are through.
+        Tests that restart a server begin at the time ``interrupted``, or earlier if the request-only cases have
+        finished.
         """
         self._begin(searches, Need.NOTHING, end)
         self._begin(searches, Need.TIME, end)
@@ -110,11 +115,11 @@ class Hunt:
                 began = time.monotonic()
                 self._check_operated(operated)
                 now = time.monotonic()
-                self._listen(searches, now if self._is_through else now + (now - began))  # the cases have their share
+                self._listen(searches, now if self._is_through else now + (now - began))  # Give the cases equal time.
         self._listen(searches, end + _GRACE)
 
     def _search_in_turn(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
-        """Let one search follow another: the command runs one server at a time."""
+        """Run the searches one after another, because the start command can run only one server at a time."""
         while len(operated) and time.monotonic() < end:
             self._check_operated(operated)
         self._note_outcomes(operated.close())
@@ -125,7 +130,7 @@ class Hunt:
             self._listen(searches, share + _GRACE)
 
     def _check_vectors(self, entries: Sequence[Entry], *, whole: bool) -> None:
-        """Run vectors that need nothing but requests; with the last of them the ``whole`` of what they say is known."""
+        """Run vectors that need only requests. ``whole`` is True for the last batch of these vectors."""
         report = check_vectors(self.url or None, self.command or None, entries, self.release or None)
         self.release = report.profile.checked_as
         if self.verdicts is None:
@@ -134,7 +139,7 @@ class Hunt:
         known = {cause_of(each): each.seconds for each in self.deviations}
         self.deviations = []
         for deviation in deviations_of(self.verdicts, {}):
-            if whole or not deviation.missing:  # a feature is missing where no vector has met it
+            if whole or not deviation.missing:  # A missing feature is certain only after all vectors have run.
                 cause = cause_of(deviation)
                 found = self._found(deviation, known.get(cause))
                 self.deviations.append(found)
@@ -142,7 +147,7 @@ class Hunt:
                     self.report(found)
 
     def _check_operated(self, operated: Operated) -> None:
-        """Run some of the vectors for which servers are restarted."""
+        """Run the next batch of the vectors that restart or reconfigure a server."""
         assert self.verdicts is not None
         try:
             outcomes = operated.check_some().outcomes
@@ -163,16 +168,16 @@ class Hunt:
                 self._failed.append(FailedVector(outcome.entry.vector, outcome.failure))
 
     def _found(self, deviation: Deviation, seconds: float | None = None) -> Deviation:
-        """Return what a vector has found, now or earlier."""
+        """Return a vector's deviation with its discovery time and its ``fatal`` flag set."""
         when = self._now() if seconds is None else seconds
         return msgspec.structs.replace(deviation, seconds=when, fatal=deviation.came == FATAL)
 
     def _now(self) -> float:
-        """Return how many seconds the hunt has taken."""
+        """Return the number of seconds since the hunt started."""
         return round(time.monotonic() - self._began, 1)
 
     def _begin(self, searches: dict[Connection, BaseProcess], need: Need, end: float) -> None:
-        """Start the process of a search, which tells what it finds until ``end``."""
+        """Start a search in a child process, which sends its findings through a pipe until the time ``end``."""
         ours, theirs = _SPAWN.Pipe(duplex=False)
         seconds = end - time.monotonic()
         task = Search(need, self._location, self.command, self.release, self.seed, seconds)
@@ -184,7 +189,7 @@ class Hunt:
     def _listen(
         self, searches: dict[Connection, BaseProcess], until: float, is_enough: Callable[[], bool] = lambda: False
     ) -> None:
-        """Take what searches tell, until they have ended, it ``is_enough``, or none tells anything any more."""
+        """Process messages from the searches until all have exited, ``is_enough`` is True, or a wait times out."""
         while searches and not is_enough():
             described = wait(list(searches), max(until - time.monotonic(), 0))
             if not described:
@@ -219,7 +224,7 @@ class Hunt:
                         )
 
     def _note_end(self, fatal: Fatal) -> None:
-        """Tell what ended the server, once for each request behind which it does."""
+        """Report a server crash, at most once for each kind of request that causes a crash."""
         steps = () if fatal.trace is None else fatal.trace.steps
         title = f"The server crashed or hung after {name_of(steps[-1]) if steps else 'an unidentified request'}"
         for index, known in enumerate(self.deviations):

@@ -1,4 +1,4 @@
-"""What failing vectors explain: a search that comes upon the same thing again has found nothing new."""
+"""Decides whether a failed vector already explains a difference that a search has found."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from refjs.conform.vector import Pub, Repeat, Request, Restart, Step, Vector
 
 @final
 class FailedVector:
-    """What a vector asks for, and at which request a server failed it."""
+    """The requests, fields and headers that a failed vector uses, and the request at which it failed."""
 
     def __init__(self, vector: Vector, failure: Failure) -> None:
         self.parts = frozenset(part for step in _flat(vector.steps) for part in _parts(step))
@@ -23,7 +23,7 @@ class FailedVector:
         self.requests = {endpoint_of(step.subject) for step in failed if isinstance(step, Request)} or {"subscribe"}
 
     def explains(self, finding: Finding) -> bool:
-        """Tell whether all that leads to ``finding`` is in the vector as well, and the same request shows it."""
+        """Return whether the vector uses every feature in the finding's trace and failed at the same request."""
         special = features(finding.trace.steps) - PLAIN
         shown = step_of(finding.trace, finding.mismatch.lane)
         return bool(special) and special <= self.parts and shown is not None and name_of(shown) in self.requests

@@ -1,7 +1,7 @@
-"""The engine that plays traces on a server and confirms differences.  ``hunt`` and ``trace`` both use it.
+"""Plays traces on a server and confirms differences, for both the ``hunt`` and the ``trace`` command.
 
-A task is a generator.  It yields a ``Batch`` of traces, receives what differed in each, and decides what to play next.
-The ``Scheduler`` plays the traces of all tasks concurrently, because a trace spends most of its time waiting.
+A task is a generator that yields a ``Batch`` of traces, receives the findings and decides what to play next. The
+``Scheduler`` plays the traces of all tasks concurrently, because a trace spends most of its time waiting.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from refjs.conform.traces.trace import Trace
 FAST: Final = 0
 SLOWER: Final = 1
 SLOWEST: Final = 2
-"""The speeds at which a trace is played.  A slower run leaves less to the server's scheduling."""
+"""The speeds at which a trace is played. A slower run depends less on the server's internal scheduling."""
 
 
 class Batch(NamedTuple):
-    """Traces to play at one speed.  There is at least one."""
+    """A non-empty list of traces to play at the same speed."""
 
     traces: Sequence[Trace]
     speed: int = FAST
@@ -32,23 +32,23 @@ Task: TypeAlias = Generator[Batch, Sequence[Finding | None], _Result]
 
 
 class Comparison(Protocol):
-    """Plays traces concurrently on a server and compares its replies with those of refjs."""
+    """Plays traces concurrently on a server and compares the server's replies with the replies of refjs."""
 
     def has_room(self) -> bool:
         """Return whether another trace may start."""
 
     def begin(self, trace: Trace, speed: int) -> str:
-        """Start a trace and return the key under which ``turn`` reports it."""
+        """Start a trace and return the key under which ``turn`` will report its result."""
 
     def turn(self) -> Mapping[str, Finding | None]:
-        """Run for a moment and return the result of each trace that has ended."""
+        """Advance the running traces briefly, and return the result of each trace that has ended."""
 
     def close(self) -> None:
         """Abort the running traces and delete their streams."""
 
 
 def confirm(trace: Trace, speeds: Sequence[int]) -> Task[Finding | None]:
-    """Play ``trace`` at each speed and return the last difference, or None as soon as one run shows none.
+    """Play ``trace`` at each speed and return the last difference, or None as soon as a run has no difference.
 
     The difference is marked inconclusive unless the last two runs show the same symptom.
     """
@@ -74,7 +74,7 @@ class _Job:
 
 @final
 class Scheduler:
-    """Runs tasks on one comparison.  ``played`` counts the traces that have ended."""
+    """Runs tasks on one ``Comparison``. ``played`` counts the traces that have ended."""
 
     def __init__(self, comparison: Comparison) -> None:
         self.played = 0
@@ -82,7 +82,7 @@ class Scheduler:
         self._waiting: deque[tuple[_Job, int]] = deque()
         self._playing: dict[str, tuple[_Job, int]] = {}
         self._fatal: list[frozenset[str]] = []
-        """The ingredients of each trace that has crashed the server.  Traces that contain them are skipped."""
+        """The features of each trace that has crashed the server. Traces with the same features are skipped."""
 
     def run(self, tasks: Iterator[Task[None]], is_over: Callable[[], bool] = lambda: False) -> None:
         """Run ``tasks`` until all have finished or ``is_over`` returns True."""
@@ -113,11 +113,12 @@ class Scheduler:
         return [job.batch.traces[index] for job, index in self._playing.values()]
 
     def recover(self, comparison: Comparison, fatal: Trace | None) -> None:
-        """Continue on a new ``comparison`` after the server failed.
+        """Continue with a new ``comparison`` after a server failure.
 
-        If the ``fatal`` trace is known, the other running traces are played again.  Otherwise they are dropped.
+        If the trace that crashed the server is known, the other running traces are played again. Otherwise, all running
+        traces are dropped.
         """
-        self.close()  # a server that was only busy still has their streams
+        self.close()  # If the server was only busy, the streams of the running traces still exist.
         self._comparison = comparison
         playing, self._playing = list(self._playing.values()), {}
         if fatal is None:

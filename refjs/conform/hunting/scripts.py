@@ -1,4 +1,4 @@
-"""What a hunt tries: the cases of the families first, in a mixed order, then random traces without an end."""
+"""Supplies the tests of a hunt, which are the shuffled generated cases followed by endless random traces."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from refjs.conform.traces.trace import Trace, has_restarts
 from refjs.types.profile import Profile
 
 _GENERATED: Final = 3
-"""From so many random traces one is chosen."""
+"""The number of random candidates from which each played trace is selected."""
 
 
 @unique
 class Need(Enum):
-    """What a case needs beside requests and answers."""
+    """The extra capability that a test case needs, which is real time, server restarts or nothing."""
 
     NOTHING = ""
     TIME = "time"
@@ -33,16 +33,16 @@ class Need(Enum):
 
 
 def need_of(trace: Trace) -> Need:
-    """Return what ``trace`` needs."""
+    """Return whether ``trace`` needs server restarts, real time or only requests."""
     if has_restarts(trace):
         return Need.RESTARTS
     return Need.TIME if needs_time(trace) or depends_on_time(trace) else Need.NOTHING
 
 
 def generated(need: Need, profile: Profile, seed: int) -> Iterator[Case]:
-    """Yield the cases that need this much and concern the release, in an order that ``seed`` gives.
+    """Yield the generated cases that have this ``need`` and apply to the release, shuffled by ``seed``.
 
-    First there is one for each rule, then a second one, and so on: a hunt comes by every rule soon.
+    The cases are interleaved by rule, so that a hunt covers every rule early.
     """
     chosen = [case for case in cases(profile) if need_of(case.trace) is need]
     Random(seed).shuffle(chosen)  # noqa: S311 - not a secret
@@ -50,7 +50,7 @@ def generated(need: Need, profile: Profile, seed: int) -> Iterator[Case]:
 
 
 def _in_turns(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]:
-    """Return the first case of each kind, then the second ones, and so on."""
+    """Interleave the cases so that the first case of every kind comes before the second case of any kind."""
     known = Counter[str]()
     turns: list[tuple[int, Case]] = []
     for case in chosen:
@@ -60,9 +60,9 @@ def _in_turns(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]
 
 
 def at_random(need: Need, seed: int) -> Iterator[Case]:
-    """Yield random traces that need this much, the same for the same ``seed``, without an end.
+    """Yield an endless sequence of random traces that have this ``need``. The sequence depends only on ``seed``.
 
-    Of a few that were drawn it is each time the one that brings most together that has not met yet.
+    Each trace is selected from a few candidates because it covers the most new pairs of features.
     """
     met: set[frozenset[str]] = set()
     drawn = _random_traces(need, seed)
@@ -74,7 +74,7 @@ def at_random(need: Need, seed: int) -> Iterator[Case]:
 
 
 def _meetings(trace: Trace) -> set[frozenset[str]]:
-    """Return what stands together in ``trace``: each two of the requests, members, headers and acks in it."""
+    """Return every pair of features (requests, JSON fields, headers and acks) that occur together in ``trace``."""
     return {frozenset(pair) for pair in combinations(features(trace.steps), 2)}
 
 

@@ -1,4 +1,4 @@
-"""One search of a hunt, in a process of its own: one kind of scripts, on one server."""
+"""Runs one search of a hunt in a child process. A search plays one kind of trace on one server."""
 
 from __future__ import annotations
 
@@ -26,16 +26,17 @@ from refjs.conform.traces.trace import Trace
 from refjs.types.profile import Profile, profile
 
 _RESTARTING: Final = (1, 3, 5)
-"""The slow-down at each speed for traces with restarts.  Most of them do not depend on time."""
+"""The slow-down factor at each speed for traces with restarts, most of which do not depend on time."""
 _NICE: Final = 5
 _FRESH: Final = 0.85
-"""For so much of the time new scripts are tried; what is left is for what they have shown."""
+"""The fraction of a search's time in which new traces start. The remaining time is for shrinking the findings."""
 
 
 class Search(NamedTuple):
-    """What a search is to do, judged as which release and for how long.
+    """The parameters of a search, including the release to check against and the time limit.
 
-    Where there is a ``command`` the search runs a server of its own by it, otherwise it goes to the one at ``url``.
+    If ``command`` is set, the search starts its own server with that command. Otherwise, the search connects to
+    ``url``.
     """
 
     need: Need
@@ -47,7 +48,7 @@ class Search(NamedTuple):
 
 
 class Caught(NamedTuple):
-    """A cause that was found: the smallest finding that shows it, and the script that led to it."""
+    """A message that reports a new cause, with its smallest reproduction and the test case that revealed it."""
 
     need: Need
     finding: Finding
@@ -55,7 +56,7 @@ class Caught(NamedTuple):
 
 
 class Fatal(NamedTuple):
-    """The server ended, or answers no more; without a trace it could not be found out what ended it."""
+    """A message that reports a server crash or hang. ``trace`` is None if the responsible trace is unknown."""
 
     need: Need
     reason: str
@@ -63,13 +64,13 @@ class Fatal(NamedTuple):
 
 
 class Through(NamedTuple):
-    """All generated cases of a search were tried: what follows is random."""
+    """A message that reports that a search has run all generated cases and is starting on random traces."""
 
     need: Need
 
 
 class Done(NamedTuple):
-    """The end of a search: how many traces were played, and how many findings each cause explains."""
+    """The final message of a search, with the number of traces played and the number of findings per cause."""
 
     need: Need
     played: int
@@ -77,8 +78,8 @@ class Done(NamedTuple):
 
 
 def search(task: Search, out: Connection) -> None:
-    """Run ``task``.  Send ``Caught``, ``Fatal`` and ``Through`` as they occur, and ``Done`` at the end."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the hunt ends its searches itself
+    """Run a search. Send ``Caught``, ``Fatal`` and ``Through`` messages as they occur, and ``Done`` at the end."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent process handles Ctrl-C and stops the searches.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     parent, end = os.getppid(), time.monotonic() + task.seconds
     fresh = time.monotonic() + _FRESH * task.seconds
@@ -116,7 +117,7 @@ def search(task: Search, out: Connection) -> None:
 
 
 def _cases(task: Search, release: Profile, out: Connection) -> Iterator[Case]:
-    """Yield the generated cases, then random traces at a lower CPU priority than searches that still have cases."""
+    """Yield the generated cases, then lower this process's CPU priority and yield random traces."""
     yield from generated(task.need, release, task.seed)
     out.send(Through(task.need))
     if sys.platform != "win32":
@@ -125,7 +126,7 @@ def _cases(task: Search, release: Profile, out: Connection) -> Iterator[Case]:
 
 
 def _is_alive(url: str) -> bool:
-    """Tell whether the server greets clients; else this machine, or the server, was only too busy for a while."""
+    """Return whether the server still accepts connections, which distinguishes an overload from a crash."""
     try:
         check_alive(url)
     except TargetError:

@@ -19,7 +19,7 @@ from refjs.conform.traces.trace import Request, Step, Trace
 _PACE: Final = 15
 _SETTLE: Final = 300
 _KEPT: Final = ("name", "storage", "stream_name")
-"""Keys without which a trace would show something else."""
+"""JSON fields that are never removed, because removing them would change what the trace tests."""
 
 _STEP: Final = "step"
 _GAP: Final = "gap"
@@ -28,7 +28,7 @@ _KEY: Final = "key"
 
 
 class _Edit(NamedTuple):
-    """Removes step number ``at``, a part of it, or the pause before it."""
+    """An edit that removes step number ``at``, a part of that step, or the pause before that step."""
 
     at: int
     kind: str
@@ -36,9 +36,9 @@ class _Edit(NamedTuple):
 
 
 def shrink(finding: Finding) -> Task[Finding | None]:
-    """Return the finding with the smallest trace that has the same symptom, or None if the symptom does not recur.
+    """Shrink a finding to the smallest trace with the same symptom. Return None if the symptom does not recur.
 
-    Whole steps are removed first, then parts of the remaining steps.
+    Whole steps are removed first, and then parts of the remaining steps.
     """
     small, symptom = finding, symptom_of(finding)
     for choose in (_whole_steps, _parts):
@@ -54,7 +54,7 @@ def shrink(finding: Finding) -> Task[Finding | None]:
 
 
 def _reduced(finding: Finding, symptom: Symptom, edits: Sequence[_Edit]) -> Task[Finding]:
-    """Apply those ``edits`` that preserve the symptom.  Try all at once, then halves, down to single edits."""
+    """Apply the edits that preserve the symptom. Try all edits together, then halves, down to single edits."""
     trace, done = finding.trace, list[_Edit]()
     size = len(edits)
     while edits:

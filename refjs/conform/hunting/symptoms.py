@@ -1,4 +1,4 @@
-"""What a difference looks like, and what a script is made of: enough to tell whether two findings have one cause."""
+"""Extracts the symptom of a difference and the features of a trace, which are used to detect duplicate findings."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe, Trace
 
 _ANSWERED: Final = 300
-"""Ms in which a request that is answered at once has its answer, on any machine."""
+"""The time in ms within which an immediate response is assumed to arrive on any machine."""
 _NUMBER: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})")
 _NAMING: Final = frozenset({"name", "subjects", "stream_name", "durable_name", "storage", "ack_policy"})
-"""Members that nearly every request has, whatever it is about."""
+"""JSON fields that appear in nearly every request."""
 PLAIN: Final = frozenset(
     {
         PUBLISH,
@@ -27,11 +27,11 @@ PLAIN: Final = frozenset(
         *(f"CONSUMER.CREATE {member}" for member in ("stream_name", "config.durable_name", "config.ack_policy")),
     }
 )
-"""What is in nearly every script and therefore the cause of little."""
+"""Features that appear in nearly every trace and are therefore unlikely to cause a difference."""
 
 
 class Symptom(NamedTuple):
-    """What went wrong where: the request that was answered otherwise, the place in the answer, and how it differs."""
+    """The signature of a difference, which consists of the request, the response field and the kind of change."""
 
     request: str
     location: str
@@ -39,12 +39,12 @@ class Symptom(NamedTuple):
 
 
 def symptom_of(finding: Finding) -> Symptom:
-    """Return what a difference looks like, whatever the names and numbers in it are."""
+    """Return the symptom of a finding, which does not depend on specific names or numbers."""
     mismatch = finding.mismatch
     step = step_of(finding.trace, mismatch.lane)
     request = "-ERR" if step is None else name_of(step)
     location = _NUMBER.sub("", mismatch.place)
-    if ".config" in location:  # which is told in many answers, and everywhere the same
+    if ".config" in location:  # Many different responses include the same configuration.
         request, location = request.partition(".")[0], location[location.index(".config") :]
     return Symptom(request, location, _change(mismatch.ours, mismatch.theirs))
 
@@ -55,7 +55,7 @@ def shows(finding: Finding | None, symptom: Symptom) -> TypeGuard[Finding]:
 
 
 def cut(finding: Finding) -> Finding:
-    """Return a finding without the steps behind a request that was answered otherwise at once."""
+    """Truncate a finding's trace after the request that differed, if that request gets an immediate response."""
     steps, step = finding.trace.steps, step_of(finding.trace, finding.mismatch.lane)
     if not isinstance(step, Request) or not (is_prompt(step.subject) or name_of(step) == PUBLISH):
         return finding
@@ -64,12 +64,12 @@ def cut(finding: Finding) -> Finding:
 
 
 def step_of(trace: Trace, lane: str) -> Step | None:
-    """Return the step whose answers come on ``lane``; None for errors, which belong to no step."""
+    """Return the step whose responses arrive on ``lane``, or None for the lane of protocol errors."""
     return next((step for step in trace.steps if getattr(step, "lane", None) == lane), None)
 
 
 def name_of(step: Step) -> str:
-    """Return what a step does, in a word or two."""
+    """Return a short name for a step, such as its API endpoint."""
     match step:
         case Request():
             return endpoint_of(step.subject)
@@ -82,12 +82,12 @@ def name_of(step: Step) -> str:
 
 
 def features(steps: Sequence[Step]) -> frozenset[str]:
-    """Return what ``steps`` are made of: requests, the members of their bodies, headers, acks, restarts."""
+    """Return the features that ``steps`` use, such as endpoints, JSON fields, headers, acks and restarts."""
     return frozenset(part for step in steps for part in _parts(step))
 
 
 def trigger(trace: Trace, lane: str) -> frozenset[str]:
-    """Return the ingredients that lead to a difference on ``lane``, without those of the step that shows it."""
+    """Return the features that trigger a difference on ``lane``, ignoring the step that reveals the difference."""
     shown = step_of(trace, lane)
     return features([step for step in trace.steps if step is not shown]) - PLAIN
 
@@ -103,7 +103,7 @@ def _parts(step: Step) -> Iterator[str]:
 
 
 def members(value: Json, path: str = "") -> Iterator[str]:
-    """Yield the members of a body, those that choose among words with their value: it decides what happens."""
+    """Yield the field paths in a JSON body. Enum fields include their value, because it affects behaviour."""
     if not isinstance(value, dict):
         return
     for name, given in value.items():
@@ -116,7 +116,7 @@ def members(value: Json, path: str = "") -> Iterator[str]:
 
 
 def _change(ours: Json, theirs: Json) -> str:
-    """Return how an answer differs, without its numbers."""
+    """Describe how two values differ, without mentioning specific numbers."""
     expected, actual = _kind(ours), _kind(theirs)
     if isinstance(ours, dict) and isinstance(theirs, dict) and expected == actual:
         missing, further = ours.keys() - theirs.keys(), theirs.keys() - ours.keys()
@@ -127,7 +127,7 @@ def _change(ours: Json, theirs: Json) -> str:
 
 
 def _kind(value: Json) -> str:
-    """Return what an answer is: the code of an error, a status, a word, or the type of anything else."""
+    """Classify a value by its error code, its status code, its enum value or else its type."""
     match value:
         case {"json": {"error": {"err_code": code}}} | {"error": {"err_code": code}} | {"err_code": code}:
             return f"error {code}"

@@ -1,4 +1,4 @@
-"""``refjs conform trace``: compares a server with refjs on one saved trace or on many random ones."""
+"""The ``refjs conform trace`` command, which compares a server with refjs on a saved trace or on random traces."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from refjs.conform.traces.trace import TraceError, has_restarts
 from refjs.terminal import Progress
 
 if TYPE_CHECKING:
-    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (it has no other name)
+    SubParsers: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]  # noqa: SLF001 (no public name)
 
 SAME: Final = 0
 DIFFERENT: Final = 1
@@ -40,7 +40,7 @@ INTERRUPTED: Final = 4
 _MAX_TRACES: Final = 1_000_000
 _MAX_JOBS: Final = 64
 _SHRUNK: Final = 5
-"""How many kinds of difference are shrunk.  Any others are printed as they were found."""
+"""The maximum number of distinct differences to shrink. Further differences are printed without shrinking."""
 _EXAMPLES: Final = f"""
 examples:
   refjs conform trace found.json --against nats://127.0.0.1:4222
@@ -67,7 +67,7 @@ _RESTARTS_HELP: Final = (
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add ``trace``; pass the parsed arguments to ``run``."""
+    """Add the ``trace`` subcommand to the parser. ``run`` executes the parsed arguments."""
     parser = subparsers.add_parser(
         "trace",
         help="play the same traces on refjs and on a server, and compare the replies",
@@ -91,9 +91,9 @@ def add_parser(subparsers: SubParsers) -> None:
 
 
 def run(args: argparse.Namespace, console: Console) -> int:
-    """Run a parsed ``refjs conform trace`` and return the exit code.
+    """Run a parsed ``refjs conform trace`` command and return the exit code.
 
-    Raises ``TraceError`` for invalid input, and ``TargetError`` if the server cannot be reached.
+    Raises ``TraceError`` for invalid input, and ``TargetError`` if the server is unreachable.
     """
     source, count = _source(args)
     began, target = time.monotonic(), Target(args.against, at_first=100)
@@ -155,7 +155,7 @@ def _report(
     if args.json is not None:
         summary = msgspec.structs.asdict(state)
         if args.streams is None and args.consumers is None:
-            summary["different"] = len(state.different)  # the other two modes list the trace numbers
+            summary["different"] = len(state.different)  # Only --streams and --consumers list the trace numbers.
         summary["seconds"] = round(seconds, 1)
         summary["kinds"] = [each.mismatch.kind for each in found]
         summary["differences"] = [
@@ -165,7 +165,7 @@ def _report(
 
 
 def describe(finding: Finding) -> str:
-    """Return a report of ``finding``: its trace as JSON, ready to save and replay, and the first difference."""
+    """Describe a finding with its first difference and its trace, as JSON that can be saved and replayed."""
     lane, location, ours, theirs = finding.mismatch
     return "\n".join(
         [

@@ -1,4 +1,4 @@
-"""Triage of a hunt's differences: confirm each one, shrink it, and report each cause once."""
+"""Confirms and shrinks each difference that a hunt finds, and reports each distinct cause once."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 
 _SHRINKING: Final = 4
-"""How many findings are shrunk at a time.  The sooner the first cause is known, the more findings it explains."""
+"""The number of findings to shrink at a time. It is small, because a known cause often explains other findings."""
 _TURNS: Final = 4
-"""How often a trace is played, each time without the causes that it has already shown."""
+"""The maximum number of times that a trace is played. Each replay avoids the bugs that earlier plays revealed."""
 
 
 @final
@@ -31,7 +31,7 @@ class Triage:
         self._parked: dict[Symptom, list[tuple[Case, Finding]]] = {}
 
     def investigate(self, case: Case) -> Task[None]:
-        """Play ``case``.  If it differs, find the cause, remove it from the trace and play the rest."""
+        """Play a test case. If the server differs, find the cause and replay the case without its trigger."""
         trace: Trace | None = case.trace
         for _ in range(_TURNS):
             if trace is None:
@@ -49,7 +49,7 @@ class Triage:
             trace = beyond(finding, cause)
 
     def _find_cause(self, case: Case, finding: Finding) -> Task[Cause | None]:
-        """Shrink a finding and return its cause.  Return None if it has to wait for its turn or does not recur."""
+        """Shrink a finding and return its cause. Return None if the finding is queued or does not recur."""
         finding, symptom = cut(finding), symptom_of(finding)
         if symptom in self._shrinking or len(self._shrinking) == _SHRINKING:
             self._parked.setdefault(symptom, []).append((case, finding))
@@ -68,7 +68,7 @@ class Triage:
             self._report(cause, case)
 
     def _take_up(self) -> Task[None]:
-        """Process the parked findings that have the most frequent symptom."""
+        """Process the queued findings that have the most frequent symptom."""
         free = [symptom for symptom in self._parked if symptom not in self._shrinking]
         if free:
             symptom = max(free, key=lambda each: len(self._parked[each]))
@@ -77,7 +77,7 @@ class Triage:
                     yield from self._find_cause(case, finding)
 
     def finish(self) -> None:
-        """Report the confirmed findings that there was no time to shrink."""
+        """Report the confirmed findings that were not shrunk before the time ran out."""
         for symptom, begun in self._shrinking.items():
             self._parked.setdefault(symptom, []).append(begun)
         for waiting in self._parked.values():

@@ -1,4 +1,7 @@
-"""The vectors of a hunt: one that ends the server must not make others fail, and those that restart it come late."""
+"""Runs the test vectors of a hunt.
+
+If a vector crashes the server, the other vectors that failed are run again. Vectors that restart the server run last.
+"""
 
 from __future__ import annotations
 
@@ -16,22 +19,23 @@ from refjs.conform.run import NO_TIME, Outcome, Report, Verdict, run
 from refjs.conform.vector import Need
 
 _JOBS: Final = 16
-"""So many vectors run side by side: most of them wait."""
+"""The number of concurrent vectors. Vectors spend most of their time waiting."""
 _ENDINGS: Final = 5
-"""After so many vectors that end the server the others are not tried again."""
+"""Failed vectors are no longer retried after this number of server crashes."""
 _CLOSED: Final = "the server closed the connection"
 FATAL: Final = "the server ended"
-"""What came where a vector ends the server."""
+"""The text that is recorded as the actual result if a vector crashes the server."""
 _SAMPLE: Final = 8
-"""One vector in so many is in the first portion."""
+"""The first batch is a sample that contains one vector out of this number."""
 _AT_ONCE: Final = 6
-"""So many vectors that operate servers are a portion: a hunt looks up between them."""
+"""The batch size for vectors that restart or reconfigure a server. A hunt checks its searches between batches."""
 
 
 def portions(entries: Sequence[Entry], *, owned: bool) -> Sequence[Sequence[Entry]]:
-    """Return the vectors to begin with: first some of every kind, which are soon judged, then all others.
+    """Split the vectors into two batches, a small sample from all areas and then the remaining vectors.
 
-    Those that need an operator are left out where the server is ``owned``; else they are skipped anyway.
+    If the oracle controls the server (``owned``), the vectors that restart or reconfigure it are omitted, because they
+    run later.
     """
     plain = [entry for entry in entries if entry.vector.need is None or not owned]
     return plain[::_SAMPLE], [entry for number, entry in enumerate(plain) if number % _SAMPLE]
@@ -39,32 +43,32 @@ def portions(entries: Sequence[Entry], *, owned: bool) -> Sequence[Sequence[Entr
 
 @final
 class Operated:
-    """The vectors that restart, configure or stop the servers that ``command`` runs.
+    """The vectors that restart, reconfigure or stop the servers that ``command`` starts.
 
-    Most of the time they wait for a server to start, so they are judged by and by, and share what servers they can.
+    These vectors spend most of their time waiting for a server to start, so they run in batches and reuse servers.
     """
 
     def __init__(self, url: str, command: str, release: str, entries: Sequence[Entry]) -> None:
         self._url = url
         self._command = command
         self._release = release
-        needs = list(Need)  # those that need most come last, and others find the servers as they are
+        needs = list(Need)  # Sort by need, so that the simpler vectors run first and can reuse the servers.
         operated = (entry for entry in entries if entry.vector.need is not None)
         self._left = sorted(operated, key=lambda entry: needs.index(entry.vector.need or Need.RESTART))
         self._bench: ServerPool | None = None
         self.apart = not command or OwnedServer(command, url or None).takes_address
-        """Whether these servers can run beside others that the command runs."""
+        """Whether the start command can run several servers at the same time."""
 
     def __len__(self) -> int:
-        """Return how many are still to be judged."""
+        """Return the number of vectors that have not run yet."""
         return len(self._left)
 
     def check_some(self) -> Report:
-        """Judge the next ones, and what is not met twice: a start may have taken too long.
+        """Run the next batch of vectors, and retry each failure once in case a server was slow to start.
 
-        Raises ``TargetError`` where no server can be started.
+        Raises ``TargetError`` if the server cannot be started.
         """
-        count = _AT_ONCE if self.apart else len(self._left)  # else they may leave no server for the next ones
+        count = _AT_ONCE if self.apart else len(self._left)  # A batch could leave the only server stopped.
         chosen, self._left = self._left[:count], self._left[count:]
         if self._bench is None:
             pool = ServerPool(self._command, None if self.apart else self._url)
@@ -81,7 +85,7 @@ class Operated:
         return run(self._command, connect, entries, salt=salt, pool=pool, release=self._release)
 
     def close(self) -> list[Outcome]:
-        """End the servers and return what was not judged."""
+        """Stop the servers and return a skipped outcome for each vector that has not run."""
         if self._bench is not None:
             self._bench.close()
         left, self._left = self._left, []
@@ -89,9 +93,9 @@ class Operated:
 
 
 def check_vectors(url: str | None, command: str | None, entries: Sequence[Entry], release: str | None = None) -> Report:
-    """Run ``entries`` and return the verdicts; where ``command`` runs the server, those that end it are found out.
+    """Run ``entries`` and return the verdicts. If ``command`` is given, identify vectors that crash the server.
 
-    ``release`` is the one to judge by, where it is not the server's own.
+    ``release`` overrides the release to check against.
     """
     report = check_server(url, list(entries), jobs=_JOBS, start=command, release=release)
     outcomes = {id(outcome.entry): outcome for outcome in report.outcomes}
@@ -99,7 +103,7 @@ def check_vectors(url: str | None, command: str | None, entries: Sequence[Entry]
         lost = [each for each in outcomes.values() if each.failure is not None and not _says(each, FATAL)]
         if not any(_says(each, CANNOT_CONNECT) for each in lost):
             break
-        # those whose connection was closed were under way, those that met no server mostly came too late
+        # Vectors whose connection was closed were running during the crash, so they are the first suspects.
         suspects = sorted(lost, key=lambda each: (not _says(each, _CLOSED), _says(each, CANNOT_CONNECT)))
         fatal = next((each for each in suspects if _ends(url, command, each.entry)), None)
         if fatal is not None:
@@ -119,6 +123,6 @@ def _says(outcome: Outcome, what: str) -> bool:
 
 
 def _ends(url: str | None, command: str | None, entry: Entry) -> bool:
-    """Run one vector twice on a server of its own: the second time there is none where the first has ended it."""
+    """Return whether a vector crashes a new server, by running it twice and checking if the second run connects."""
     report = check_server(url, [entry, entry], jobs=1, start=command)
     return _says(report.outcomes[1], CANNOT_CONNECT)

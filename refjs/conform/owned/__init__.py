@@ -1,6 +1,6 @@
 """Servers that the oracle starts, stops, kills, restarts and configures itself.
 
-``OwnedServer`` is one of them, ``Bench`` has those that vectors need.
+``OwnedServer`` controls one server process. ``ServerPool`` manages all the servers that the vectors of a run need.
 """
 
 from refjs.conform.owned.server import OwnedServer

@@ -1,4 +1,4 @@
-"""The configuration file of a server that the oracle runs."""
+"""Generates the configuration file for a server that the oracle starts."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from refjs.conform.matching import Json
 def written(
     name: str, address: tuple[str, int], store: Path, cluster: Mapping[str, Json], settings: Mapping[str, Json]
 ) -> str:
-    """Return a file in nats-server's format, which takes JSON: a setting a line.
+    """Return a configuration file in nats-server's format, with one setting per line and JSON values.
 
-    The server called ``name`` listens at ``address`` and keeps JetStream's files in ``store``; of what ``settings`` say
-    the ``jetstream`` block goes together with that.
+    The server listens at ``address`` and keeps its JetStream data in ``store``. The ``jetstream`` block in ``settings``
+    is merged with the store directory setting.
     """
     host, port = address
     jetstream = settings.get("jetstream", {})

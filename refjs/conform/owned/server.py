@@ -1,4 +1,4 @@
-"""A server that a command runs: started, ended, killed and configured, on a store of its own."""
+"""Controls a server process that a user's command starts with a temporary store."""
 
 from __future__ import annotations
 
@@ -42,13 +42,15 @@ _LOG_SHOWN: Final = 500
 
 @final
 class OwnedServer:
-    """The server that ``command`` runs in the foreground, there inside a ``with`` block and gone after it.
+    """A context manager that starts a server with ``command`` on entry and stops the server on exit.
 
-    In the command ``{port}`` stands for the port to listen on, ``{store}`` for a folder to store in and ``{config}``
-    for a configuration file in nats-server's format, which has both.  ``url`` tells where clients reach the server;
-    without it a free port of 127.0.0.1 is taken, which only a command with ``{port}`` or ``{config}`` can know.
+    The command must run the server in the foreground. In the command, ``{port}`` is replaced with the port to listen on
+    and ``{store}`` with a storage directory. ``{config}`` is replaced with a nats-server configuration file that sets
+    both the port and the directory.
 
-    Whatever does not work raises ``TargetError``, with the end of the server's log.
+    ``url`` is the address at which clients reach the server. Without ``url``, a free port on 127.0.0.1 is used, and the
+    command must contain ``{port}`` or ``{config}``. Every failure raises ``TargetError``, whose message includes the
+    end of the server's log.
     """
 
     def __init__(self, command: str, url: str | None = None, *, name: str = "oracle") -> None:
@@ -63,7 +65,7 @@ class OwnedServer:
             )
         self.name = name
         self._has_url = self._is_placed = url is not None
-        """The address stays from the first start on, so that clients find the server again; that of a URL always."""
+        """Whether the address is fixed. The address does not change after the first start, so clients can reconnect."""
         self._address = (HOST, free_port()) if url is None else parse_url(url)
         self._home = Path(tempfile.mkdtemp(prefix="refjs-owned-"))
         self._remove = weakref.finalize(self, shutil.rmtree, self._home, ignore_errors=True)
@@ -81,47 +83,47 @@ class OwnedServer:
 
     @property
     def url(self) -> str:
-        """Where clients reach the server."""
+        """The URL at which clients reach the server."""
         host, port = self._address
         return f"nats://{f'[{host}]' if ':' in host else host}:{port}"
 
     @property
     def running(self) -> bool:
-        """Whether the server was started and not ended since."""
+        """Whether the server has been started and has not been stopped since."""
         return self._process is not None
 
     def answers(self) -> bool:
-        """Tell whether the server greets clients; what is left of one that has ended by itself is cleared away."""
+        """Return whether the server sends INFO to new clients. If it does not, kill any remaining processes."""
         if self._process is not None and not _greets(self._address):
             self._end(signal.SIGKILL)
         return self._process is not None
 
     @property
     def configurable(self) -> bool:
-        """Whether the command takes a configuration file."""
+        """Whether the start command accepts a configuration file."""
         return self._takes(_CONFIG)
 
     @property
     def takes_address(self) -> bool:
-        """Whether the command is told where to listen and to store, so that several can run."""
+        """Whether the start command accepts a port and a store, so that several servers can run at once."""
         return self.configurable or (self._takes(_PORT) and self._takes(_STORE))
 
     @property
     def configured(self) -> bool:
-        """Whether the server has settings besides those of its start."""
+        """Whether the server has custom settings in addition to its default configuration."""
         return bool(self._settings)
 
     def join(self, cluster: Mapping[str, Json]) -> None:
-        """Let the server be part of a cluster from its next start on, as this ``cluster`` block says."""
+        """Set the ``cluster`` configuration block, which takes effect at the server's next start."""
         self._cluster = cluster
 
     def start(self, settings: Mapping[str, Json] | None = None) -> None:
-        """Start the server on what it stored, with other ``settings`` if any, and return when it greets clients."""
+        """Start the server with its existing store and optional new ``settings``, and wait until it sends INFO."""
         self.launch(settings)
         self.await_greeting()
 
     def launch(self, settings: Mapping[str, Json] | None = None) -> None:
-        """Start the server and return at once."""
+        """Start the server process without waiting for it to accept connections."""
         assert self._process is None, "the server is already running"
         if not self._is_placed and _is_taken(self._address):
             self._address = (HOST, free_port())
@@ -139,7 +141,7 @@ class OwnedServer:
         self._reap = weakref.finalize(self, _kill, self._process)
 
     def await_greeting(self) -> None:
-        """Return when the server that was launched greets clients."""
+        """Wait until the launched server sends INFO to new connections."""
         process = self._process
         assert process is not None, "the server was not launched"
         for _ in looks(_START_SECONDS):
@@ -153,7 +155,7 @@ class OwnedServer:
         raise TargetError(f"`{self._command}` {what} {self._host_and_port}{self._last_words()}")
 
     def stop(self, *, kill: bool = False) -> None:
-        """Tell the server to end (SIGTERM), or kill it (SIGKILL), and return when it is gone."""
+        """Stop the server with SIGTERM, or with SIGKILL if ``kill`` is set, and wait until it exits."""
         if not self._end(signal.SIGKILL if kill else signal.SIGTERM):
             seconds = f"{_STOP_SECONDS:.0f} s"
             raise TargetError(
@@ -161,14 +163,14 @@ class OwnedServer:
             )
 
     def restart(self, *, kill: bool = False, settings: Mapping[str, Json] | None = None) -> None:
-        """Stop or kill the server and start it again on what it stored, with other ``settings`` if any."""
+        """Stop or kill the server, and start it again with its existing store and optional new ``settings``."""
         self.stop(kill=kill)
         self.start(settings)
 
     def reload(self, settings: Mapping[str, Json]) -> None:
-        """Write a configuration with these ``settings`` and let the running server read it (SIGHUP).
+        """Write ``settings`` to the configuration file and send SIGHUP to the server.
 
-        Returns when its log says so, or after 2 s where it says nothing of that.
+        Returns when the server logs the reload, or after 2 s if the server does not log it.
         """
         assert self._process is not None, "the server is not running"
         said = self._log.stat().st_size
@@ -182,14 +184,14 @@ class OwnedServer:
                 return
 
     def forget(self) -> None:
-        """Kill the server, and remove all that it stored and was told."""
+        """Kill the server, delete its store and discard its custom settings."""
         self._end(signal.SIGKILL)
         shutil.rmtree(self._store, ignore_errors=True)
         self._settings = {}
         self._is_placed = self._has_url
 
     def close(self) -> None:
-        """End the server, soon by force, and remove its folder."""
+        """Stop the server, kill it if it does not exit quickly, and delete its temporary directory."""
         self._end(signal.SIGTERM, _CLOSE_SECONDS)
         self._remove()
 
@@ -222,7 +224,7 @@ class OwnedServer:
         (self._home / "server.conf").write_text(ours, encoding="utf-8")
 
     def _end(self, number: signal.Signals, seconds: float | None = None) -> bool:
-        """Send a signal to the server and all that it started; tell whether they ended by it."""
+        """Send a signal to the server's process group and return whether the server exited in time."""
         process, self._process = self._process, None
         if process is None:
             return True
@@ -233,7 +235,7 @@ class OwnedServer:
         return ended
 
     def _last_words(self) -> str:
-        """Return how the log ends, as the end of a sentence."""
+        """Return the last lines of the server's log, formatted for the end of an error message."""
         log = self._log.read_text(errors="replace") if self._log.exists() else ""
         lines = [line.strip() for line in self._secrets.redact(log).splitlines() if line.strip()]
         return (
@@ -242,7 +244,7 @@ class OwnedServer:
 
 
 def free_port() -> int:
-    """Return a port of 127.0.0.1 that is free, and that no system gives to a client before the server has it."""
+    """Return a free port on 127.0.0.1 that is below the ephemeral range, so that no client is assigned it."""
     while True:
         port = _PORTS[secrets.randbelow(len(_PORTS))]
         try:
@@ -279,7 +281,7 @@ def _greets(address: tuple[str, int]) -> bool:
 
 
 def _is_gone(process: subprocess.Popen[bytes], seconds: float) -> bool:
-    """Tell whether a process, and then what it started, ends in time."""
+    """Return whether a process exits in time. If it does, also wait briefly for its child processes."""
     if all(process.poll() is None for _ in looks(seconds)):
         return False
     for _ in looks(_LEFT_SECONDS):
@@ -289,9 +291,9 @@ def _is_gone(process: subprocess.Popen[bytes], seconds: float) -> bool:
 
 
 def looks(seconds: float) -> Iterator[None]:
-    """Yield again and again for so many seconds; a pause that lasts longer than it should counts only as it should.
+    """Yield at short intervals for the given number of seconds, for use in a polling loop.
 
-    Where this process is held up by others, so is the server.
+    Time lost by oversleeping does not count towards the limit, because a busy machine also delays the server.
     """
     while seconds > 0:
         began = time.monotonic()
@@ -301,7 +303,7 @@ def looks(seconds: float) -> Iterator[None]:
 
 
 def _send(process: subprocess.Popen[bytes], number: int) -> bool:
-    """Send a signal to a process and all that it started; tell whether anything is left of them."""
+    """Send a signal to a process group and return whether the group still exists."""
     try:
         os.killpg(process.pid, number)
     except (ProcessLookupError, PermissionError):

@@ -1,4 +1,4 @@
-"""The servers that vectors need whose steps restart them, configure them or stop one of a cluster."""
+"""Manages the servers for vectors that restart or reconfigure a server, or that need a cluster."""
 
 from __future__ import annotations
 
@@ -14,39 +14,39 @@ from refjs.conform.vector import Need, Operation, Reload, Restart, Start, Stop, 
 from refjs.types.units import Nanos
 
 _AT_A_TIME: Final = 2
-"""How many vectors that restart a server run side by side, each on its own."""
+"""The number of restart vectors that run concurrently, each on its own server."""
 
 
 @final
 class ServerGroup:
-    """One server, or the servers of a cluster, for one vector at a time; started when a vector needs them."""
+    """A standalone server or a cluster that starts on demand and serves one vector at a time."""
 
     def __init__(self, servers: Mapping[str, OwnedServer]) -> None:
         self._servers = servers
         self._first = next(iter(servers))
         self.tainted = False
-        """Whether the next vector must find other servers than this one left."""
+        """Whether the servers must be reset before the next vector uses them."""
 
     @property
     def configurable(self) -> bool:
-        """Whether the servers take a configuration file."""
+        """Whether the servers accept a configuration file."""
         return self._servers[self._first].configurable
 
     def server(self, name: str) -> OwnedServer:
-        """Return one of the servers; the first where the name is empty."""
+        """Return the server with this name, or the first server if the name is empty."""
         found = self._servers.get(name or self._first)
         if found is None:
             raise TargetError(f"The vector does not declare a server named {name}.")
         return found
 
     def prepare(self, settings: Mapping[str, Json] | None = None) -> None:
-        """Let all servers run; on empty stores where they are spoiled, or where there are ``settings`` for them."""
+        """Start all stopped servers. Reset the servers first if they are tainted or if ``settings`` is given."""
         if self.tainted or settings is not None:
             for server in self._servers.values():
                 server.forget()
             if len(self._servers) > 1:
                 _connect(self._servers)
-        self.tainted = True  # unless all are there in the end
+        self.tainted = True  # The flag stays set if a server fails to start.
         stopped = [server for server in self._servers.values() if not server.answers()]
         for server in stopped:
             server.launch(settings)
@@ -55,17 +55,17 @@ class ServerGroup:
         self.tainted = settings is not None
 
     def close(self) -> None:
-        """End all servers."""
+        """Stop all servers in the group."""
         for server in self._servers.values():
             server.close()
 
 
 @final
 class ServerPool:
-    """The server that ``command`` runs, for all vectors, and more of them for vectors that need an operator.
+    """One shared server for ordinary vectors, plus dedicated servers for vectors that need to control a server.
 
-    The command and ``url`` are those of ``OwnedServer``.  Where the command does not take a port and a store, the
-    vectors that restart the server do so with this one, when all others are done.
+    ``command`` and ``url`` have the same meaning as for ``OwnedServer``. If the command does not accept a port and a
+    store, restart vectors use the shared server after all other vectors have finished.
     """
 
     def __init__(self, command: str, url: str | None = None) -> None:
@@ -73,7 +73,7 @@ class ServerPool:
         self._server = OwnedServer(command, url)
         self._url = url
         self.apart = self._server.takes_address
-        """Whether vectors that need an operator have servers of their own."""
+        """Whether the vectors that need to control a server get dedicated servers."""
         self._racks = [ServerGroup({"": self._server})]
         self._free: queue.SimpleQueue[ServerGroup] = queue.SimpleQueue()
         self._clusters: dict[tuple[str, ...], queue.SimpleQueue[ServerGroup]] = {}
@@ -95,39 +95,39 @@ class ServerPool:
 
     @property
     def url(self) -> str:
-        """The URL of the shared server, including the login if one was given."""
+        """The URL of the shared server, including any credentials."""
         return self._url or self._server.url
 
     @property
     def at_a_time(self) -> int:
-        """How many vectors can restart a server at the same time."""
+        """The number of vectors that can restart a server at the same time."""
         return _AT_A_TIME if self.apart else 1
 
     def connect(self, vector: Vector) -> Link:
-        """Return a link to servers that a vector has for itself; waits until there are some."""
+        """Return a link to servers that are reserved for this vector. Block until such servers are free."""
         if vector.servers and self.apart:
             free = self._clusters.setdefault(tuple(vector.servers), queue.SimpleQueue())
             return OwnedLink(self._cluster(vector.servers, free), free, login_of(self.url))
         return OwnedLink(self._free.get(), self._free, login_of(self.url))
 
     def close(self) -> None:
-        """End all servers and remove what they stored."""
+        """Stop all servers and delete their stores."""
         for group in self._racks:
             group.close()
 
     def _cluster(self, names: Sequence[str], free: queue.SimpleQueue[ServerGroup]) -> ServerGroup:
-        """Return a cluster of such servers that no vector uses; another one where there is none."""
+        """Return an idle cluster with these server names, or create a new cluster if none is idle."""
         try:
             return free.get_nowait()
         except queue.Empty:
             group = ServerGroup({name: OwnedServer(self._command, name=name) for name in names})
-            group.tainted = True  # they do not know one another yet
+            group.tainted = True  # The routes between the servers are not configured yet.
             self._racks.append(group)
             return group
 
 
 def _connect(servers: Mapping[str, OwnedServer]) -> None:
-    """Make a cluster of servers that were not started yet."""
+    """Configure routes so that the servers form a cluster when they start."""
     ports = {name: free_port() for name in servers}
     for name, server in servers.items():
         routes = [f"nats://{HOST}:{port}" for other, port in ports.items() if other != name]
@@ -137,9 +137,9 @@ def _connect(servers: Mapping[str, OwnedServer]) -> None:
 
 @final
 class OwnedLink(Link):
-    """Connections to the servers of a ``group``, and the hands of their operator.
+    """A link to the servers of a ``group`` that can also start, stop, restart and reload them.
 
-    ``free`` gets the rack back when all connections are closed.
+    ``close_all`` returns the group to the ``free`` queue.
     """
 
     def __init__(self, group: ServerGroup, free: queue.SimpleQueue[ServerGroup], login: Mapping[str, str]) -> None:
@@ -158,11 +158,11 @@ class OwnedLink(Link):
 
     def operate(self, operation: Operation) -> None:
         if isinstance(operation, Restart) and operation.config is not None and not self._prepared:
-            self._prepare(operation.config)  # it begins so: one start will do
+            self._prepare(operation.config)  # Start with this configuration to avoid an extra restart.
             return
         self._prepare()
         server = self._rack.server(operation.server)
-        self._rack.tainted = True  # unless all goes well
+        self._rack.tainted = True  # The flag stays set if the operation fails.
         match operation:
             case Restart():
                 server.restart(kill=operation.kill, settings=operation.config)

@@ -1,3 +1,3 @@
-"""Reports: what a server does wrong, told to those that mend it, and the scripts that show it."""
+"""Reports that describe a server's bugs to its developers and include scripts to reproduce them."""
 
 from __future__ import annotations

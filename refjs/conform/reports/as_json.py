@@ -1,4 +1,4 @@
-"""A deviation as JSON, for programs."""
+"""Converts a deviation to JSON for machine-readable reports."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from refjs.conform.traces import trace
 
 
 def deviation_json(deviation: Deviation, excused: Mapping[str, str], scripts: Mapping[str, Scripts]) -> dict[str, Json]:
-    """Return all that is known about a deviation; ``excused`` are the ids that a baseline names, ``scripts`` by id."""
+    """Return a deviation as a JSON object. ``excused`` and ``scripts`` are keyed by deviation ID."""
     name = identity(deviation)
     written = scripts.get(name)
     return {

@@ -1,4 +1,4 @@
-"""A script as a program for nats-py, the official client: it prints what came beside what should have come."""
+"""Converts a vector to a nats-py program that prints each difference between the actual and expected responses."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ asyncio.run(main())
 
 
 def program_of(script: Object) -> str:
-    """Return the program of a vector; raise ``NoVectorError`` where a client library cannot do what it does."""
+    """Return the Python source for a vector. Raise ``NoVectorError`` if nats-py cannot perform a step."""
     steps, cleanup = script["steps"], script.get("cleanup", [])
     assert isinstance(steps, list)
     assert isinstance(cleanup, list)
@@ -159,7 +159,7 @@ def _silent(step: Object) -> Iterator[str]:
 
 
 def _check(what: str, expected: Object, name: str) -> Iterator[str]:
-    """Yield what compares a message with a pattern, and saves what later steps need."""
+    """Yield the lines of code that compare a message with a pattern and save values for later steps."""
     described = {facet: _literal(expected[facet]) for facet in _CHECKED if facet in expected}
     if described and not _is_brief(expected):
         members = ", ".join(f"{facet!r}: {literal}" for facet, literal in described.items())
@@ -170,13 +170,13 @@ def _check(what: str, expected: Object, name: str) -> Iterator[str]:
 
 
 def _is_brief(expected: Object) -> bool:
-    """Tell whether a pattern asks for no more than that there was no other error."""
+    """Return whether a pattern checks only the presence or absence of an error."""
     answer = expected.get("json")
     return expected.keys() <= {"json", "status", "reply"} and isinstance(answer, dict) and "error" in answer
 
 
 def _saved(pattern: Json, path: Sequence[str] = ()) -> Iterator[tuple[str, Sequence[str], str]]:
-    """Yield where in a message what is saved stands: the part of it, the members, and the name."""
+    """Yield the message part, the field path and the variable name of each value that a pattern saves."""
     if not isinstance(pattern, dict):
         return
     if "$as" in pattern:
@@ -187,7 +187,7 @@ def _saved(pattern: Json, path: Sequence[str] = ()) -> Iterator[tuple[str, Seque
 
 
 def _publication(step: Object) -> str:
-    """Return the subject, the payload and the headers of a message as arguments."""
+    """Return the subject, payload and headers of a message as Python call arguments."""
     described = [_text(str(step["subject"])), f"{_payload(step)}"]
     given = step.get("headers")
     headers: dict[str, Json] = given if isinstance(given, dict) else {}
@@ -209,7 +209,7 @@ def _payload(step: Object) -> str:
 
 
 def _text(text: str) -> str:
-    """Return text as an expression, with names that were saved filled in."""
+    """Return a Python expression for ``text`` that substitutes the saved variables."""
     parts = _VARIABLE.split(text.replace("{{u}}", SAMPLE))
     if not any(parts[::2]) and len(parts) > 1:
         return parts[1]
@@ -218,7 +218,7 @@ def _text(text: str) -> str:
 
 
 def _literal(pattern: Json) -> str:
-    """Return a pattern as an expression; ``...`` is what may be anything."""
+    """Return a Python expression for a pattern, in which ``...`` matches any value."""
     if isinstance(pattern, str):
         return _text(pattern)
     if isinstance(pattern, list):

@@ -1,8 +1,8 @@
-"""A trace as a vector: the same steps, with what the reference answers as expectations.
+"""Converts a trace to a test vector that has the same steps and expects the responses of refjs.
 
-A trace is a timetable, a vector a conversation: where the reference answers a step at once, the next one waits for that
-answer and for no clock.  Only time that passes without a step is waited for, and what comes meanwhile is expected in
-the order in which the reference sent it.
+A trace sends its steps at fixed times, whereas a vector waits for responses. If refjs responds to a step immediately,
+the vector waits for that response instead of a fixed delay. The vector sleeps only during the pauses in the trace, and
+expects the messages from a pause in the order in which refjs sent them.
 """
 
 from __future__ import annotations
@@ -29,28 +29,28 @@ from refjs.types.units import MILLISECOND
 Object: TypeAlias = dict[str, Json]
 
 UNKNOWN_RULE: Final = "GEN-000"
-"""The rule of a trace of which nothing is known."""
+"""The placeholder rule ID for a trace that has no associated rule."""
 
 _CREATE: Final = "$JS.API.STREAM.CREATE."
 _LOOKS: Final = ("$JS.API.CONSUMER.INFO.", "$JS.API.CONSUMER.MSG.NEXT.")
 _EVENTS: Final = "$JS.EVENT."
 _FAST: Final = "$FI"
-"""Ends the reply subjects of fast batches, which say what the message is for."""
+"""The suffix of a fast-batch reply subject, which encodes the message's role in the batch."""
 _NEXT: Final = "$JS.API.CONSUMER.MSG.NEXT."
 _MOMENT: Final = re.compile(r"\{@(\d+)\}")
 _VARIABLE: Final = re.compile(r"\{\{[A-Za-z][A-Za-z0-9_]*\}\}")
 _NO_WORD: Final = re.compile(r"[^A-Za-z0-9_]")
 _PACE: Final = 30
-"""Up to so many ms between two steps are no time that a trace lets pass, unless something in it is due at a time."""
+"""A gap of up to this many ms between two steps is not treated as a pause, unless the trace depends on timers."""
 _AT_ONCE: Final = 5
-"""So many ms after a step at most comes what it causes."""
+"""A message counts as an immediate response if it arrives within this many ms after a step."""
 _UNHEARD: Final = 60
-"""How many ms a step has that nothing answers."""
+"""The time in ms to wait after a step that gets no response."""
 _MARGIN: Final = 80
-"""So long before a message is due nothing is said about it."""
+"""The vector stops checking for silence this many ms before a message is due."""
 _TOGETHER: Final = 50
 _FAR: Final = 60_000
-"""A time that is so many ms behind the end never comes."""
+"""A timestamp that is more than this many ms after the end of the trace counts as the distant future."""
 _FUTURE: Final = "2099-12-31T23:59:59Z"
 _PAST: Final = "2001-01-01T00:00:01Z"
 _NUMBERS: Final = 10**9
@@ -58,11 +58,11 @@ _CONSUMER_SEQ: Final = 6
 
 
 class NoVectorError(Exception):
-    """A trace does what no vector can; ``str(error)`` is one sentence."""
+    """A trace cannot be expressed as a vector. The exception message is one sentence."""
 
 
 class _Due(NamedTuple):
-    """A message of the reference: when it came, in ms, where, and what it was."""
+    """A message that refjs sent, with its arrival time in ms and its lane."""
 
     at: int
     lane: str
@@ -70,10 +70,10 @@ class _Due(NamedTuple):
 
 
 def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: Collection[str] | None = None) -> Object:
-    """Return the vector of a trace or a case as JSON; raise ``NoVectorError`` where there is none.
+    """Convert a trace or a test case to a JSON vector. Raise ``NoVectorError`` if that is not possible.
 
-    ``profile`` says which release answers.  Where ``checked`` names lanes, only what comes there is told in full: of
-    other answers only whether they are errors.
+    ``profile`` selects the release whose responses are expected. If ``checked`` is given, only the responses on those
+    lanes are checked in full, and other responses are checked only for errors.
     """
     trace = described.trace if isinstance(described, Case) else described
     if any(_takes_all(step) for step in trace.steps):
@@ -95,7 +95,7 @@ def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: C
 
 
 def id_of(described: Trace | Case) -> str:
-    """Return the id of the vector: the rule, and a number that stays while the name of the case, or the trace, does."""
+    """Return a stable vector ID, which consists of the main rule and a hash of the case name or the trace."""
     name = described.name if isinstance(described, Case) else json.dumps([str(step) for step in described.steps])
     number = int.from_bytes(sha256(name.encode("utf-8", "surrogatepass")).digest()[:8]) % _NUMBERS + _NUMBERS
     return f"{described.rules[0] if isinstance(described, Case) else UNKNOWN_RULE}/{number}"
@@ -109,7 +109,7 @@ def _cleanup(trace: Trace) -> list[Json]:
 
 @final
 class _Writer:
-    """One vector being written."""
+    """Builds the steps of one vector from a trace and its recording."""
 
     def __init__(self, trace: Trace, recording: Recording, checked: Collection[str] | None) -> None:
         self._trace = trace
@@ -118,9 +118,9 @@ class _Writer:
         self._patterns = Patterns(recording)
         self._written: list[Json] = []
         self._open: dict[str, Object] = {}
-        """The subscriptions, as they are made again after a restart."""
+        """The open subscriptions, which are recreated after a restart."""
         self._replies: dict[bytes, str] = {}
-        """The names under which the reply subjects are saved that a later step uses."""
+        """Maps each reply subject that a later step uses to the variable that stores it."""
         self._moments = self._named_moments()
         self._noted: dict[int, None] = {}
         heard = [_Due(each.at // MILLISECOND, lane, each) for lane, all_ in recording.lanes.items() for each in all_]
@@ -129,7 +129,7 @@ class _Writer:
         self._pace = 0 if self._has_timers() else _PACE
 
     def write(self) -> Sequence[Json]:
-        """Return the steps."""
+        """Return the steps of the vector."""
         times = [*self._recording.times, self._recording.ended]
         for number, step in enumerate(self._trace.steps):
             due = self._take(times[number + 1], last=number + 1 == len(self._trace.steps))
@@ -142,7 +142,7 @@ class _Writer:
         return self._written
 
     def _has_timers(self) -> bool:
-        """Tell whether the trace lets time pass, or a message came when no step had caused it."""
+        """Return whether the trace has a pause, or a message that was not an immediate response to a step."""
         times = self._recording.times
         if any(later - earlier > _PACE for earlier, later in pairwise(times)):
             return True
@@ -154,7 +154,7 @@ class _Writer:
         self._written.append({"op": op, **members})
 
     def _take(self, until: int, *, last: bool) -> list[_Due]:
-        """Return what came before ``until``, and forget it."""
+        """Remove and return the messages that arrived before ``until``."""
         count = len(self._due) if last else sum(due.at < until for due in self._due)
         taken, self._due = self._due[:count], self._due[count:]
         return taken
@@ -162,12 +162,12 @@ class _Writer:
     # -- steps --------------------------------------------------------------------------------------------------
 
     def _do(self, number: int, step: Step, due: list[_Due]) -> list[_Due]:
-        """Write what the step does; return what came that is still to be expected."""
+        """Write the vector steps for one trace step, and return the messages that still need an expectation."""
         match step:
             case Request():
                 return self._request(step, due)
             case Subscribe():
-                if step.subject.startswith(_EVENTS):  # those of the steps before may still be on their way
+                if step.subject.startswith(_EVENTS):  # Events from earlier steps may still be in flight.
                     self._add("wait", time=f"{_UNHEARD}ms")
                 queue: Object = {"queue": self._fill(step.queue)} if step.queue else {}
                 self._subscribe(step.lane, {"subject": self._fill(step.subject), **queue})
@@ -192,7 +192,7 @@ class _Writer:
 
     def _request(self, step: Request, due: list[_Due]) -> list[_Due]:
         if step.subject.startswith(_LOOKS) and self._written and not _is_wait(self._written[-1]):
-            self._add("wait", time=f"{_PACE}ms")  # a consumer hears of what is stored a moment later
+            self._add("wait", time=f"{_PACE}ms")  # A consumer sees a newly stored message after a short delay.
         members: Object = {"subject": self._fill(step.subject)}
         if step.headers:
             members["headers"] = {name: self._fill(value) for name, value in step.headers.items()}
@@ -223,7 +223,7 @@ class _Writer:
             return {"base64": b64encode(bytes_of(step.text.replace(MARK, PREFIX))).decode()}
         return {"text": self._fill(step.text)}
 
-    # -- what a trace leaves open -------------------------------------------------------------------------------
+    # -- placeholders in a trace ----------------------------------------------------------------------------------
 
     def _fill_json(self, value: Json) -> Json:
         if isinstance(value, dict):
@@ -239,7 +239,7 @@ class _Writer:
         return _MOMENT.sub(self._moment, text).replace(MARK, "{{u}}")
 
     def _named_moments(self) -> Mapping[int, str]:
-        """Return names for the points in time that the trace speaks of when they have passed."""
+        """Return a variable name for each timestamp placeholder between the first stream creation and the end."""
         found = {int(each) for step in self._trace.steps for each in _MOMENT.findall(str(step))}
         created = [step.at for step in self._trace.steps if _is_creation(step)]
         inside = (moment for moment in sorted(found) if created and created[0] <= moment <= self._trace.end)
@@ -254,7 +254,7 @@ class _Writer:
         return f"{{{{{self._moments[moment]}}}}}"
 
     def _note_time(self, since: int, until: int) -> None:
-        """Save the server's time where the trace speaks of it later."""
+        """Add steps that save the server's current time in a variable, if a later step refers to this time."""
         for moment, name in self._moments.items():
             if since <= moment < until:
                 created = [step for step in self._trace.steps if isinstance(step, Request) and _is_creation(step)]
@@ -264,7 +264,7 @@ class _Writer:
                 self._add("wait", time=f"{_PACE}ms")
                 self._noted[moment] = None
 
-    # -- answering what came ------------------------------------------------------------------------------------
+    # -- replying to received messages ----------------------------------------------------------------------------
 
     def _answer(self, number: int, step: Ack | Confirm, due: list[_Due]) -> list[_Due]:
         target = self._targets.get(number)
@@ -278,7 +278,7 @@ class _Writer:
         return due
 
     def _find_targets(self) -> Mapping[int, bytes]:
-        """Return for each step that answers a message the reply subject of that one, and give it a name."""
+        """Map each step that replies to a message to that message's reply subject, and name a variable for it."""
         targets: dict[int, bytes] = {}
         for number, step in enumerate(self._trace.steps):
             if not isinstance(step, Ack | Confirm):
@@ -293,7 +293,7 @@ class _Writer:
         return (due for due in self._due if due.at < self._recording.times[number])
 
     def _deliveries(self, number: int, step: Ack) -> Sequence[bytes]:
-        """Return the ack subjects of a consumer's deliveries so far, by consumer sequence."""
+        """Return the ack subjects of a consumer's deliveries so far, sorted by consumer sequence."""
         consumer = step.consumer.replace(MARK, PREFIX)
         for lane, name in self._recording.names.items():
             consumer = consumer.replace(f"{{{lane}}}", name)
@@ -311,10 +311,10 @@ class _Writer:
         stream, consumer = (newest[0][_CONSUMER_SEQ - 1], newest[0][_CONSUMER_SEQ]) if newest else ("0", "0")
         return value.replace("{consumer}", consumer).replace("{stream}", stream)
 
-    # -- what comes ---------------------------------------------------------------------------------------------
+    # -- expected messages ----------------------------------------------------------------------------------------
 
     def _listen(self, now: int, until: int, due: Sequence[_Due]) -> None:
-        """Expect what came between two steps, and let the time pass that the trace lets pass."""
+        """Add expectations for the messages that arrived between two steps, and waits for the trace's pauses."""
         heard = bool(due) or _is_answered(self._written[-1])
         while due:
             together = [each for each in due if each.at <= due[0].at + _TOGETHER]
@@ -332,7 +332,7 @@ class _Writer:
         self._add("expect", sub=lane, messages=[self._expected(lane, each) for each in heard], **order)
 
     def _pass_time(self, time: int, *, silent: int) -> None:
-        """Let ``time`` ms pass, in the first ``silent`` of which nothing comes."""
+        """Add a wait of ``time`` ms that expects no messages during the first ``silent`` ms."""
         if time <= self._pace:
             return
         if self._open and silent > _PACE:
@@ -352,7 +352,7 @@ class _Writer:
 
 
 def in_brief(pattern: Object) -> Object:
-    """Return what must at least hold for the next steps to make sense: whether there was an error, and all names."""
+    """Reduce a pattern to the parts that later steps depend on, namely the error check and saved variables."""
     answer = pattern.get("json")
     kept: Object = {name: pattern[name] for name in ("status", "reply") if name in pattern}
     if not isinstance(answer, dict):
@@ -368,7 +368,7 @@ def in_brief(pattern: Object) -> Object:
 
 
 def _takes_all(step: Step) -> bool:
-    """Tell whether a stream is to have subjects that are not of this trace alone."""
+    """Return whether a step gives a stream a wildcard subject that would capture other traces' messages."""
     body = step.json if isinstance(step, Request) else None
     subjects = body.get("subjects") if isinstance(body, dict) else None
     return isinstance(subjects, list) and any(str(subject).startswith((">", "*")) for subject in subjects)
@@ -391,7 +391,7 @@ def _is_unicode(text: str) -> bool:
 
 
 def _named(lanes: Json) -> Json:
-    """Return lanes as names of subscriptions, which are words."""
+    """Convert lane names to valid subscription names by replacing special characters with underscores."""
     return [_named(lane) for lane in lanes] if isinstance(lanes, list) else _NO_WORD.sub("_", str(lanes))
 
 
@@ -400,7 +400,7 @@ def _is_answered(written: Json) -> bool:
 
 
 def _asks_once(step: Request | Ack) -> bool:
-    """Tell whether one answer is all that a step asks for: then nothing is left when it has come."""
+    """Return whether a step expects exactly one response."""
     if isinstance(step, Ack):
         return not step.text.startswith("+NXT ")
     if not step.subject.startswith(_NEXT):

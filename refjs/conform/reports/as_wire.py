@@ -1,4 +1,4 @@
-"""A script as lines on the wire: what to send, as one would with ``nc``, and what a correct server sends back."""
+"""Converts a vector to a protocol transcript that shows the client's lines and a correct server's replies."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import Nanos
 
 SAMPLE: Final = "REFJS001"
-"""Stands for ``{{u}}`` in scripts that are read."""
+"""The value of ``{{u}}`` in the reproduction scripts that reports show."""
 
 _QUIET: Final = ("PING", "PONG", "+OK")
 _SENT: Final = "-> "
@@ -24,9 +24,9 @@ _ACTUAL: Final = "<- "
 
 
 def wire_of(script: dict[str, Json], profile: Profile = DEFAULT) -> str:
-    """Return the lines of the conversation that a vector is: ``->`` is the client, ``<-`` a correct server.
+    """Return a vector's protocol transcript, in which ``->`` marks the client and ``<-`` marks the server.
 
-    A blank and a backslash at the end of a line, and bytes that are no text, are written as Python does.
+    Non-printable characters are shown as Python escape sequences.
     """
     link = _RecordingLink(in_process(profile.release)())
     described = vector.build({**script, "cleanup": []})
@@ -37,7 +37,7 @@ def wire_of(script: dict[str, Json], profile: Profile = DEFAULT) -> str:
 
 @final
 class _RecordingLink(Link):
-    """A link that notes what passes."""
+    """A link that records all traffic as transcript lines."""
 
     def __init__(self, link: Link) -> None:
         self._link = link

@@ -1,4 +1,4 @@
-"""What differs between two answers, put into a few kinds: what was refused, said, kept back or sent too much."""
+"""Classifies the difference between an expected and an actual response."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ENDINGS: Final = ("connection closed", "the server closed the connection", "the 
 
 @unique
 class Kind(StrEnum):
-    """How an answer differs, the gravest first."""
+    """The kinds of difference between two responses, with the most severe kind first."""
 
     CLOSED = "connection-closed"
     NO_ANSWER = "no-answer"
@@ -37,7 +37,7 @@ class Kind(StrEnum):
 
 
 class Contrast(NamedTuple):
-    """A difference: its kind, the members that it is about, and what should have been said there and was."""
+    """A classified difference, with the affected JSON fields and the expected and actual values."""
 
     kind: Kind
     members: tuple[str, ...]
@@ -46,7 +46,7 @@ class Contrast(NamedTuple):
 
 
 def contrast_of(deviation: Deviation) -> Contrast:
-    """Return what a deviation comes down to."""
+    """Classify a deviation."""
     expected, actual = deviation.expected, deviation.came
     if deviation.lane == "-ERR" or actual in ENDINGS:
         return Contrast(Kind.CLOSED, (), expected, actual)
@@ -62,7 +62,7 @@ def contrast_of(deviation: Deviation) -> Contrast:
 
 
 def error_of(answer: Json) -> str:
-    """Return the error that an answer tells, as ``10059 stream not found``; empty where it tells none."""
+    """Return the error in a response, such as ``10059 stream not found``, or an empty string if there is none."""
     if isinstance(answer, list):
         return error_of(answer[0]) if answer else ""
     if isinstance(answer, str):
@@ -81,7 +81,7 @@ def error_of(answer: Json) -> str:
 
 
 def endpoint(step: Step | None) -> str:
-    """Return what a step asks for: ``STREAM.MSG.GET``, ``publish``, ``ack``; empty for no step."""
+    """Return a step's operation, such as ``STREAM.MSG.GET``, ``publish`` or ``ack``, or an empty string for None."""
     if isinstance(step, Ack):
         return "ack"
     if not isinstance(step, Request):
@@ -90,7 +90,7 @@ def endpoint(step: Step | None) -> str:
 
 
 def step_of(deviation: Deviation) -> Step | None:
-    """Return the step whose answer differs."""
+    """Return the step whose response differs."""
     if deviation.step is not None:
         return deviation.step
     steps = () if deviation.trace is None else deviation.trace.steps
@@ -98,7 +98,7 @@ def step_of(deviation: Deviation) -> Step | None:
 
 
 def code_of(error: str) -> str:
-    """Return the number that an error begins with."""
+    """Return the numeric code at the start of an error message."""
     return error.partition(" ")[0]
 
 
@@ -137,14 +137,14 @@ def _below(parent: str, names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _members(location: str) -> tuple[str, ...]:
-    """Return the member that a place is in, without what all answers have: ``config.max_age``."""
+    """Return the field path in a location, such as ``config.max_age``, without indexes or the ``json`` prefix."""
     path = "" if location.startswith("(") else _INDEX.sub("", location).strip(".")
     path = path.removeprefix("json").strip(".")
     return (path,) if path else ()
 
 
 def short(value: Json, most: int = 120) -> str:
-    """Return a value as text that fits into a sentence."""
+    """Format a value as printable text, truncated to ``most`` characters."""
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     text = text.encode("unicode_escape").decode() if not text.isprintable() else text
     return text if len(text) <= most else f"{text[:most]}..."

@@ -1,4 +1,4 @@
-"""All places where a message differs from its pattern, and what the pattern asks for in plain words."""
+"""Finds every difference between a message and its pattern, and describes patterns in readable form."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _NAMES: Final = ("$exact", "$object")
 
 
 class FieldDifference(NamedTuple):
-    """One place, what should be there, and what is."""
+    """The location of one difference, with the expected and the actual value."""
 
     location: str
     expected: Json
@@ -26,7 +26,7 @@ class FieldDifference(NamedTuple):
 
 
 def differences(wanted: Message, came: MsgReceived, scope: Scope) -> Iterator[FieldDifference]:
-    """Yield every difference; an unexpected error hides what else would be said."""
+    """Yield every difference between a message and its pattern. An unexpected error is the only one reported."""
     received = Received(came, "")
     status = status_of(came.headers)
     if status is not None and wanted.status is ABSENT:
@@ -50,7 +50,7 @@ def _wants_error(pattern: Json) -> bool:
 
 
 def members_of(pattern: Json) -> Object:
-    """Return the members that a pattern asks of an object; none where it asks for none."""
+    """Return the fields that a pattern requires of an object, or an empty dict if it requires none."""
     if not isinstance(pattern, dict):
         return {}
     if not is_matcher(pattern):
@@ -60,7 +60,7 @@ def members_of(pattern: Json) -> Object:
 
 
 def example(pattern: Json) -> Json:
-    """Return what a pattern asks for, as a value to be read."""
+    """Return a readable example of a value that matches the pattern."""
     if isinstance(pattern, list):
         return [example(each) for each in pattern]
     if not isinstance(pattern, dict):
@@ -77,7 +77,7 @@ def example(pattern: Json) -> Json:
 
 
 def _errors(pattern: Json, actual: Object, scope: Scope) -> Iterator[FieldDifference]:
-    """Compare answers of which one at least is an error: nothing else counts then."""
+    """Compare only the ``error`` fields of two responses, at least one of which is an error."""
     asked = members_of(pattern)
     wanted = asked.get("error", ABSENT)
     wanted = ABSENT if isinstance(wanted, dict) and "$absent" in wanted else wanted
@@ -109,7 +109,7 @@ def _unlike(pattern: Json, actual: object, location: str, scope: Scope) -> Itera
 
 
 def expected_summary(wanted: Message) -> Json:
-    """Return what a message should say, as a value to be read."""
+    """Return a readable example of the payload that a message pattern expects."""
     described = next(
         (getattr(wanted, name) for name in ("json", "text") if getattr(wanted, name) is not ABSENT), "a message"
     )

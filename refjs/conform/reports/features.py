@@ -1,4 +1,4 @@
-"""Features that a server may not have at all: one line for each, however many vectors ask for them."""
+"""Detects features that a server lacks entirely, so that a report can list each missing feature once."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _FEATURES: Final = {
     "STREAM.CREATE": "streams",
     "INFO": "account information",
 }
-"""What a server does not have that leaves such a request without an answer; else it is that request alone."""
+"""Maps an API endpoint to the feature that is missing if the endpoint never responds."""
 
 _HEADERS: Final = {
     "Nats-Batch-Id": "atomic batches",
@@ -27,14 +27,14 @@ _NO_RESPONDERS: Final = b"NATS/1.0 503"
 
 
 def feature_of(step: Step | None, failure: Failure) -> str:
-    """Return what a server may not have at all that leaves a request without an answer; empty else."""
+    """Return the feature that may be missing if a request timed out or had no responders, or else an empty string."""
     silent = failure.received_message is None and failure.actual == NOTHING_RECEIVED
     nobody = failure.received_message is not None and failure.received_message.headers.startswith(_NO_RESPONDERS)
     return feature_in(step) if silent or nobody else ""
 
 
 def feature_in(step: Step | None) -> str:
-    """Return the feature that a request of the API needs; empty where it is nothing special."""
+    """Return the feature that a request depends on, or an empty string for a plain publish or another step."""
     if not isinstance(step, Request):
         return ""
     asked = endpoint(step)

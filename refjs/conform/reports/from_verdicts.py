@@ -1,4 +1,4 @@
-"""Deviations from the verdicts of vectors: what many vectors meet is told once."""
+"""Groups vector failures into deviations, so that a bug that fails many vectors is reported once."""
 
 from __future__ import annotations
 
@@ -29,18 +29,18 @@ _FEW: Final = 5
 _ENDED: Final = "the server "
 _ANSWER: Final = "[0].json."
 _DISTINCTIVE: Final = ".messages"
-"""How the place ends that says most where everything in an answer differs."""
+"""If several fields differ in the same responses, the field with this suffix represents the group."""
 
 
 class _Found(NamedTuple):
-    """A deviation of one vector, and that vector's outcome."""
+    """A deviation found by one vector, and that vector's outcome."""
 
     deviation: Deviation
     outcome: Outcome
 
 
 def deviations_of(report: Report, cases: Mapping[str, Case]) -> Sequence[Deviation]:
-    """Return what the failed vectors of a report have in common; ``cases`` are the generated ones, by id."""
+    """Group the failed vectors of a report into deviations. ``cases`` holds the generated cases by vector ID."""
     passed = [each.entry.vector for each in report.outcomes if each.verdict is Verdict.PASSED]
     served = {feature_in(step) for vector in passed for step in steps_of(vector)}
     alike: defaultdict[tuple[str, ...], list[_Found]] = defaultdict(list)
@@ -52,13 +52,13 @@ def deviations_of(report: Report, cases: Mapping[str, Case]) -> Sequence[Deviati
     deviations: dict[tuple[str, ...], Deviation] = {}
     for cause, found in _folded(alike).items():
         for each in _parted(found):
-            alone = each[0].outcome.entry.vector.id, each[0].deviation.lane  # what one answer says is told once
+            alone = each[0].outcome.entry.vector.id, each[0].deviation.lane  # Report each response only once.
             deviations.setdefault(alone if len(each) == 1 else cause, _merged(each, tried))
     return list(deviations.values())
 
 
 def _folded(alike: Mapping[tuple[str, ...], Sequence[_Found]]) -> Mapping[tuple[str, ...], Sequence[_Found]]:
-    """Tell once what differs in the very same answers: one message that is not there changes every count."""
+    """Merge differences that occur in exactly the same responses, as one lost message changes several counters."""
     together: defaultdict[Hashable, list[tuple[str, ...]]] = defaultdict(list)
     for cause, found in alike.items():
         answers = frozenset((each.outcome.entry.vector.id, each.deviation.lane) for each in found)
@@ -74,13 +74,13 @@ def _folded(alike: Mapping[tuple[str, ...], Sequence[_Found]]) -> Mapping[tuple[
 
 
 def _is_state(deviation: Deviation) -> bool:
-    """Tell whether a deviation is about what a stream or a consumer holds, and not about what it was asked to be."""
+    """Return whether a deviation concerns the state of a stream or consumer rather than its configuration."""
     kinds = {Kind.VALUE, Kind.MISSING, Kind.FURTHER}
     return not deviation.missing and ".config" not in deviation.place and contrast_of(deviation).kind in kinds
 
 
 def _parted(found: Sequence[_Found]) -> Sequence[Sequence[_Found]]:
-    """Tell a few hand-written vectors one by one: they look alike, and each stands for another rule."""
+    """Split a small group of non-generated vectors into one group per vector, as each checks a different rule."""
     written = {each.outcome.entry.vector.id for each in found if each.deviation.trace is None}
     if len(written) > _FEW or any(each.deviation.trace is not None or each.deviation.missing for each in found):
         return [found]
@@ -146,7 +146,7 @@ def _of_failure(deviation: Deviation, failure: Failure, step: Step | None, outco
 
 
 def _absent(failure: Failure) -> tuple[Json, Json]:
-    """Return what should have come and what did, where they are no two messages: lists of what is too much there."""
+    """Return the expected and actual results of a failure in which a message was missing or unexpected."""
     step = failure.asked
     if isinstance(step, Silent):
         return [], [failure.actual]
@@ -158,7 +158,7 @@ def _absent(failure: Failure) -> tuple[Json, Json]:
 
 
 def _neutral(value: Json, token: str) -> Json:
-    """Return ``value`` with the mark of traces in the place of the run's own token."""
+    """Replace the run's unique token in ``value`` with the ``%`` placeholder that traces use."""
     if isinstance(value, str):
         return value.replace(token, MARK) if token else value
     if isinstance(value, list):
@@ -169,7 +169,7 @@ def _neutral(value: Json, token: str) -> Json:
 
 
 def cause_of(deviation: Deviation) -> tuple[str, ...]:
-    """Return what deviations have in common that are probably one."""
+    """Return a grouping key that is equal for deviations that probably have the same cause."""
     if deviation.missing:
         return "missing", deviation.title
     contrast = contrast_of(deviation)
@@ -182,7 +182,7 @@ def cause_of(deviation: Deviation) -> tuple[str, ...]:
 
 
 def _merged(found: Sequence[_Found], tried: Mapping[str, int]) -> Deviation:
-    """Return one deviation for all that was found: that of the shortest vector, with the rules that explain it."""
+    """Merge a group of failures into one deviation, based on the shortest vector and the most likely rules."""
     shortest = min(found, key=lambda each: len(each.outcome.entry.vector.steps))
     chosen = shortest.deviation
     vectors = {id(each.outcome): each.outcome for each in found}
@@ -193,7 +193,7 @@ def _merged(found: Sequence[_Found], tried: Mapping[str, int]) -> Deviation:
     lane = _lane_of(chosen)
     likely = ranked(keywords_of(steps, lane, chosen.place, chosen.expected, chosen.came))
     positions = {rule: index for index, rule in enumerate(likely)}
-    # A rule all of whose vectors fail is likelier than one that is met elsewhere; of those the one that is spoken of.
+    # Rank each rule by the fraction of its vectors that failed and by how well its keywords match the failure.
     rules = sorted({*failed, *likely[:_RULES]}, key=lambda rule: _distance(rule, failed, tried, positions))
     return msgspec.structs.replace(
         chosen, rules=rules[:_RULES], explains=len(vectors), **_union(chosen, [each.deviation for each in found])
@@ -210,7 +210,7 @@ def _distance(rule: str, failed: Mapping[str, int], tried: Mapping[str, int], po
 
 
 def _union(chosen: Deviation, others: Sequence[Deviation]) -> dict[str, Json]:
-    """Return the members that are missing, or too many, in any of the answers."""
+    """Return the combined missing or unexpected fields of all responses in a group."""
     if contrast_of(chosen).kind not in {Kind.MISSING, Kind.FURTHER}:
         return {}
     expected: dict[str, Json] = {}

@@ -1,4 +1,4 @@
-"""The families as vectors: chosen by name or rule, written when they are needed, in as many processes as there are."""
+"""Selects generated test cases by name or rule, and converts them to vectors on demand in worker processes."""
 
 from __future__ import annotations
 
@@ -28,18 +28,21 @@ from refjs.types.profile import DEFAULT, Profile, profile
 _CHUNK: Final = 50
 _NICE: Final = 10
 _FEW: Final = 300
-"""So many vectors are written sooner than another process starts."""
+"""Up to this number of vectors are generated in the main process, which is faster than starting workers."""
 _UNUSUAL: Final = re.compile(r"[^\w=.,+-]+")
 _LONGEST: Final = 80
 
 
 def profile_for(version: str) -> Profile:
-    """Return the profile that a server of this version is held to: the newest one where it is none of nats-server."""
+    """Return the profile to check a server of this version against. An unknown version gets the newest profile."""
     return profile(meant_by(version))
 
 
 def choose(globs: Sequence[str], requirements: Sequence[str], wanted: Profile = DEFAULT) -> list[Case]:
-    """Return the cases whose name or id matches any glob, and that stand for any of the rules (empty: all)."""
+    """Return the cases whose name or ID matches a glob and that check one of ``requirements``.
+
+    An empty list of globs or requirements matches every case.
+    """
     return [
         case
         for case in families.cases(wanted)
@@ -50,9 +53,10 @@ def choose(globs: Sequence[str], requirements: Sequence[str], wanted: Profile = 
 
 @contextmanager
 def writing(cases: Sequence[Case], wanted: Profile = DEFAULT) -> Iterator[tuple[Iterable[Entry], Mapping[str, Case]]]:
-    """Write the vectors of ``cases``, as a server of that profile meets them, while others are judged.
+    """Convert ``cases`` to vectors for the ``wanted`` profile in the background, while other vectors run.
 
-    Yields them, each when it is written, and the cases by the vectors' ids.  What no vector can say is left out.
+    The context value is a lazy iterable of the vectors and a mapping from vector ID to case. Cases that cannot be
+    expressed as vectors are omitted.
     """
     by_id: dict[str, Case] = {}
     with _written(cases, wanted.release) as written:
@@ -72,7 +76,7 @@ def _entries(
 
 
 def export(folder: Path, wanted: Profile, progress: Progress) -> int:
-    """Write the built-in and the generated vectors to ``folder``, and return how many there are."""
+    """Write the built-in and generated vectors to ``folder``, and return the number of vectors written."""
     count = 0
     for path in sorted(corpus.VECTORS.glob("*/*.json")):
         _write(folder / path.parent.name / path.name, path.read_text(encoding="utf-8"))
@@ -110,7 +114,7 @@ def _written(cases: Sequence[Case], release: str) -> Iterator[Iterable[dict[str,
 
 
 def _lower_priority() -> None:
-    """Leave the processors to the server that is judged meanwhile, and to its judge."""
+    """Lower this worker's CPU priority, so that it does not slow down the server or the running vectors."""
     if sys.platform != "win32":
         os.nice(_NICE)
 

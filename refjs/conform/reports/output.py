@@ -1,4 +1,4 @@
-"""Where reports go: the terminal, and the files that the flags name.  Shared by all commands that judge a server."""
+"""Writes the results of ``refjs conform run`` and ``hunt`` to the terminal and to the requested report files."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ MET: Final = 0
 NOT_MET: Final = 1
 _LONGEST: Final = 300
 _WITH_SCRIPTS: Final = 100
-"""So many deviations are written with their scripts: a page of all would be too long to load."""
+"""The maximum number of deviations that get reproduction scripts. The limit keeps the HTML report small."""
 _IN_FULL: Final = 12
-"""So many deviations are printed with all that belongs to them; the others in a sentence."""
+"""The maximum number of deviations that are printed in full. Each further deviation gets one sentence."""
 
 
 def add_report_flags(parser: argparse.ArgumentParser) -> None:
@@ -49,15 +49,15 @@ def add_report_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def print_deviation(console: Console, deviation: Deviation) -> None:
-    """Print a deviation: what is wrong, the rule, where it shows, what should have come and what came."""
+    """Print a deviation with its summary, its rule, its location, and the expected and actual values."""
     console.print(Text.assemble(("DEVIATION ", "red"), printable(identity(deviation))), style="bold", soft_wrap=True)
     console.print(printable(sentence(deviation)), style="bold", soft_wrap=True)
     console.print("\n".join(map(printable, _details(deviation))), soft_wrap=True)
 
 
 def redacted(deviation: Deviation, secrets: Secrets) -> Deviation:
-    """Return ``deviation`` without the secrets that the server's responses repeat."""
-    if deviation.came in ENDINGS:  # the oracle's own words, on which the deviation's ID depends
+    """Return ``deviation`` without any secrets that the server echoed in its responses."""
+    if deviation.came in ENDINGS:  # The oracle wrote this text, and the deviation's ID depends on it.
         return deviation
     answer = [secrets.redact_json(each) for each in deviation.answer]
     return msgspec.structs.replace(deviation, came=secrets.redact_json(deviation.came), answer=answer)
@@ -92,9 +92,10 @@ def write_reports(
     verdicts: Report | None = None,
     secrets: Secrets | None = None,
 ) -> int:
-    """Print the summary, write the files that ``args`` names, and return the exit code.
+    """Print the summary, write the report files that ``args`` requests, and return the exit code.
 
-    ``target`` names the server; ``verdicts`` are those of vectors, where some were run.  Raises ``BaselineError``.
+    ``target`` is the server's display name. ``verdicts`` holds the vector results, if any vectors ran. Raises
+    ``BaselineError`` if the baseline is invalid.
     """
     found = by_urgency([redacted(each, secrets or Secrets()) for each in deviations])
     excused = baseline.with_current_ids(baseline.read(args.baseline), found)
@@ -110,7 +111,7 @@ def write_reports(
 
 
 def excuse(verdicts: Report) -> Report:
-    """Return verdicts of which every failure is excused: a baseline names what they have in common."""
+    """Mark every failed vector as expected, for use when the baseline excuses all deviations."""
     expected = [
         replace(each, verdict=Verdict.EXPECTED, reason="the baseline lists its deviation")
         if each.verdict is Verdict.FAILED
@@ -144,7 +145,7 @@ def _write_files(
 
 
 def _suite(found: Sequence[Deviation], excused: Mapping[str, str]) -> ET.Element:
-    """Return the deviations that no vector has found as a suite of JUnit, each a test that has failed."""
+    """Return a JUnit suite with one test case for each deviation that was found by a trace rather than a vector."""
     found = [each for each in found if not each.vector]
     failures = [each for each in found if identity(each) not in excused]
     counts = {"tests": str(len(found)), "failures": str(len(failures)), "skipped": str(len(found) - len(failures))}

@@ -1,4 +1,4 @@
-"""A report as one HTML page: nothing is loaded from elsewhere, no script runs, light and dark."""
+"""Renders a report as a self-contained HTML page with light and dark themes and no JavaScript."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def as_page(
     target: str,
     verdicts: Report | None = None,
 ) -> str:
-    """Return the page for ``deviations``, in their order; ``excused`` and ``scripts`` are by their ids."""
+    """Return an HTML page that lists ``deviations`` in order. ``excused`` and ``scripts`` are keyed by deviation ID."""
     wrong = [each for each in deviations if not each.missing and identity(each) not in excused]
     missing = [each for each in deviations if each.missing]
     known = [each for each in deviations if not each.missing and identity(each) in excused]
@@ -117,7 +117,7 @@ def _json(value: Json) -> str:
 
 
 def _text(text: str, *, lines: bool = False) -> str:
-    """Return text for HTML: what cannot be seen is written as an escape."""
+    """Escape text for HTML, and show non-printable characters as escape sequences."""
     kept = "\n" if lines else ""
     seen = (each if each.isprintable() or each in kept else each.encode("unicode_escape").decode() for each in text)
     return escape("".join(seen))

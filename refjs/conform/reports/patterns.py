@@ -1,6 +1,6 @@
-"""What the reference answered, as patterns of a vector: what chance or the clock decides is left open.
+"""Converts the responses of refjs to vector patterns, with wildcards for random and time-dependent values.
 
-A trace is played with a prefix as long as ``{{u}}``, so that every size in bytes is the same in each run.
+The trace is played with a prefix of the same length as ``{{u}}``, so that all byte counts are the same in every run.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from refjs.wire.client import MsgReceived
 Object: TypeAlias = dict[str, Json]
 
 PREFIX: Final = "Q7ZV3KXW"
-"""Stands for ``{{u}}`` while the reference plays."""
+"""The name prefix that replaces ``{{u}}`` while refjs plays a trace."""
 
 _UTF8: Final = "utf-8"
 _VARIABLE: Final = re.compile(r"\{\{(?=[A-Za-z][A-Za-z0-9_]*\}\})")
@@ -29,31 +29,31 @@ _TIME: Final = r"\d{4}-\d\d-\d\dT(?!00:00:00Z)\d\d:\d\d:\d\d(?:\.\d{1,9})?Z"
 _ANY_TIME: Final = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z"
 _FLOW: Final = r"(?<=\$JS\.FC\.)[^.\s]+\.[^.\s]+\.\w+"
 _RESTORE: Final = r"(?<=\$JS\.SNAPSHOT\.RESTORE\.)\S+"
-"""Whose last token is random."""
+"""Matches the end of a restore subject, whose last token is random."""
 _ACKED: Final = rf"(?<=\.){EPOCH // 10**13}\d{{13}}(?=\.)"
-"""The time of a message in an ack subject: that of the reference."""
+"""Matches the message timestamp in an ack subject, assuming that the clock started at the virtual epoch."""
 _SPECIAL: Final = re.compile(r"[\\^$.|?*+()\[\]{}/]")
 _DECIMAL: Final = re.compile("0|[1-9][0-9]*")
 _ACK_TIME: Final = 7
-"""Which token of an ack subject is the time of the message."""
+"""The index of the timestamp token in an ack subject."""
 
 _SOURCE: Final = re.compile(r"(\r\nNats-Stream-Source: [^\r]* )[^ \r]+(?=\r\n)")
-"""The header of a copied message; it ends with an identity that is new for each source."""
+"""Matches the header of a sourced message, which ends with an ID that is different for each source."""
 
 _LEFT_OPEN: Final = ("invalid JSON: ", "Bad Request - json: ", "change to limits violates consumers: ")
-"""How errors begin that go on with the words of the library that reads JSON, or with names in any order."""
+"""Prefixes of error messages that continue with text from the JSON library or with names in arbitrary order."""
 _API_EVENT: Final = ("$JS.EVENT.", "$SYS.")
 _OPEN: Final[Mapping[str, Json]] = {
     "pause_remaining": {"$type": "int"},
     "active": {"$type": "int"},
     "ack_time": {"$type": "int"},
 }
-"""Members of answers whose value depends on when they were asked for."""
+"""Patterns for the response fields whose value depends on the time of the request."""
 
 
 @final
 class Patterns:
-    """Turns messages of one recording into what a vector expects; remembers which names it has saved."""
+    """Converts the messages of one recording to vector patterns, and tracks the variables that the patterns save."""
 
     def __init__(self, recording: Recording) -> None:
         self._prefix = recording.prefix
@@ -62,23 +62,23 @@ class Patterns:
         self._lanes = recording.names
         self._saved: dict[str, None] = {}
         self._pin = ""
-        """The client that was pinned last."""
+        """The most recent pin ID."""
         self._consumers: dict[tuple[Json, Json], None] = {}
-        """Those that answers have told of, each by its stream and name."""
+        """The consumers that have appeared in responses, keyed by stream name and consumer name."""
         chance = "|".join(re.escape(name) for name in self._variables)
         random = f"{_FLOW}|{_RESTORE}|{_ACKED}"
         known = f"(?!{random})({re.escape(self._prefix)})|({chance or '(?!)'})"
         self._open = re.compile(f"{known}|({_TIME})|({random})")
 
     def fill(self, text: str) -> str:
-        """Return text of a trace with names that the server gave until now as variables; others stay as they are."""
+        """Replace trace placeholders for server-assigned names with the vector variables saved so far."""
         for lane, name in self._lanes.items():
             if name in self._saved:
                 text = text.replace(f"{{{lane}}}", self._known(name))
         return text.replace("{pin}", self._known(self._pin)) if self._pin else text
 
     def message(self, message: MsgReceived) -> Object:
-        """Return the pattern of a whole message."""
+        """Return the pattern for a complete message."""
         subject = text_of(message.subject)
         pattern: Object = {}
         if not subject.startswith("_INBOX."):
@@ -90,7 +90,7 @@ class Patterns:
         return {**pattern, **self._payload(message, subject)}
 
     def text(self, text: str) -> Json:
-        """Return the pattern of a text: itself, or what is like it where something in it is left open."""
+        """Return the pattern for a string, which is a literal unless the string has variable parts."""
         found = self._open.fullmatch(text)
         if found is not None and found[3]:
             return {"$type": "time"}
@@ -104,7 +104,7 @@ class Patterns:
         return list(self._open.finditer(text))
 
     def _name(self, name: str) -> Json:
-        """Return the pattern of a name that the server chose: saved the first time."""
+        """Return the pattern for a server-assigned name. The first occurrence saves the name in a variable."""
         if name in self._saved:
             return self._known(name)
         self._saved[name] = None
@@ -126,7 +126,7 @@ class Patterns:
             return self._known(found[0])
         return _ANY_TIME if found[3] else r"\S+"
 
-    # -- members of a message -----------------------------------------------------------------------------------
+    # -- parts of a message ---------------------------------------------------------------------------------------
 
     def _reply(self, reply: str) -> Json:
         if reply.startswith("_INBOX."):
@@ -153,7 +153,7 @@ class Patterns:
     def _header(self, name: str, value: str) -> Json:
         if name == "Nats-Pin-Id" and value in self._variables:
             self._pin = value
-        if name == "Nats-Stream-Source":  # ends with an identity that is new for each source
+        if name == "Nats-Stream-Source":  # The value ends with an ID that is different for each source.
             return {"$regex": self._regex(value).rpartition(" ")[0] + r" \S+"} if " " in value else self.text(value)
         return self.text(value)
 
@@ -168,7 +168,7 @@ class Patterns:
         return {"text": self.text(text)}
 
     def _answer(self, value: Object) -> Json:
-        """Return the pattern of an answer: exactly its members, but for what ``compare`` leaves out as noise."""
+        """Return an exact pattern for a JSON response, with wildcards for the fields that ``compare`` ignores."""
         kept: Object = json.loads(json.dumps(value))
         for noise in NOISE:
             noise(kept)
@@ -177,9 +177,10 @@ class Patterns:
         return {"$exact": {**described, **noisy, **self._consumer_position(value)}}
 
     def _consumer_position(self, value: Object) -> Object:
-        """Return where a consumer is that has delivered nothing: open but where it begins.
+        """Return a pattern that accepts any ``delivered.stream_seq`` if an existing consumer has delivered nothing.
 
-        It depends on what woke the server how far that has looked for messages in vain (CON-POS-014).
+        That sequence shows how far the server has scanned without finding a message, which depends on the server's
+        internal scheduling (CON-POS-014).
         """
         delivered, consumer = value.get("delivered"), (value.get("stream_name"), value.get("name"))
         known = consumer in self._consumers
@@ -207,7 +208,7 @@ class Patterns:
 
     def _object(self, value: Object, name: str) -> Json:
         described = {key.replace(self._prefix, "{{u}}"): self._value(each, key) for key, each in value.items()}
-        # An empty stream on a disk may tell what it does not have, and a source what it tries: others may stand there.
+        # Allow extra fields, which nats-server may add for an empty file-based stream or a source that is retrying.
         loose = (name == "state" and value.get("messages") == 0) or name in {"source", "mirror"}
         return {"$object": described} if loose else {"$exact": described}
 

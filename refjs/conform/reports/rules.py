@@ -1,4 +1,4 @@
-"""The words of the catalogue's rules, for reports."""
+"""Looks up the text of catalogue rules for reports."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.conform.catalogue import CatalogueError, Requirement
 
 @cache
 def all_rules() -> Mapping[str, Requirement]:
-    """Return the catalogue by ID; nothing where it is not there."""
+    """Return all rules by ID, or an empty dict if the catalogue is not installed."""
     try:
         return catalogue.load(catalogue.INSTALLED)
     except CatalogueError:
@@ -19,6 +19,6 @@ def all_rules() -> Mapping[str, Requirement]:
 
 
 def text_of(rule: str) -> str:
-    """Return the words of a rule, or where to find them."""
+    """Return the text of a rule, or a pointer to ``docs/spec`` if the rule is unknown."""
     known = all_rules().get(rule)
     return "(see docs/spec)" if known is None else known.text

@@ -1,4 +1,4 @@
-"""The shortest script of a deviation, in three forms: a vector, a program for nats-py, lines on the wire."""
+"""Renders the reproduction of a deviation as a vector, as a nats-py program and as a protocol transcript."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from refjs.conform.reports.as_wire import wire_of
 
 
 class Scripts(NamedTuple):
-    """Each form as text; empty where the script cannot be written so."""
+    """The three forms of a reproduction. A form is empty if the reproduction cannot be expressed in it."""
 
     vector: str
     program: str
@@ -24,7 +24,7 @@ class Scripts(NamedTuple):
 
 
 def scripts_of(deviation: Deviation) -> Scripts:
-    """Return the scripts that show a deviation."""
+    """Return the scripts that reproduce a deviation."""
     script = _script(deviation)
     if script is None:
         return Scripts("", "", "")
@@ -32,7 +32,7 @@ def scripts_of(deviation: Deviation) -> Scripts:
 
 
 def written(script: Object) -> str:
-    """Return a vector as JSON, a step a line."""
+    """Format a vector as JSON with one step per line."""
     lines: list[str] = []
     for name, value in script.items():
         if name in {"steps", "cleanup"} and isinstance(value, list):
@@ -48,7 +48,7 @@ def _script(deviation: Deviation) -> Object | None:
         if deviation.trace is None:
             written_by_hand = _by_hand().get(deviation.vector)
             return None if written_by_hand is None else _up_to(written_by_hand, deviation.lane)
-        if step_index(deviation.lane) is not None:  # a generated vector's own words
+        if step_index(deviation.lane) is not None:  # The lane is a step location in a generated vector.
             return _up_to(as_vector(deviation.trace), deviation.lane)
         return as_vector(deviation.trace, checked={deviation.lane})
     except NoVectorError:
@@ -56,7 +56,7 @@ def _script(deviation: Deviation) -> Object | None:
 
 
 def _up_to(script: Object, location: str) -> Object:
-    """Return a vector that ends with the step at ``location``, and asks little of those before it."""
+    """Truncate a vector after the step at ``location``, and relax the expectations of the earlier steps."""
     last = step_index(location)
     steps = script["steps"]
     if last is None or not isinstance(steps, list):

@@ -1,4 +1,4 @@
-"""What to mend first: what ends the server, what keeps most from working, then what most scripts meet."""
+"""Sorts deviations by urgency. Crashes come first, then severe differences, then the most frequent differences."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from refjs.conform.reports.summary import identity
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(Kind)}
 _SEVERE: Final = _RANKS[Kind.MISSING]
-"""Before it are differences that change what a client does next."""
+"""The kinds of difference that rank before this one are severe, because they affect what a client does next."""
 
 
 def by_urgency(deviations: Sequence[Deviation]) -> list[Deviation]:
-    """Return ``deviations`` with those first that are to be mended first; what is missing as a whole comes last."""
+    """Return ``deviations`` sorted with the most urgent first. Missing features come last."""
     return sorted(deviations, key=_key)
 
 

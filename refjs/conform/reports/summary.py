@@ -1,4 +1,4 @@
-"""A deviation in one sentence, and the name that it keeps from run to run."""
+"""Builds the one-sentence summary of a deviation and its stable ID."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ _SHOWN: Final = 60
 _SETTINGS: Final = 2
 _CREATES: Final = ("STREAM.CREATE", "CONSUMER.CREATE")
 _LOOKS: Final = (".INFO", ".GET", ".LIST", ".NAMES", ".NEXT")
-"""How endpoints end that change nothing."""
+"""The suffixes of the API endpoints that read state or fetch messages."""
 _KNOWN: Final = frozenset({"name", "stream_name", "subjects", "storage", "durable_name", "ack_policy"})
-"""What nearly every request says, whatever it is about."""
+"""JSON fields that appear in nearly every request and are therefore omitted from summaries."""
 _DOES: Final = {"publish": "a publish", "ack": "an ack", "subscription": "a subscriber"}
 
 
 def identity(deviation: Deviation) -> str:
-    """Return a name for a deviation that another run gives it, too: a vector, or rule, request and change."""
+    """Return a deviation's stable ID, which is either a vector ID or a combination of rule, request and change."""
     if deviation.vector and deviation.trace is None and deviation.explains == 1 and not deviation.missing:
         return deviation.vector
     rule = deviation.rules[0] if deviation.rules else "NO-RULE"
@@ -38,7 +38,7 @@ def identity(deviation: Deviation) -> str:
 
 
 def sentence(deviation: Deviation) -> str:
-    """Return one sentence that says what the server does and what a correct one would do."""
+    """Return one sentence that contrasts the server's behaviour with the correct behaviour."""
     if deviation.missing:
         return f"The server does not support {title_of(deviation) or identity(deviation)}."
     step = step_of(deviation)
@@ -51,12 +51,12 @@ def sentence(deviation: Deviation) -> str:
 
 
 def title_of(deviation: Deviation) -> str:
-    """Return the title to show.  Only a generated title has placeholders; in any other title, ``%`` is literal."""
+    """Return a deviation's title for display. ``%`` is a placeholder only in the titles of generated cases."""
     return deviation.title if deviation.trace is None else plain(deviation.title)
 
 
 def plain(text: str) -> str:
-    """Return text of a trace without the mark that stands for its prefix."""
+    """Remove the placeholder for the trace's name prefix from ``text``."""
     return _MARK.sub("", text)
 
 
@@ -65,7 +65,7 @@ def _describe_step(request: str, before: str, contrast: Contrast) -> str:
     names = ", ".join(f"`{name}`" for name in contrast.members[:_FEW])
     more = len(contrast.members) - _FEW
     names += f" and {more} more" if more > 0 else ""
-    # A subscription has messages, not a response.
+    # A subscription receives messages rather than a response.
     is_subscriber = request == _DOES["subscription"]
     response = f"the {request} response" if request.isupper() else f"the response to {request}"
     response = "the subscriber's message" if is_subscriber else response
@@ -98,7 +98,7 @@ def _describe_step(request: str, before: str, contrast: Contrast) -> str:
 
 
 def _request(step: Step | None) -> str:
-    """Return a request in a few words, with what is special about it."""
+    """Return a short description of a request, including its notable fields and headers."""
     name = endpoint(step)
     words = _DOES.get(name, name)
     if isinstance(step, Ack):
@@ -122,7 +122,7 @@ def _members(body: Json) -> Iterator[str]:
 
 
 def _before(deviation: Deviation, step: Step | None) -> str:
-    """Return what matters of the steps before: how the stream is configured, and the last that changed something."""
+    """Describe the context of a step, namely the relevant configuration and the last request that changed state."""
     steps = deviation.earlier if deviation.trace is None else deviation.trace.steps
     earlier = [each for each in steps if step is None or each.at < step.at]
     setting = _setting(earlier)
@@ -137,7 +137,7 @@ def _before(deviation: Deviation, step: Step | None) -> str:
 
 
 def _setting(steps: Sequence[Step]) -> str:
-    """Return what is special about the stream and the consumer that were created last."""
+    """Describe the notable settings of the most recently created stream or consumer."""
     for step in reversed(steps):
         if isinstance(step, Request) and endpoint(step) in _CREATES:
             parts = list(_members(step.json))[:_SETTINGS]
@@ -147,7 +147,7 @@ def _setting(steps: Sequence[Step]) -> str:
 
 
 def _expected_summary(answer: Json) -> str:
-    """Return what an answer says, in a few words."""
+    """Return a short description of a response."""
     if isinstance(answer, list) and answer:
         return _expected_summary(answer[0])
     error = error_of(answer)

@@ -1,4 +1,4 @@
-"""The steps of a vector as those of a trace: what tells about a script reads both alike."""
+"""Converts vector steps to trace steps, so that the reporting code can handle vectors and traces alike."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ _ACKS: Final = ("+", "-")
 
 
 def steps_of(vector: Vector) -> Sequence[Step]:
-    """Return what a vector does, each step's lane being its place: enough to describe it, not to play it."""
+    """Return a vector's steps as trace steps, with each step's location as its lane.
+
+    The result is sufficient for describing the vector, but it cannot be played.
+    """
     steps = list(_steps(vector.steps, "steps"))
     asked = {step.reply: step for step in vector.steps if isinstance(step, Pub) and step.reply}
     inboxes = {
@@ -31,7 +34,7 @@ def steps_of(vector: Vector) -> Sequence[Step]:
 
 
 def _on_lane(step: Step, renamed: Mapping[str, str]) -> Step:
-    """Return a step on the lane of the subscription that its answers come to."""
+    """Return ``step`` with its lane renamed to the subscription that receives its responses."""
     lane = renamed.get(str(getattr(step, "lane", "")))
     return msgspec.structs.replace(step, lane=lane) if lane and isinstance(step, Request | Ack) else step
 

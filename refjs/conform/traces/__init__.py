@@ -1,8 +1,11 @@
-"""Traces: what one client sends to a server.  A trace has no expected replies; refjs supplies them.
+"""A trace is a timed list of the operations that one client sends to a server.
 
-- The format: ``trace`` (JSON), ``moments`` and ``stretch`` (times).
-- Writing traces: ``builder`` by hand, ``draft`` at random.  The random kinds are ``stream_traces``, ``source_traces``,
-  ``consumer_traces``, ``mixed_traces`` and ``restart_traces``.
-- Playing them: ``play`` (on schedule), ``lockstep`` (step by step), ``stage`` (many at once), ``run`` (on refjs).
-- Comparing replies: ``compare``, ``normalize`` and ``replay``.
+A trace contains no expected replies, because refjs computes them.
+- ``trace`` defines the JSON format, and ``moments`` and ``stretch`` adjust the times in a trace.
+- ``builder`` writes traces step by step, and ``draft`` adds random choices.
+- ``stream_traces``, ``source_traces``, ``consumer_traces``, ``mixed_traces`` and ``restart_traces`` generate random
+  traces.
+- ``play`` plays traces on schedule, ``lockstep`` plays them step by step, and ``stage`` plays many at once.
+- ``run`` plays traces on refjs.
+- ``compare``, ``normalize`` and ``replay`` compare the replies of two servers.
 """

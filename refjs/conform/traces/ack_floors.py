@@ -1,8 +1,8 @@
-"""Ack floors of consumers that pass over messages, brought down to what the consumer was sent.
+"""Normalises the ack floor of a consumer that skips messages, by rounding it down to a delivered message.
 
-A floor lies somewhere between two messages that the consumer wants, and so does the place where a reset begins.  Where
-exactly depends on how far nats-server had looked for the next one, and so on what woke it (CON-POS-014).  A filter lets
-messages be passed over; so does the removal of some, which shows where a consumer is reset.
+The ack floor and the reset position of such a consumer can lie anywhere between two matching messages. The exact value
+depends on how far nats-server has scanned, which depends on its internal scheduling (CON-POS-014). A consumer skips
+messages if it has a filter. A consumer also skips deleted messages, which becomes visible when the consumer is reset.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ _ACK: Final = "$JS.ACK."
 _FILTERS: Final = ("filter_subject", "filter_subjects")
 _RESET: Final = "reset_seq"
 _SEQ_AT: Final = 5
-"""Where the ack subject has the sequence in the stream (CON-DLV-001)."""
+"""The index of the stream sequence token in an ack subject (CON-DLV-001)."""
 
 
 def without_gaps(observations: Observations) -> Observations:
-    """Return ``observations`` with each such place as that of the last message below it which was delivered."""
+    """Round each ack floor and reset position in ``observations`` down to the nearest delivered message."""
     delivered: dict[str, list[int]] = {}
     for consumer, seq in _deliveries(observations):
         delivered.setdefault(consumer, []).append(seq)
@@ -62,6 +62,6 @@ def _lowered(described: Json, delivered: dict[str, list[int]], reset: Container[
 
 
 def _below(seqs: Sequence[int], location: Json) -> int:
-    """Return the last of ``seqs`` that is not above ``location``, 0 where there is none."""
+    """Return the largest element of ``seqs`` that does not exceed ``location``, or 0 if there is none."""
     at = bisect_right(seqs, location) if isinstance(location, int) else 0
     return seqs[at - 1] if at else 0

@@ -1,4 +1,4 @@
-"""``TraceBuilder``, which writes a trace step by step, and ``Case``, a trace with a name and the rules it covers."""
+"""Defines ``TraceBuilder``, which builds a trace step by step, and ``Case``, which is a named trace."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from refjs.conform.traces.trace import REST, Ack, Confirm, Request, Restart, Ste
 Object: TypeAlias = dict[str, Json]
 
 STREAM: Final = "%S"
-"""The stream that most traces use."""
+"""The name of the stream that most traces use."""
 FULL_INFO: Final[Object] = {"subjects_filter": ">", "deleted_details": True}
 """The body of a STREAM.INFO request that asks for every detail."""
 
@@ -21,10 +21,10 @@ _SETTLE: Final = 60
 
 
 class Case(NamedTuple):
-    """A trace with a description.  For a random trace, the description is empty.
+    """A test case, which is a trace with a name, a title and rules. These fields are empty for a random trace.
 
-    ``name`` is stable and looks like a path (``streams/config/max_msgs=0/update``).  ``title`` is one sentence in the
-    present tense.  ``rules`` lists IDs from the rule catalogue, the most relevant one first.
+    ``name`` is stable and looks like a path (``streams/config/max_msgs=0/update``). ``title`` is one sentence in the
+    present tense. ``rules`` lists IDs from the rule catalogue, with the most relevant rule first.
     """
 
     name: str
@@ -34,14 +34,14 @@ class Case(NamedTuple):
 
 
 Family: TypeAlias = Callable[[], Iterator[Case]]
-"""Yields the same cases in the same order on every call."""
+"""A function that yields the same test cases in the same order on every call."""
 
 
 class TraceBuilder:
-    """Writes a trace.  ``%`` in a name or a subject stands for a prefix that no other trace uses.
+    """Builds a trace. ``%`` in a name or subject is a placeholder for a prefix that is unique to the trace.
 
-    Steps are ``pace`` ms apart, and the trace ends ``settle`` ms after the last one.  Methods that open a lane return
-    its name.
+    Steps are ``pace`` ms apart, and the trace ends ``settle`` ms after the last step. A lane is a named list of the
+    messages that one request or subscription receives. Methods that open a lane return the lane's name.
     """
 
     def __init__(self, pace: int = _PACE, settle: int = _SETTLE) -> None:
@@ -57,7 +57,7 @@ class TraceBuilder:
         self.now += self._pace
 
     def lane(self, kind: str) -> str:
-        """Return a lane name for the next step.  If ``kind`` is empty, the step asks for no reply."""
+        """Return a lane name for the next step. An empty ``kind`` gives an empty name, which requests no reply."""
         return kind and f"{kind}{len(self.steps)}"
 
     def ask(
@@ -86,7 +86,7 @@ class TraceBuilder:
         return lane
 
     def create(self, name: str = STREAM, /, **config: Json) -> str:
-        """Create a stream.  See ``stream_config`` for the defaults."""
+        """Create a stream, with the defaults from ``stream_config``."""
         return self.ask(f"STREAM.CREATE.{name}", stream_config(name, config))
 
     def update(self, name: str = STREAM, /, **config: Json) -> str:
@@ -98,7 +98,11 @@ class TraceBuilder:
         return self.ask(f"STREAM.INFO.{name}", dict(FULL_INFO), kind)
 
     def rest(self, name: str = STREAM, ms: int = 30) -> None:
-        """Request the stream info once the stream is idle.  refjs waits ``ms``; a server is polled until it agrees."""
+        """Request the stream info once the stream is idle.
+
+        refjs waits for ``ms`` milliseconds of virtual time. A real server is polled until its response matches the
+        response of refjs.
+        """
         self.wait(ms)
         self.look(name, REST)
 
@@ -110,7 +114,7 @@ class TraceBuilder:
         return self.request(f"{self.lane('fast')}.{location}.$FI", subject, text, headers)
 
     def ack(self, consumer: str, nth: int, text: str = "+ACK", *, confirmed: bool = True) -> None:
-        """Acknowledge a delivery of ``consumer`` (``<stream>.<name>``).  ``nth`` counts by consumer sequence."""
+        """Acknowledge the ``nth`` delivery, in consumer sequence order, of ``consumer`` (``<stream>.<name>``)."""
         self.add(Ack(at=self.now, lane=self.lane("ack") if confirmed else "", consumer=consumer, nth=nth, text=text))
 
     def subscribe(self, subject: str, queue: str = "", *, lane: str = "") -> str:
@@ -120,15 +124,15 @@ class TraceBuilder:
         return lane
 
     def listen(self, stream: str = STREAM) -> str:
-        """Subscribe to all consumer events of ``stream``.  Their order is not compared."""
+        """Subscribe to all consumer events of ``stream``. The order of these events is not compared."""
         return self.subscribe(f"$JS.EVENT.*.CONSUMER.*.{stream}.*", lane=f"{UNORDERED} {self.lane('event')}")
 
     def confirm(self, lane: str, headers: Mapping[str, str] | None = None) -> None:
-        """Answer the last flow-control request on ``lane``.  See ``Confirm`` for the placeholders in ``headers``."""
+        """Reply to the last flow-control request on ``lane``. ``Confirm`` lists the placeholders for ``headers``."""
         self.add(Confirm(at=self.now, lane=lane, headers=dict(headers or {})))
 
     def unsubscribe(self, lane: str) -> None:
-        """End the subscription of ``lane``."""
+        """Cancel the subscription that belongs to ``lane``."""
         self.add(Unsubscribe(at=self.now, lane=lane))
 
     def restart(self, *, kill: bool = False) -> None:
@@ -136,7 +140,7 @@ class TraceBuilder:
         self.add(Restart(at=self.now, kill=kill))
 
     def wait(self, ms: int) -> None:
-        """Let time pass before the next step or the end."""
+        """Insert a pause of ``ms`` milliseconds before the next step or the end of the trace."""
         self.now += ms
 
     def trace(self) -> Trace:
@@ -144,18 +148,21 @@ class TraceBuilder:
         return Trace(steps=list(self.steps), end=self.now + self.settle)
 
     def case(self, name: str, title: str, *rules: str) -> Case:
-        """Return the finished trace as a case."""
+        """Return the finished trace as a named test case."""
         return Case(name, title, rules, self.trace())
 
 
 def stream_config(name: str, config: Mapping[str, Json]) -> Object:
-    """Return ``config`` with a name.  The defaults are memory storage and the subject ``%.>``; None omits a field."""
+    """Return a stream configuration that defaults to memory storage and the subject ``%.>``.
+
+    Fields whose value is None are omitted.
+    """
     whole: Object = {"name": name, "subjects": ["%.>"], "storage": "memory", **config}
     return {key: value for key, value in whole.items() if value is not None}
 
 
 def needs_time(trace: Trace) -> bool:
-    """Return whether ``trace`` waits somewhere, so that its steps must be sent on schedule and not in lockstep."""
+    """Return whether ``trace`` contains a pause, in which case it must be played on schedule, not in lockstep."""
     before = 0
     for step in trace.steps:
         rests = isinstance(step, Request) and step.lane.startswith(REST)

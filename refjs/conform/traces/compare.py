@@ -1,9 +1,9 @@
-"""What two servers did in the same trace, put into the same words and compared.
+"""Normalises and compares the replies of two servers to the same trace.
 
-Lane by lane: the order of messages on one subscription counts, that between subscriptions does not, and neither does
-when a message came, as long as both servers agree within a tolerance.  Points in time, in answers and in headers too,
-are written ``@<ms since the trace began>`` and compared with the same tolerance.  What is normalised away beyond that
-stands in ``NOISE`` with its reason.
+The comparison is done separately for each lane, that is, for each subscription or request. Message order matters within
+a lane but not between lanes. Arrival times must agree within a tolerance. Timestamps in payloads and headers are
+rewritten as ``@<ms since the trace began>`` and compared with the same tolerance. ``NOISE`` lists the other
+normalisations.
 """
 
 from __future__ import annotations
@@ -28,25 +28,25 @@ from refjs.wire.client import MsgReceived
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z")
 _MIDNIGHT: Final = "T00:00:00Z"
 _LAYOUT: Final = "2006-01-02T15:04:05Z"
-"""How a complaint about a time says what one looks like."""
+"""Go's time layout, which appears in error messages about invalid timestamps."""
 _ACK_TIME: Final = re.compile(r"(\$JS\.ACK\.\S+\.)(\d{19})(?=\.)")
 _IDENTITY: Final = re.compile(r"(Nats-Stream-Source: [^\r]*) \w{8}\r")
 _TOKEN: Final = re.compile(r"(\$JS\.(?:FC\.[^.]+|SNAPSHOT\.RESTORE)\.[^.]+)\.\w+")
-"""Names of flow-control requests and of restores, which are chance."""
+"""Matches the subjects of flow-control requests and restores, whose last token is random."""
 UNORDERED: Final = "any"
-"""How lanes begin on which the order is chance: that of the messages that expire together, say."""
+"""The prefix of lanes whose message order is arbitrary, for example because several messages expire together."""
 
 ANY_TIME: Final = 1 << 62
-"""A tolerance that no trace reaches: its times are not those of a clock."""
+"""A tolerance that is large enough to disable the comparison of times."""
 
 _EVENTS: Final = ("io.nats.jetstream.advisory.", "io.nats.jetstream.metric.")
 _MOMENT: Final = re.compile(r"@(-?\d+)")
 _ERROR_TEXT: Final = re.compile(r"(?:json: cannot unmarshal|Time\.UnmarshalJSON:)[^\r]*")
-"""Of a value of a wrong type."""
+"""Matches the error text that Go's JSON decoder produces for a value of the wrong type."""
 
 
 class Mismatch(NamedTuple):
-    """The first place where two recordings of a trace differ; ``ours`` and ``theirs`` are what each says there."""
+    """The first difference between two recordings of a trace. ``ours`` and ``theirs`` are the two values."""
 
     lane: str
     place: str
@@ -55,7 +55,7 @@ class Mismatch(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """What differences have in common that are probably one: the place without its numbers, and the keys."""
+        """A key for grouping similar mismatches, built from the location without numbers and the differing fields."""
         keys = ""
         if isinstance(self.ours, dict) and isinstance(self.theirs, dict):
             keys = f" -{sorted(self.theirs.keys() - self.ours.keys())} +{sorted(self.ours.keys() - self.theirs.keys())}"
@@ -63,11 +63,11 @@ class Mismatch(NamedTuple):
 
 
 Observations = Mapping[str, list[Json]]
-"""What came on each lane, in words that do not depend on the server or the time of day."""
+"""The messages received on each lane, normalised to be independent of the server and the time of day."""
 
 
 def observe(recording: Recording) -> Observations:
-    """Return what was heard, normalised."""
+    """Return the normalised messages of a recording."""
     lanes = {lane: [_describe(each, recording) for each in heard] for lane, heard in recording.lanes.items()}
     for lane, described in lanes.items():
         if lane.startswith(UNORDERED):
@@ -78,7 +78,7 @@ def observe(recording: Recording) -> Observations:
 
 
 def agrees(recording: Recording, lane: str, expected: Sequence[Json]) -> bool:
-    """Tell whether what was heard on ``lane`` is what is ``expected``, whenever it was."""
+    """Return whether the messages received on ``lane`` match ``expected``, ignoring all times."""
     heard = [_describe(each, recording) for each in recording.lanes.get(lane, ())]
     return _compare(list(expected), heard, "", ANY_TIME) is None
 
@@ -90,12 +90,12 @@ def body_of(described: Json) -> dict[str, Json]:
 
 
 def without_times(described: Json) -> str:
-    """Return what was heard as text, without when."""
+    """Serialise an observed message without its timestamps."""
     return _MOMENT.sub("@", json.dumps(described))
 
 
 def compare(ours: Observations, theirs: Observations, tolerance: int) -> Mismatch | None:
-    """Return the first difference, None where there is none; ``tolerance`` is in ms."""
+    """Return the first difference between two sets of observations, or None. ``tolerance`` is in ms."""
     for lane in [*ours, *(lane for lane in theirs if lane not in ours)]:
         found = _compare(list(ours.get(lane, [])), list(theirs.get(lane, [])), "", tolerance)
         if found is not None:
@@ -105,7 +105,7 @@ def compare(ours: Observations, theirs: Observations, tolerance: int) -> Mismatc
 
 
 def compare_as(profile: Profile, ours: Observations, theirs: Observations, tolerance: int) -> Mismatch | None:
-    """Compare as ``compare`` does, but not the words of errors where releases before the newest line have others."""
+    """Compare like ``compare``, but ignore error descriptions for older release lines, whose wording differs."""
     if profile.api_level == DEFAULT.api_level:
         return compare(ours, theirs, tolerance)
     return compare(_without_words(ours), _without_words(theirs), tolerance)
@@ -154,7 +154,7 @@ def _payload(message: MsgReceived, recording: Recording) -> dict[str, Json]:
 
 
 def _read_message(value: dict[str, Json], recording: Recording) -> None:
-    """Turn the base64 of MSG.GET into text: names stand in it that differ from trace to trace."""
+    """Decode the base64 fields of a MSG.GET response, so that the trace-specific names in them can be normalised."""
     message = value.get("message")
     if isinstance(message, dict):
         for key in ("hdrs", "data"):
@@ -163,7 +163,7 @@ def _read_message(value: dict[str, Json], recording: Recording) -> None:
 
 
 def _neutral(text: str, recording: Recording) -> str:
-    """Return ``text`` without names that were given by chance, and with every point in time as ``@<ms>``."""
+    """Replace the random names in ``text`` with placeholders, and replace each timestamp with ``@<ms>``."""
     for lane, name in recording.names.items():
         text = text.replace(name, f"{{{lane}}}")
     text = text.replace(recording.prefix, MARK)
@@ -177,7 +177,7 @@ def _neutral(text: str, recording: Recording) -> str:
 
 
 def _nanos(match: re.Match[str]) -> Nanos | None:
-    """Return a time that a server told; None for none, and for a midnight, which only a trace itself has written."""
+    """Parse a timestamp from the server. Return None for Go's time layout and for midnight, which traces supply."""
     if match[0].endswith(_MIDNIGHT) or match[0] == _LAYOUT:
         return None
     return _seconds(match[1]) * SECOND + int((match[2] or "").ljust(9, "0"))
@@ -193,29 +193,30 @@ def _moment(time: Nanos | None, began: Nanos, text: str) -> str:
 
 
 def _account_usage(value: dict[str, Json]) -> None:
-    """All traces share one account: what it uses depends on the others."""
+    """Remove the account's usage figures, which depend on the other traces that share the account."""
     if value.get("type") == "io.nats.jetstream.api.v1.account_info_response":
         for key in ("memory", "storage", "reserved_memory", "reserved_storage", "streams", "consumers", "api"):
             value.pop(key, None)
 
 
 def _advisory_id(value: dict[str, Json]) -> None:
-    """Each advisory has an identity of its own (EVT-GEN-001)."""
+    """Remove an advisory's ID, which is unique to each advisory (EVT-GEN-001)."""
     if str(value.get("type")).startswith(_EVENTS):
         value.pop("id", None)
 
 
 def _phantom(value: dict[str, Json]) -> None:
-    """Leave out that an empty file stream of nats-server calls sequence 0 deleted, which no stream has."""
+    """Remove sequence 0 from the deleted list, where nats-server wrongly reports it for an empty file stream."""
     state = value.get("state")
     if isinstance(state, dict) and state.get("deleted") == [0]:
         del state["deleted"], state["num_deleted"]
 
 
 def _sources(value: dict[str, Json]) -> None:
-    """Leave out when an origin was heard last, and all that is told once it is looked for: after a random while.
+    """Normalise the timing-dependent fields in the status of sources and mirrors.
 
-    In which order sources are told is chance.
+    The ``active`` time is set to 0. For a source that has never been active, the fields that appear after a random
+    delay are removed. Sources are sorted by name, because the server lists them in arbitrary order.
     """
     streams = value.get("streams")
     for stream in streams if isinstance(streams, list) else []:
@@ -233,14 +234,14 @@ def _sources(value: dict[str, Json]) -> None:
 
 
 def _decoder_words(value: dict[str, Json]) -> None:
-    """Leave out how the JSON decoder complains: the words are those of the Go release that built the server."""
+    """Remove the JSON decoder's error text, which depends on the Go version that built the server."""
     error = value.get("error")
     if isinstance(error, dict) and "description" in error:
         error["description"] = _ERROR_TEXT.sub("~", str(error["description"]))
 
 
 def _pause_remaining(value: dict[str, Json]) -> None:
-    """Compare what is left of a pause like a point in time: it depends on when it was asked for."""
+    """Rewrite ``pause_remaining`` so that it is compared with a tolerance, because it depends on the request time."""
     consumers = value.get("consumers")
     for each in [value, *(consumers if isinstance(consumers, list) else [])]:
         if isinstance(each, dict) and isinstance(each.get("pause_remaining"), int):
@@ -248,13 +249,13 @@ def _pause_remaining(value: dict[str, Json]) -> None:
 
 
 def _ack_time(value: dict[str, Json]) -> None:
-    """Compare how long an acknowledgement took (EVT-MET-001) like a point in time."""
+    """Rewrite ``ack_time`` (EVT-MET-001) so that it is compared with a tolerance."""
     if isinstance(value.get("ack_time"), int):
         value["ack_time"] = f"@{int(str(value['ack_time'])) // MILLISECOND}"
 
 
 NOISE: Final = (_account_usage, _advisory_id, _phantom, _sources, _pause_remaining, _decoder_words, _ack_time)
-"""What is left out of JSON answers before they are compared; docs/divergences.md gives the reasons."""
+"""The functions that normalise JSON responses before comparison. docs/divergences.md gives the reasons."""
 
 # -- comparing
 

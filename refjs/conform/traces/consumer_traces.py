@@ -1,9 +1,10 @@
-"""Random traces of consumers: everything that decides which client gets which message when, and what counts as settled.
+"""Generates random consumer traces, which test message delivery and acknowledgement.
 
-A trace is a function of a seed and its number.  It comes in bursts with gaps between them, in which ack waits, pins,
-pauses and requests end.  Steps stand on a grid of ``_PACE``; durations never fit into it, each kind in its own way, so
-that nothing falls due at the time of a step, nor together with something else.  What nats-server 2.15.1 does wrong is
-left out here, each with its reason in docs/divergences.md.
+Each trace is determined by a seed and a trace number. The steps come in bursts, and ack waits, pins, pauses and pull
+requests expire in the gaps between bursts. Steps occur at multiples of ``_PACE``. Each kind of duration has a different
+offset from those multiples, so that a timer never fires at the same time as a step or another timer.
+
+The traces avoid the known bugs of nats-server 2.15.1, which docs/divergences.md describes.
 """
 
 from __future__ import annotations
@@ -26,9 +27,9 @@ _NAMES: Final = ("C", "C", "D")
 _GROUPS: Final = ("g", "g", "g", "h")
 _FAR: Final = 3600 * 1000
 _KEPT: Final = ("filter_subject", "filter_subjects", "ack_wait", "backoff")
-"""What an update changes from where, or when, a server happens to look."""
+"""Consumer fields that updates must not change, because the effect would depend on the server's timing."""
 _GROUPED: Final = ("priority_policy", "priority_groups", "priority_timeout")
-"""What an update keeps as well where requests may wait under a condition: nats-server does not look which may go on."""
+"""Fields that must not change while overflow pull requests wait, as nats-server does not re-evaluate the requests."""
 
 
 def _ms(*times: int) -> Sequence[Json]:
@@ -76,39 +77,39 @@ ACKS: Final = (
 
 
 class ConsumerDraft(Draft):
-    """A random trace with one stream and its consumers, while it is being generated."""
+    """The state of the generator while it builds a random trace with one stream and its consumers."""
 
     def __init__(self, seed: int, number: int) -> None:
         super().__init__(seed, number, _PACE, _SETTLE)
         self.removes = self.happens(0.5)
-        """Whether messages may be removed anywhere in the stream."""
+        """Whether this trace may remove messages from anywhere in the stream."""
         self.trims = self.removes
-        """Whether the oldest messages may be removed."""
+        """Whether this trace may remove the oldest messages of the stream."""
         self.retention = self.chance.choice(("limits", "limits", "limits", "interest", "workqueue"))
         self.frozen: Sequence[str] = _KEPT
         """The fields that no consumer update may change."""
         self.consumers: dict[str, Object] = {}
         self.kept: dict[str, Object] = {}
-        """What stays as it was first in each consumer's configuration."""
+        """The original values of each consumer's frozen configuration fields."""
         self.asked: list[tuple[str, Object]] = []
-        """Every configuration that was asked for, with the consumer's name: an update may have been refused."""
+        """Every consumer name and configuration that the trace has sent, as the server may have rejected an update."""
         self.restarted: set[str] = set()
-        """Which consumers were reset."""
+        """The names of the consumers that have been reset."""
         self.grouped: set[str] = set()
         self.pulls: list[str] = []
         self.pushes: list[str] = []
         self.pinned: set[str] = set()
-        """Which consumers may ever have had a pinned client."""
+        """The names of the consumers that may have had a pinned client at some point."""
         self.published = 0
         self.paused: dict[str, int] = {}
-        """Until when, at most."""
+        """The latest time until which each consumer may be paused."""
 
     def consumer(self) -> str:
         """Return the name of a random existing consumer, or any name if none exists."""
         return self.chance.choice(list(self.consumers) or _NAMES)
 
     def may_have(self, name: str, key: str, value: Json = None) -> bool:
-        """Tell whether the consumer may be configured with ``key``, and with that ``value`` if there is one."""
+        """Return whether the consumer's configuration may contain ``key``, with ``value`` if one is given."""
         return any(
             name == each and key in config and (value is None or config[key] == value) for each, config in self.asked
         )
@@ -137,8 +138,8 @@ def _remove(draft: ConsumerDraft) -> None:
         return
     if draft.happens(0.6):
         draft.ask("STREAM.MSG.DELETE.%S", {"seq": draft.chance.randint(1, 6)}, "remove")
-    elif not any("max_ack_pending" in config for _, config in draft.asked):  # no waiting request would learn of it
-        draft.ask("STREAM.PURGE.%S", kind="purge")  # what is left by a purge moves ack floors in odd ways
+    elif not any("max_ack_pending" in config for _, config in draft.asked):  # A purge does not wake waiting pulls.
+        draft.ask("STREAM.PURGE.%S", kind="purge")  # A partial purge moves ack floors unpredictably.
 
 
 def _stream_info(draft: ConsumerDraft) -> None:
@@ -167,7 +168,7 @@ def _create(draft: ConsumerDraft) -> None:
 
 
 def _repair(draft: ConsumerDraft, config: Object) -> None:
-    """Make most configurations acceptable, and none that suffers from a fault of nats-server."""
+    """Adjust a consumer configuration so that it is usually valid and never triggers a known nats-server bug."""
     policy = config.get("deliver_policy")
     if draft.removes and (policy == "last_per_subject" or config["ack_policy"] in ("all", "flow_control")):
         config.update(deliver_policy="all", ack_policy="explicit")
@@ -193,7 +194,7 @@ def _repair(draft: ConsumerDraft, config: Object) -> None:
 
 
 def _loses(config: Object) -> bool:
-    """Tell whether nats-server would pass over some of the messages with which the consumer begins."""
+    """Return whether nats-server would wrongly skip some of the initial messages of this consumer."""
     policy = config.get("deliver_policy")
     if policy == "last_per_subject":
         return "priority_policy" in config
@@ -215,14 +216,14 @@ def _repair_push(config: Object) -> None:
 
 
 def put_consumer(draft: ConsumerDraft, name: str) -> None:
-    """Send the current configuration of consumer ``name``, as a creation or an update."""
+    """Send the current configuration of consumer ``name`` in a create or update request."""
     _repair(draft, draft.consumers[name])
     config = {**draft.consumers[name], "durable_name": name}
     if config.get("priority_policy") == "pinned_client":
         draft.pinned.add(name)
     kept = draft.kept.setdefault(name, {key: config[key] for key in draft.frozen if key in config})
     config = {**{key: value for key, value in config.items() if key not in draft.frozen and key not in kept}, **kept}
-    if _loses(config):  # with what it kept
+    if _loses(config):  # Check again, because the frozen fields have been restored.
         config["deliver_policy"] = "all"
         config.pop("opt_start_time", None)
     draft.asked.append((name, config))
@@ -234,7 +235,7 @@ def put_consumer(draft: ConsumerDraft, name: str) -> None:
 
 
 def update_consumer(draft: ConsumerDraft) -> None:
-    """Change up to two fields of a consumer."""
+    """Update up to two fields of a random consumer."""
     name = draft.consumer()
     if name in draft.consumers:
         changes = draft.some(CONFIG, 2)
@@ -245,15 +246,15 @@ def update_consumer(draft: ConsumerDraft) -> None:
 
 
 def delete_consumer(draft: ConsumerDraft) -> None:
-    """Delete a consumer."""
+    """Delete a random consumer."""
     name = draft.consumer()
     if draft.paused.get(name, -1) >= draft.now or name in draft.pinned:
-        return  # it would be said to go on, or to be unpinned, when it is gone
+        return  # nats-server would send a resume or unpin advisory for the deleted consumer.
     draft.ask(f"CONSUMER.DELETE.%S.{name}", kind="drop")
 
 
 def consumer_info(draft: ConsumerDraft) -> None:
-    """Request the info of a consumer."""
+    """Request the info of a random consumer."""
     draft.ask(f"CONSUMER.INFO.%S.{draft.consumer()}", kind="info")
 
 
@@ -261,7 +262,7 @@ def _reset(draft: ConsumerDraft) -> None:
     body: Json = draft.chance.choice((None, None, {"seq": draft.chance.randint(1, draft.published + 1)}))
     name = draft.consumer()
     if body is None and name in draft.restarted and (draft.removes or draft.retention != "limits"):
-        body = {"seq": 1}  # else it may begin behind what was settled and removed before the reset before
+        body = {"seq": 1}  # Otherwise the start could depend on messages removed before the previous reset.
     if name in draft.consumers and not draft.may_have(name, "deliver_policy", "last_per_subject"):
         draft.restarted.add(name)
         draft.ask(f"CONSUMER.RESET.%S.{name}", body, "reset")
@@ -282,7 +283,7 @@ def _unpin(draft: ConsumerDraft) -> None:
 
 
 def pull(draft: ConsumerDraft) -> None:
-    """Send a pull request."""
+    """Send a random pull request."""
     name = draft.consumer()
     body = draft.some(PULL, 3)
     body["batch"] = draft.chance.choice((1, 1, 2, 3, 5))
@@ -295,20 +296,20 @@ def pull(draft: ConsumerDraft) -> None:
             draft.kept[name] |= {key: draft.consumers[name][key] for key in _GROUPED}
     text = draft.chance.choice(("", "1", "3")) if draft.rarely() else None
     loses = draft.may_have(name, "deliver_policy", "last_per_subject")
-    if loses:  # a message that is too large for the request (CON-POS-006)
+    if loses:  # nats-server can skip a message that is too large for the request (CON-POS-006).
         body.pop("max_bytes", None)
     lane = draft.ask(f"CONSUMER.MSG.NEXT.%S.{name}", None if text is not None else body, "pull", text=text or "")
-    if not loses and name not in draft.pinned:  # with the client that leaves, or that client is pinned
+    if not loses and name not in draft.pinned:  # Cancelling a pull could lose a message or pin a departed client.
         draft.pulls.append(lane)
 
 
 def ack(draft: ConsumerDraft) -> None:
-    """Acknowledge a delivery, with any kind of acknowledgement."""
+    """Acknowledge a delivery with a random kind of acknowledgement."""
     text, name = draft.chance.choice(ACKS), draft.consumer()
     confirmed = text.startswith("+NXT") or draft.happens(0.5)
     nth = draft.chance.randint(-3, 2)
     if name in draft.restarted and draft.may_have(name, "ack_policy", "all"):
-        return  # an ack from before a reset would count for what was not delivered yet
+        return  # An ack from before the reset would also cover messages that have not been redelivered yet.
     draft.ack(f"%S.{name}", nth, text, confirmed=confirmed)
 
 
@@ -320,7 +321,7 @@ def subscribe(draft: ConsumerDraft) -> None:
     name = draft.chance.choice(names)
     queue = "g" if "deliver_group" in draft.consumers[name] and name not in draft.grouped else ""
     if queue:
-        draft.grouped.add(name)  # which member of a group gets a message is chance
+        draft.grouped.add(name)  # Allow only one member, because a queue group picks its receiver at random.
     draft.pushes.append(draft.subscribe(f"%d.{name}", queue))
 
 
@@ -331,7 +332,7 @@ def _confirm(draft: ConsumerDraft) -> None:
 
 
 def unsubscribe(draft: ConsumerDraft) -> None:
-    """Leave a pull request or a push subscription."""
+    """Unsubscribe from the inbox of a pull request or from the deliver subject of a push consumer."""
     lanes = draft.pulls + draft.pushes
     if lanes:
         draft.unsubscribe(draft.chance.choice(lanes))
@@ -363,7 +364,7 @@ _WEIGHTS: Final[dict[Callable[[ConsumerDraft], None], int]] = {
 
 
 def consumer_trace(seed: int, number: int) -> Trace:
-    """Return the trace ``number`` of ``seed``: a stream with up to two consumers, for about two seconds."""
+    """Generate trace ``number`` of ``seed``, which uses one stream and up to two consumers for about 2 s."""
     draft = ConsumerDraft(seed, number)
     _create_stream(draft)
     draft.subscribe("$JS.EVENT.ADVISORY.CONSUMER.*.%S.*", lane="any advisory")

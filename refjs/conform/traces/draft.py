@@ -1,7 +1,7 @@
-"""``Draft``: a trace builder with a seeded random generator.  Every random trace is written with one.
+"""Defines ``Draft``, the trace builder with a seeded random generator that all random traces use.
 
-A random trace depends only on a seed and a number.  The simulator and ``families/recorded.txt`` rely on that, so a
-change to the order or the number of random choices changes their results.
+A random trace depends only on a seed and a trace number. Changing the order or the number of random choices changes the
+simulator's results and ``families/recorded.txt``.
 """
 
 from __future__ import annotations
@@ -18,34 +18,34 @@ Choices: TypeAlias = Mapping[str, Sequence[Json]]
 
 
 class Draft(TraceBuilder):
-    """Trace ``number`` of ``seed`` while it is being generated."""
+    """The state of the generator while it builds trace ``number`` of ``seed``."""
 
     def __init__(self, seed: int, number: int, pace: int, settle: int) -> None:
         super().__init__(pace, settle)
         self.chance = Random(f"{seed}/{number}")  # noqa: S311 - not a secret
         self.timed = False
-        """Whether messages and message IDs may expire."""
+        """Whether messages and message IDs may expire during this trace."""
         self.batch = 0
         self.streams: Sequence[str] = ("%S", "%S", "%S", "%T")
-        """The streams that requests choose from.  A repeated name is chosen more often."""
+        """The stream names that requests choose from. A repeated name is chosen more often."""
         self.gone: dict[str, None] = {}
-        """Streams that were deleted or removed as a source.  nats-server may keep their state (docs/divergences.md)."""
+        """Streams that were deleted or removed as a source, whose state nats-server may keep (docs/divergences.md)."""
         self.configs: dict[str, Object] = {}
         """The configuration of each stream."""
 
     def some(self, choices: Choices, most: int) -> Object:
-        """Choose at most ``most`` fields and a value for each."""
+        """Choose up to ``most`` random fields and a random value for each field."""
         names = self.chance.sample(list(choices), min(self.chance.randint(0, most), len(choices)))
         return {name: self.chance.choice(choices[name]) for name in names}
 
     def actions(
         self, weights: Mapping[Callable[[Self], None], int], least: int, most: int
     ) -> list[Callable[[Self], None]]:
-        """Choose between ``least`` and ``most`` actions, each in proportion to its weight."""
+        """Choose between ``least`` and ``most`` random actions, with probabilities proportional to their weights."""
         return self.chance.choices(tuple(weights), tuple(weights.values()), k=self.chance.randint(least, most))
 
     def stream(self) -> str:
-        """Choose the stream for a request."""
+        """Choose a random stream for a request."""
         return self.chance.choice(self.streams)
 
     def happens(self, probability: float) -> bool:
@@ -53,7 +53,7 @@ class Draft(TraceBuilder):
         return self.chance.random() < probability
 
     def often(self) -> bool:
-        """Return True nine times out of ten.  Generators use it to keep most requests valid."""
+        """Return True nine times out of ten. Generators use this method to keep most requests valid."""
         return self.happens(0.9)
 
     def rarely(self) -> bool:

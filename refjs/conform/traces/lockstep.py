@@ -1,8 +1,8 @@
-"""Traces played step by step: the next one comes when the answers to the last have come, however long that takes.
+"""Plays a trace in lockstep, sending each step only after the responses to the previous step have arrived.
 
-What is to be waited for is known from refjs, which played the trace before: everything that came until the next step.
-Nothing depends on the load of the machine then, and nothing is slower than the server: only where no answer is
-expected, a short silence must do.
+refjs plays the trace first, which determines how many messages to wait for after each step. The result is therefore
+independent of machine load, and the trace runs as fast as the server responds. If a step expects no response, the
+player waits for a short fixed time.
 """
 
 from __future__ import annotations
@@ -20,14 +20,15 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos
 
 _GAP_MAX: Final = SECOND
 _POLL: Final = 8 * MILLISECOND
-"""How often all players are looked at: those that heard nothing may have waited long enough."""
+"""The initial interval for polling a server until its state matches the state of refjs."""
 
 
 @final
 class Pace(Performer):
-    """One trace, and what it waits for.
+    """Plays one trace in lockstep.
 
-    An answer that is ``expected`` is waited for as long as ``timeout``; ``silence`` stands for one that is not.
+    The player waits up to ``timeout`` for each response in ``expected``. The player waits for ``silence`` after a step
+    that expects no response.
     """
 
     def __init__(self, trace: Trace, prefix: str, expected: Observations, silence: Nanos, timeout: Nanos) -> None:
@@ -37,25 +38,25 @@ class Pace(Performer):
         self._expected = expected
         self._times = {lane: _times_of(heard) for lane, heard in expected.items()}
         self._missed: set[str] = set()
-        """On which lanes something was waited for in vain."""
+        """The lanes on which an expected message did not arrive in time."""
         self._silence = silence
         self._longest = timeout
         self._next = 0
         self._awaited: dict[str, int] = {}
         self._since: Nanos = 0
         self._asks = ""
-        """The lane that is asked until it says what refjs said."""
+        """The lane whose request is repeated until the server's response matches the response of refjs."""
         self._rests: bool | None = None
         self._asked: Nanos = 0
         self._gap = _POLL
-        """How long it takes until it is asked again: ever longer."""
+        """The delay before the request is repeated. The delay doubles after each attempt."""
         self._timeout = timeout
 
     def turn(self, now: Nanos) -> bytes:
         return self._go_on(now) if self._may_go_on(now) else self._ask_again(now)
 
     def _may_go_on(self, now: Nanos) -> bool:
-        """Tell whether the last step has had its answers, or its time."""
+        """Return whether the previous step has received its responses or has timed out."""
         timeout = self._timeout if self._asks else self._longest
         if now >= self._since + (timeout if self._is_waiting() else self._silence):
             return True
@@ -63,20 +64,20 @@ class Pace(Performer):
         return hurries and not self._is_waiting()
 
     def _rests_next(self) -> bool:
-        """Tell whether the next step is to find everything at rest: what is under way may not have begun yet."""
+        """Return whether the next step waits for the server to become idle, and so must not be sent early."""
         return self._lanes[self._next].startswith(REST)
 
     def _is_waiting(self) -> bool:
         return bool(self._lagging_lanes()) or (bool(self._asks) and not self._is_at_rest())
 
     def _is_at_rest(self) -> bool:
-        """Tell whether the last answer says what refjs said; each is looked at once."""
+        """Return whether the latest polled response matches refjs. Each response is compared only once."""
         if self._rests is None and self.player.recording.lanes[self._asks]:
             self._rests = agrees(self.player.recording, self._asks, self._expected.get(self._asks, ()))
         return self._rests is True
 
     def _ask_again(self, now: Nanos) -> bytes:
-        """Return what asks once more whether all is at rest, where the last answer says that it is not."""
+        """Return the bytes that repeat the polling request if a retry is due, or else empty bytes."""
         if not self._asks or now < self._asked + self._gap or not self.player.recording.lanes[self._asks]:
             return b""
         self._asked = now
@@ -85,9 +86,10 @@ class Pace(Performer):
         return self.player.ask_again()
 
     def _go_on(self, now: Nanos) -> bytes:
-        """Return what the next step sends.
+        """Return the bytes that the next step sends.
 
-        A player that waited in vain once differs, and waits no more on that lane, or for rest.
+        A timeout already proves a difference, so the player stops waiting on a lane that has timed out. After a polling
+        request has timed out, later polling requests get only a short timeout.
         """
         if self._asks and self._is_waiting():
             self._timeout = max(self._silence, _POLL)
@@ -105,17 +107,17 @@ class Pace(Performer):
         return self.player.act(now)
 
     def _answers_to(self, location: int) -> dict[str, int]:
-        """Return how many messages refjs received on each lane between the step at ``location`` and the next."""
+        """Return the message count to wait for on each lane where refjs received messages after this step."""
         start, end = self._starts[location], self._starts[location + 1]
         counts = {lane: bisect_left(times, end) for lane, times in self._times.items() if lane not in self._missed}
         return {lane: count for lane, count in counts.items() if count > bisect_left(self._times[lane], start)}
 
     def _lagging_lanes(self) -> set[str]:
-        """Return on which lanes less came than was waited for."""
+        """Return the lanes that have received fewer messages than expected."""
         lanes = self.player.recording.lanes
         return {lane for lane, count in self._awaited.items() if len(lanes.get(lane, ())) < count}
 
 
 def _times_of(heard: Sequence[Json]) -> list[int]:
-    """Return when each message came, in ms; errors have no time, and are not waited for."""
+    """Return the arrival time of each message in ms. Protocol errors have no time and are omitted."""
     return sorted(int(str(each["at"])[1:]) for each in heard if isinstance(each, dict))

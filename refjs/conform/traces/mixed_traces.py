@@ -1,7 +1,7 @@
-"""Random traces that combine stream operations with consumers: limits, expiry, purges and updates during delivery.
+"""Generates random traces in which stream limits, expiry, purges and updates interact with message delivery.
 
-The actions come from the stream and consumer generators.  Priority groups, pauses and resets are left to
-``consumer_traces``, so a cluster that changes its leader must answer these traces as a standalone server does.
+The actions come from the stream and consumer generators. These traces use no priority groups, pauses or resets, so a
+cluster must respond to them like a standalone server even if its leader changes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _REMOVE_ANYWHERE: Final = ("max_msgs_per_subject", "discard_new_per_subject", "N
 
 @final
 class _MixedDraft(ConsumerDraft):
-    """Also limits how messages are removed: nats-server mishandles some consumers then (docs/divergences.md)."""
+    """A draft that restricts message removal, to avoid nats-server's consumer bugs (docs/divergences.md)."""
 
     def __init__(self, seed: int, number: int) -> None:
         super().__init__(seed, number)
@@ -69,7 +69,7 @@ def _publish(draft: _MixedDraft) -> None:
 
 
 def _remove(draft: _MixedDraft) -> None:
-    """Delete or purge messages, except where nats-server mishandles the pending ones (docs/divergences.md)."""
+    """Delete or purge messages, unless nats-server would mishandle pending deliveries (docs/divergences.md)."""
     if draft.removes and draft.happens(0.5):
         streams.delete_message(draft)
     elif draft.trims and not any("max_ack_pending" in config for _, config in draft.asked):
@@ -90,7 +90,7 @@ def _create_consumer(draft: _MixedDraft) -> None:
     if draft.happens(0.25):
         config.update(draft.some(consumers.PUSH, 2), deliver_subject=f"%d.{name}")
     if draft.may_have(name, "filter_subject") or draft.may_have(name, "filter_subjects"):
-        config.setdefault("filter_subject", "%.>")  # nats-server mishandles the removal of a filter
+        config.setdefault("filter_subject", "%.>")  # nats-server mishandles the removal of a filter.
     draft.consumers[name] = config
     consumers.put_consumer(draft, name)
     if "deliver_subject" in config:
@@ -118,7 +118,7 @@ _WEIGHTS: Final[dict[Callable[[_MixedDraft], None], int]] = {
 
 
 def mixed_trace(seed: int, number: int) -> Trace:
-    """Return trace ``number`` of ``seed``: one stream, up to two consumers, and up to four bursts of steps."""
+    """Generate trace ``number`` of ``seed``, with one stream, up to two consumers and up to four bursts of steps."""
     draft = _MixedDraft(seed, number)
     _configure_stream(draft)
     for _ in range(draft.chance.randint(0, 3)):
@@ -132,6 +132,6 @@ def mixed_trace(seed: int, number: int) -> Trace:
     draft.look()
     for name in draft.consumers:
         draft.ask(f"CONSUMER.INFO.{STREAM}.{name}", kind="info")
-    for lane in draft.pushes:  # ends the redeliveries, so that the server becomes idle
+    for lane in draft.pushes:  # Stop the redeliveries, so that the server becomes idle.
         draft.unsubscribe(lane)
     return draft.trace()

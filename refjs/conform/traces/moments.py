@@ -1,4 +1,4 @@
-"""Points in time that a trace names, ``{@<ms since it began>}``: a start time, say, or the end of a pause."""
+"""Adjusts timestamp placeholders, ``{@<ms since the trace began>}``, such as a start time or the end of a pause."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MOMENT: Final = re.compile(r"\{@(\d+)\}")
 
 
 def moved(step: Step, move: Callable[[int], int]) -> Step:
-    """Return ``step`` with every point in time in its JSON where ``move`` puts it; its own time stays."""
+    """Apply ``move`` to each timestamp placeholder in a step's JSON body. The step's own time is unchanged."""
     if not isinstance(step, Request) or step.json is None:
         return step
     return msgspec.structs.replace(step, json=_moved(step.json, move))
@@ -32,5 +32,5 @@ def _moved(value: Json, move: Callable[[int], int]) -> Json:
 
 
 def after(delays: Sequence[tuple[int, int]], at: int) -> int:
-    """Return where a point in time is, where all from each of the times in ``delays`` on is so much later."""
+    """Return the time ``at`` plus the applicable delay. ``delays`` holds pairs of a start time and a delay."""
     return at + next((delay for since, delay in reversed(delays) if since <= at), 0)

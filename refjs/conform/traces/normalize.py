@@ -1,4 +1,4 @@
-"""Removes from a server's replies what depends on its internal scheduling (docs/divergences.md)."""
+"""Removes the parts of a server's replies that depend on its internal scheduling (docs/divergences.md)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from refjs.conform.traces.compare import Observations, body_of
 _HEARTBEAT: Final = "100 Idle Heartbeat"
 _LOOKED: Final = re.compile(r"Nats-Last-Stream: \d+\r\n")
 _IDENTITY: Final = re.compile(r"(?<=Nats-Stream-Identity: )\w+")
-"""Each stream has one of its own (CON-SRC-003)."""
+"""Matches a stream's identity, which is unique to each stream (CON-SRC-003)."""
 _PINNED: Final = "io.nats.jetstream.advisory.v1.consumer_group_pinned"
 _DELETED: Final = "Unacknowledged message was deleted"
 
@@ -21,13 +21,14 @@ _DELETED: Final = "Unacknowledged message was deleted"
 def said(observations: Observations, *, restarts: bool = False) -> Observations:
     """Return ``observations`` without the details that differ from run to run on a correct server.
 
-    - How far a consumer has scanned without finding a message depends on what woke it (CON-POS-014).
-    - Identical consecutive heartbeats count once, because their number depends on how late each one was.
-    - A pin advisory is dropped if no message names that client.  nats-server sends one if the first message is too
-      large for the request.
-    - The advisory for a deleted pending message counts once (CON-PRG-004).
-    - If the server ``restarts``, heartbeats and ``last_active`` are dropped.  nats-server forgets the latter, and it
-      times heartbeats from the restart.
+    - A consumer's scan position is dropped if the consumer has found no message, because the position depends on
+      scheduling (CON-POS-014).
+    - Identical consecutive heartbeats count once, because their number depends on timer delays.
+    - A pin advisory is dropped if no delivered message carries its pin ID. nats-server sends such an advisory if the
+      first message is too large for the pull request.
+    - Repeated advisories for the same deleted pending message count once (CON-PRG-004).
+    - If ``restarts`` is set, heartbeats and ``last_active`` are dropped. nats-server loses ``last_active`` and resets
+      its heartbeat timers when it restarts.
     """
     observations = without_gaps(observations)
     return {
@@ -43,7 +44,7 @@ def said(observations: Observations, *, restarts: bool = False) -> Observations:
 
 
 def _once(heard: Sequence[Json]) -> list[Json]:
-    """Leave out of ``heard`` what tells again that a consumer's pending message was deleted."""
+    """Remove duplicate advisories about the deletion of a consumer's pending message."""
     described: set[tuple[str, str]] = set()
     left: list[Json] = []
     for each in heard:

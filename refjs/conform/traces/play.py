@@ -1,6 +1,6 @@
-"""Traces played on a server: many at a time, each on a connection of its own, each at its own times.
+"""Plays many traces concurrently on a server, each on its own connection and its own schedule.
 
-Real and virtual time look the same from here: both are a ``Link``.
+The code uses only a ``Link``, so it works in both real and virtual time.
 """
 
 from __future__ import annotations
@@ -41,26 +41,26 @@ _OPTIONS: Final[Mapping[str, Json]] = {
 }
 _CREATE: Final = "$JS.API.STREAM.CREATE."
 _UNHURRIED: Final = ("$JS.API.CONSUMER.MSG.NEXT.", "$JS.API.CONSUMER.RESET.", "$JS.API.DIRECT.GET.")
-"""What may be answered late, or never, although it is part of the API."""
+"""The API subjects whose requests may get a delayed response or no response."""
 
 _TIMEOUT: Final = 5 * SECOND
 _GREETING_TIMEOUT: Final = 60 * SECOND
-"""A busy machine may need long to let so many in, and out."""
+"""The timeout for connecting and cleaning up, which can be slow with many connections on a busy machine."""
 _DISTANCE: Final = 12 * MILLISECOND
 _LEAD: Final = 20 * MILLISECOND
 _STAGGER: Final = 12 * MILLISECOND
-"""Traces begin one after the other, so that their first requests do not meet."""
+"""The delay between the starts of consecutive traces, which keeps their first requests from coinciding."""
 
 _ACK: Final = b"$JS.ACK."
 _FLOW: Final = b"$JS.FC."
 _CONSUMER_SEQ: Final = 6
 _PIN: Final = b"Nats-Pin-Id"
 LOST: Final = "connection closed"
-"""What is noted where the server closes a connection."""
+"""The error that is recorded when the server closes a connection."""
 
 
 class Heard(NamedTuple):
-    """A message, and when it came, in ns since the trace began."""
+    """A received message and its arrival time, in ns since the trace began."""
 
     at: Nanos
     message: MsgReceived
@@ -68,51 +68,51 @@ class Heard(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class Recording:
-    """What a server did in a trace, and what is needed to read it.
+    """The messages that a server sent during a trace, with the context that is needed to normalise them.
 
-    ``began`` is the server's time when the trace began; ``late`` by how many ns the step most behind its time was late;
-    ``names`` what the server named itself, by the lane that heard of it first: consumers, and pinned clients.
+    ``began`` is the server's time at the start of the trace. ``late`` is the largest delay of any step, in ns.
+    ``names`` holds the server-assigned consumer names and pin IDs, keyed by the lane on which each first appeared.
     """
 
     prefix: str
     began: Nanos = 0
     late: Nanos = 0
     server_names: dict[str, None] = field(default_factory=dict)
-    """How the server called itself: without a configured name, otherwise after each restart."""
+    """The names that the server reported. A server without a configured name gets a new name at each restart."""
     release: str = ""
-    """Which release the server said it is: its streams name the same one."""
+    """The version that the server reported in INFO, which also appears in its stream metadata."""
     names: dict[str, str] = field(default_factory=dict)
     lanes: dict[str, list[Heard]] = field(default_factory=dict)
     errors: list[str] = field(default_factory=list)
     times: list[int] = field(default_factory=list)
-    """When each step was done, in ms since the trace began."""
+    """The time at which each step was performed, in ms since the trace began."""
     ended: int = 0
-    """Until when what came was noted, in ms since the trace began."""
+    """The time at which recording stopped, in ms since the trace began."""
     absences: list[int] = field(default_factory=list)
-    """How many ms the server was away at each restart."""
+    """The server's downtime at each restart, in ms."""
     killed: bool = False
-    """Whether the server had no time to store what it had in memory: traces that are played together share that."""
+    """Whether the server was killed, by this trace or by another trace in the same batch."""
     delays: list[tuple[int, int]] = field(default_factory=list)
-    """The time of each restart in the trace, and by how many ms all is later from there on."""
+    """The scheduled time of each restart, paired with the resulting delay of all later steps in ms."""
 
 
 Restarter: TypeAlias = Callable[[Restart], None]
-"""Restarts the server as the step says and returns when it is there again; only in virtual time it knows how long."""
+"""A function that performs a restart step and returns when the server is up. Only virtual time honours ``takes``."""
 
 
 def is_prompt(subject: str) -> bool:
-    """Tell whether a request on ``subject`` is of the API and answered at once."""
+    """Return whether ``subject`` is an API subject whose requests get an immediate response."""
     return subject.startswith("$JS.API.") and not subject.startswith(_UNHURRIED)
 
 
 @final
 class Player:
-    """One trace on its connection."""
+    """Sends the steps of one trace on one connection and records the replies."""
 
     def __init__(self, trace: Trace, prefix: str, *, checks: bool = False) -> None:
         self.recording = Recording(prefix=prefix)
         self.pending_answers = 0
-        """How many PINGs were not answered yet."""
+        """The number of PINGs that are still waiting for a PONG."""
         self._checks = checks
         self._lost = False
         self.finished = False
@@ -129,18 +129,18 @@ class Player:
         self._deliveries: dict[str, dict[bytes, None]] = {}
         self._flows: dict[str, bytes] = {}
         self._last: dict[str, tuple[str, str]] = {}
-        """The consumer and stream sequence of the last message on each lane."""
+        """The consumer sequence and stream sequence of the last message on each lane."""
         self._pin = ""
 
     def begin(self, start: Nanos, ahead: Nanos) -> None:
-        """Fix the time of the first step."""
+        """Set the start time of the trace."""
         self._start = start
         self.recording.began = start + ahead
 
-    # -- doing ----------------------------------------------------------------------------------------------------
+    # -- sending --------------------------------------------------------------------------------------------------
 
     def due(self) -> Nanos:
-        """Return when to act next: at the step's time, or later where an answer is still awaited."""
+        """Return when the next step is due, which is later than scheduled if a response is still outstanding."""
         timeout = _TIMEOUT if self._awaited or self.pending_answers else self._distance()
         return max(self._scheduled(), self._acted + timeout)
 
@@ -150,7 +150,7 @@ class Player:
         return self._start + self._delay + at * MILLISECOND
 
     def _distance(self) -> Nanos:
-        """Return how long the next step, or the end, is kept from the last one, so that a late one does not meet it."""
+        """Return the minimum gap before the next step or the end, which applies even if the last step was late."""
         steps, at = self._trace.steps, self._next
         if at == 0:
             return 0
@@ -162,7 +162,7 @@ class Player:
         return max(min(planned, _DISTANCE), planned // 2)
 
     def act(self, now: Nanos) -> bytes:
-        """Return what the next step sends."""
+        """Advance to the next step and return the bytes to send."""
         if self._next == len(self._trace.steps):
             self.finished = True
             self.recording.ended = max(now - self._start, 0) // MILLISECOND
@@ -193,12 +193,12 @@ class Player:
             case Confirm():
                 return self._confirm(step)
             case Restart():
-                raise AssertionError("a restart is a matter of all players")
+                raise AssertionError("a restart must be performed by the player group")
             case _:
                 assert_never(step)
 
     def ask_again(self) -> bytes:
-        """Return what asks the last request again; what it was answered before counts no more."""
+        """Discard the response to the last request, and return the bytes that repeat the request."""
         step = self._trace.steps[self._next - 1]
         assert isinstance(step, Request)
         self.recording.lanes[step.lane].clear()
@@ -238,7 +238,7 @@ class Player:
         return data + client.pub(subject, payload, reply)
 
     def _inbox(self, lane: str) -> bytes:
-        """Return the subject of answers: a lane may have blanks in its name, and no subject has any."""
+        """Return the reply subject for a lane. Spaces are replaced, because a subject cannot contain them."""
         return bytes_of(f"_INBOX.{self.recording.prefix}.{lane.replace(' ', '_')}")
 
     def _open(self, lane: str, subject: bytes, queue: bytes = b"") -> bytes:
@@ -264,17 +264,17 @@ class Player:
         return format_time(self.recording.began + after(self.recording.delays, int(match[1])) * MILLISECOND)
 
     def awaits_restart(self) -> bool:
-        """Tell whether the next step is that the server is restarted."""
+        """Return whether the next step restarts the server."""
         return self._next < len(self._trace.steps) and isinstance(self._trace.steps[self._next], Restart)
 
     def next_restart(self) -> Restart:
-        """Return how the server is to be restarted."""
+        """Return the next step, which must be a restart."""
         step = self._trace.steps[self._next]
         assert isinstance(step, Restart)
         return step
 
     def reconnect(self, left: Nanos, now: Nanos, login: Mapping[str, str]) -> bytes:
-        """Note that the server was away since ``left``; return what the new connection begins with."""
+        """Record that the server was down since ``left``, and return the bytes that reconnect and resubscribe."""
         self._parser = ClientParser()
         if not self.finished:
             self.recording.times.append((left - self._start) // MILLISECOND)
@@ -288,22 +288,22 @@ class Player:
         return self.greeting(login) + b"".join(self._open_lanes.values())
 
     def greeting(self, login: Mapping[str, str]) -> bytes:
-        """Return what a connection begins with; ``login`` is what CONNECT says of the user."""
+        """Return the CONNECT and PING that start a connection. ``login`` holds the credentials."""
         self.pending_answers, self._lost = 1, False
         return client.connect(json.dumps({**_OPTIONS, **login}, separators=(",", ":")).encode()) + client.PING
 
     def cleanup(self) -> bytes:
-        """Return what removes the streams of the trace."""
+        """Return the bytes that delete the trace's streams."""
         created = [step.subject for step in self._trace.steps if isinstance(step, Request)]
         streams = dict.fromkeys(subject for subject in created if subject.startswith(_CREATE))
         deletions = [client.pub(self._fill(s.replace(".CREATE.", ".DELETE.")), b"") for s in streams]
         self.pending_answers += not self._lost
         return b"".join(deletions) + client.PING
 
-    # -- hearing --------------------------------------------------------------------------------------------------
+    # -- receiving ------------------------------------------------------------------------------------------------
 
     def take(self, data: bytes, now: Nanos) -> bytes:
-        """Note what came; return what it is to be answered with."""
+        """Record the data received from the server and return the bytes to send in reply."""
         answer = b""
         for event in self._parser.feed(data):
             match event:
@@ -322,7 +322,7 @@ class Player:
                     self.recording.server_names[str(info.get("server_name"))] = None
                     self.recording.release = str(info.get("version", ""))
                 case _:
-                    pass  # +OK: no step asked for it
+                    pass  # Traces ignore +OK.
         return answer
 
     def _note(self, message: MsgReceived, at: Nanos) -> None:
@@ -345,14 +345,14 @@ class Player:
             self._note_name(lane, message.payload)
 
     def _note_response(self, now: Nanos) -> None:
-        """Count time from when the server has read the last step, where that is checked."""
+        """If ``checks`` is enabled, set the last step's time to the time of the server's response."""
         done = self._trace.steps[: self._next]
         if self._checks and done and not self.finished and not isinstance(done[-1], Restart):
             self._acted = now
             self.recording.times[-1] = (now - self._start) // MILLISECOND
 
     def _note_pin(self, lane: str, block: bytes) -> None:
-        """Note how the server named the client that it pinned (CON-PRI-003)."""
+        """Record the pin ID that the server assigned to a client (CON-PRI-003)."""
         pin = headers.get(block, _PIN)
         self._pin = text_of(pin) if pin else self._pin
         if pin and text_of(pin) not in self.recording.names.values():
@@ -361,7 +361,7 @@ class Player:
             self.recording.names[lane] = text_of(pin)
 
     def _note_name(self, lane: str, payload: bytes) -> None:
-        """Note how the server named a consumer that was created without a name."""
+        """Record the name that the server assigned to a consumer that was created without a name."""
         try:
             answer = json.loads(payload)
         except (ValueError, RecursionError):
@@ -371,12 +371,12 @@ class Player:
                 self.recording.names[lane] = name
 
     def _asked_for(self, name: str) -> bool:
-        """Tell whether the last request says the consumer's name itself: some releases do not repeat it."""
+        """Return whether the last request supplied the consumer's name, which some releases omit from the config."""
         step = self._trace.steps[self._next - 1]
         return isinstance(step, Request) and step.subject.endswith(f".{name}")
 
     def lost(self, reason: str = LOST) -> None:
-        """Note that nothing more is heard of the server on this connection."""
+        """Record that the connection was lost, and end the trace."""
         self.recording.errors.append(reason)
         self.finished = self._lost = True
         self.pending_answers = 0
@@ -391,11 +391,11 @@ def play(
     *,
     checks: bool = False,
 ) -> list[Recording]:
-    """Play ``traces`` at the same time and return what was heard; afterwards their streams are gone.
+    """Play ``traces`` concurrently, delete their streams and return the recordings.
 
-    ``ahead`` is how far the server's clock is ahead of the link's; no two traces may have the same prefix.  Traces in
-    which the server restarts need ``restart``, and wait for each other there.  With ``checks`` the time of a step is
-    that at which the server shows that it has read it, however busy it is.
+    ``ahead`` is the offset of the server's clock from the link's clock. Each trace needs a different prefix. Traces
+    that restart the server require ``restart``, and they wait for each other at each restart. With ``checks``, each
+    step is followed by a PING, and the step's recorded time is the time of the server's response.
     """
     players = {str(index): Player(trace, prefixes[index], checks=checks) for index, trace in enumerate(traces)}
     for name, player in players.items():
@@ -419,7 +419,7 @@ _TAKEN: Final = -1
 
 @final
 class _PlayerGroup:
-    """Many players on one server, each acting when it is due."""
+    """Runs many players against one server, and lets each player act when its next step is due."""
 
     def __init__(self, link: Link, players: Mapping[str, Player], restart: Restarter | None) -> None:
         self._link = link
@@ -429,7 +429,7 @@ class _PlayerGroup:
         self._queue = [(due, name) for name, due in self._due.items()]
         heapify(self._queue)
         self._held: dict[str, None] = {}
-        """The players that have come to a restart, and wait for the others."""
+        """The players that have reached a restart step and are waiting for the other players."""
 
     def perform(self) -> None:
         """Play until every trace has finished."""
@@ -439,7 +439,7 @@ class _PlayerGroup:
             while self._queue and self._queue[0][0] <= self._link.now():
                 due, name = heappop(self._queue)
                 if self._due.get(name) == due:
-                    self._due[name] = _TAKEN  # the next step may be due at the same time
+                    self._due[name] = _TAKEN  # The player's next step may be due at the same time.
                     self._act(name)
             if self._due:
                 for name in hear(self._link, self._players, self._queue[0][0]):
@@ -458,7 +458,7 @@ class _PlayerGroup:
         self._note(name)
 
     def _note(self, name: str) -> None:
-        """Note when a player acts next; what the agenda said before counts no more."""
+        """Schedule a player's next action, which supersedes any earlier entry in the queue."""
         player = self._players[name]
         if player.finished:
             del self._due[name]
@@ -467,8 +467,8 @@ class _PlayerGroup:
             heappush(self._queue, (self._due[name], name))
 
     def _restart_server(self) -> None:
-        """Restart the server now that all players have come so far, and connect them again."""
-        assert self._restart is not None, "nobody can restart this server"
+        """Restart the server after all players have reached a restart step, and reconnect the players."""
+        assert self._restart is not None, "a trace with restarts needs a restart function"
         left = self._link.now()
         steps = [self._players[name].next_restart() for name in self._held]
         takes, kill = max(step.takes for step in steps), any(step.kill for step in steps)
@@ -486,16 +486,16 @@ class _PlayerGroup:
 
 
 def await_pongs(link: Link, players: Mapping[str, Player], timeout: Nanos) -> None:
-    """Wait until every PING is answered; raise ``TargetError`` where that takes longer than ``timeout``."""
+    """Wait until every PING has its PONG. Raise ``TargetError`` if that takes longer than ``timeout``."""
     until = link.now() + timeout
     while any(player.pending_answers for player in players.values()):
         if link.now() >= until:
-            raise TargetError("The target does not answer.")
+            raise TargetError("The server does not respond to PING.")
         hear(link, players, until)
 
 
 def hear(link: Link, players: Mapping[str, Player], until: Nanos) -> list[str]:
-    """Give ``players`` what arrives until then, and return those that heard something."""
+    """Wait for data until ``until``, pass the data to the players, and return the players that received any."""
     heard: dict[str, None] = {}
     for arrival in link.arrivals(until):
         heard[arrival.conn] = None

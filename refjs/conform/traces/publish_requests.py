@@ -1,7 +1,7 @@
-"""What random traces ask of streams: configurations, and everything that a publisher may say in headers.
+"""Generates the stream requests of random traces, including configurations and publish headers.
 
-Most configurations are acceptable and most requests make sense; the rest are the interesting refusals.  What
-nats-server 2.15.1 leaves to chance is not asked (docs/divergences.md).
+Most configurations and requests are valid, and the invalid ones test the server's error responses. The generators avoid
+requests to which nats-server 2.15.1 responds nondeterministically (docs/divergences.md).
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ HEADERS: Final[Choices] = {
 }
 SCHEDULES: Final = ("@every 1h", "@yearly", "@at 2100-01-01T00:00:00Z", "0 0 0 29 2 *", "@every 1ms", "")
 PAST: Final = "@at 2020-01-01T00:00:00Z"
-"""A schedule that fires as soon as it is looked at, once."""
+"""A schedule in the past, which fires once as soon as the server processes it."""
 SCHEDULED: Final[Choices] = {
     "Nats-Schedule-Target": (*SUBJECTS, "%.*", "z%"),
     "Nats-Schedule-Source": (*SUBJECTS, "%.*"),
@@ -85,7 +85,7 @@ SCHEDULED: Final[Choices] = {
     "Nats-Scheduler": SUBJECTS,
 }
 _FIRING: Final = 700
-"""Ms in which a schedule that is due has fired."""
+"""The time in ms within which a due schedule is assumed to fire."""
 GET: Final[Choices] = {
     "seq": (0, 1, 2, 3, 5, 11),
     "last_by_subj": PATTERNS,
@@ -108,7 +108,7 @@ def _config(draft: Draft, name: str) -> Object:
 
 
 def make_valid(config: Object) -> None:
-    """Take out the commonest contradictions: a stream that is not there shows little."""
+    """Remove the most common conflicts from a stream configuration, since a rejected stream tests little."""
     if config.get("discard_new_per_subject"):
         config["discard"] = "new"
         config["max_msgs_per_subject"] = 2
@@ -130,11 +130,11 @@ def make_valid(config: Object) -> None:
 
 
 def create_stream(draft: Draft) -> None:
-    """Create a stream, or ask for one that exists again."""
+    """Create a stream, or repeat the create request for an existing stream."""
     name = draft.stream() if draft.configs else "%S"
     config = _config(draft, name)
     config.pop("sealed", None)
-    if name in draft.gone or "max_age" in config:  # on file, age is looked at late by chance (docs/divergences.md)
+    if name in draft.gone or "max_age" in config:  # File streams expire messages unpredictably (docs/divergences.md).
         config["storage"] = "memory"
         config.pop("persist_mode", None)
     if name in draft.configs and draft.happens(0.5):
@@ -146,14 +146,14 @@ def create_stream(draft: Draft) -> None:
 
 
 def _level(draft: Draft) -> dict[str, str]:
-    """Now and then demand an API level."""
+    """Return headers that occasionally require an API level."""
     if draft.happens(0.97):
         return {}
     return {"Nats-Required-Api-Level": draft.chance.choice(("1", "5", "6", "x", ""))}
 
 
 def update_stream(draft: Draft) -> None:
-    """Change what a stream is like."""
+    """Update a stream's configuration with random changes."""
     name = draft.stream()
     changed = _config(draft, name)
     for key in ("subjects", "storage"):
@@ -165,13 +165,13 @@ def update_stream(draft: Draft) -> None:
     if config.get("storage") == "file":
         config.pop("max_age", None)
     if "max_age" in config and "subject_delete_marker_ttl" in config:
-        config.pop("subject_transform", None)  # markers would go through it (docs/divergences.md)
+        config.pop("subject_transform", None)  # The transform would also apply to delete markers (docs/divergences.md).
     draft.configs[name] = config
     draft.ask(f"STREAM.UPDATE.{name}", dict(config), "update", headers=_level(draft))
 
 
 def publish(draft: Draft) -> None:
-    """Publish a message, with whatever headers."""
+    """Publish a message with random headers."""
     if draft.configs.get("%S", {}).get("allow_msg_schedules") and draft.happens(0.4):
         publish_schedule(draft)
         return
@@ -184,7 +184,7 @@ def publish(draft: Draft) -> None:
 
 
 def publish_schedule(draft: Draft) -> None:
-    """Publish a schedule, or what ends one; only those fire that are due at once, and that is waited for."""
+    """Publish or cancel a message schedule. Only schedules in the past fire, and the trace waits for them."""
     pattern = draft.chance.choice((*SCHEDULES, PAST, PAST, PAST))
     pairs = {"Nats-Schedule": pattern, "Nats-Schedule-Target": draft.chance.choice(SUBJECTS)}
     if draft.happens(0.3):
@@ -198,7 +198,7 @@ def publish_schedule(draft: Draft) -> None:
 
 
 def publish_batch(draft: Draft) -> None:
-    """Publish an atomic batch, sometimes with a hole, sometimes without its end."""
+    """Publish an atomic batch, which sometimes has a gap or lacks its commit."""
     draft.batch += 1
     count = draft.chance.randint(1, 3)
     for sequence in range(1, count + 1):
@@ -212,12 +212,12 @@ def publish_batch(draft: Draft) -> None:
 
 
 def get_message(draft: Draft) -> None:
-    """Ask for a message."""
+    """Request a stored message with STREAM.MSG.GET."""
     draft.ask(f"STREAM.MSG.GET.{draft.stream()}", draft.some(GET, 2) or None, "get")
 
 
 def direct_get(draft: Draft) -> None:
-    """Ask for a message without the envelope of the API."""
+    """Request a stored message with a direct get."""
     if draft.happens(0.7):
         draft.ask(f"DIRECT.GET.{draft.stream()}", draft.some(GET, 2) or None, "direct")
     else:
@@ -225,33 +225,33 @@ def direct_get(draft: Draft) -> None:
 
 
 def delete_message(draft: Draft) -> None:
-    """Delete a message."""
+    """Delete a random message."""
     body: Object = {"seq": draft.chance.randint(0, 6)}
     draft.ask(f"STREAM.MSG.DELETE.{draft.stream()}", body | draft.some({"no_erase": (True, False)}, 1), "remove")
 
 
 def purge(draft: Draft) -> None:
-    """Purge a stream, or a part of it."""
+    """Purge all or part of a stream."""
     name, wanted = draft.stream(), draft.some(PURGE, 2)
     retentions = [draft.configs.get(each, {}).get("retention") for each in (name, "%S")]
     if "mirror" in draft.configs.get(name, {}) and "interest" in retentions:
-        wanted.pop("seq", None)  # nats-server loses count ahead of the origin (docs/divergences.md)
+        wanted.pop("seq", None)  # nats-server miscounts if a mirror is purged past its origin (docs/divergences.md).
     draft.ask(f"STREAM.PURGE.{name}", wanted or None, "purge")
 
 
 def ask_info(draft: Draft) -> None:
-    """Ask how a stream is."""
+    """Request the info of a stream."""
     draft.ask(f"STREAM.INFO.{draft.stream()}", draft.some(INFO, 2) or None, "info")
 
 
 def list_streams(draft: Draft) -> None:
-    """Ask which streams there are."""
+    """Request a list of streams or of stream names."""
     endpoint = draft.chance.choice(("STREAM.NAMES", "STREAM.LIST"))
     draft.ask(endpoint, {"subject": draft.chance.choice(PATTERNS), **draft.some({"offset": (0, 1, 9)}, 1)}, "list")
 
 
 def delete_stream(draft: Draft) -> None:
-    """Delete a stream."""
+    """Delete a random stream."""
     name = draft.stream()
     draft.configs.pop(name, None)
     draft.gone[name] = None
@@ -259,6 +259,6 @@ def delete_stream(draft: Draft) -> None:
 
 
 def pass_time(draft: Draft) -> None:
-    """Let messages grow old."""
+    """Wait so that messages can expire, if this trace depends on time."""
     if draft.timed:
         draft.wait(draft.chance.choice(_GAPS))

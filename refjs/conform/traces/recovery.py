@@ -1,6 +1,6 @@
-"""Answers that nats-server 2.15.1 gets wrong once it was restarted, replaced by what refjs says.
+"""Masks the responses that nats-server 2.15.1 gets wrong after a restart, by substituting the values of refjs.
 
-Each has its row in docs/divergences.md; everything else in these answers counts.
+docs/divergences.md lists each of these bugs. All other responses and fields are still compared.
 """
 
 from __future__ import annotations
@@ -15,10 +15,11 @@ _NEVER: Final = "0001-01-01T00:00:00Z"
 
 
 def corrected(ours: Observations, theirs: Observations, tolerance: int, *, killed: bool) -> Observations:
-    """Return ``theirs``, heard of a server that was restarted, with ``ours`` where nats-server is known to be wrong.
+    """Return the restarted server's observations, with values from refjs in place of known nats-server bugs.
 
-    The first CREATE after a restart that meets a consumer is answered with how that was when the server started, and as
-    if it had been created then.  Where the server was ``killed``, more is wrong.  ``tolerance`` is in ms.
+    After a restart, nats-server responds to the first CREATE for an existing consumer with the state at startup, and
+    reports the startup time as the creation time. If the server was ``killed``, parts of the stream state are also
+    replaced. ``tolerance`` is in ms.
     """
     return {
         lane: [_corrected(*pair, tolerance, killed=killed) for pair in zip(ours[lane], heard, strict=True)]
@@ -41,10 +42,10 @@ def _created(described: Json) -> int | None:
 
 
 def _recovered(mine: Json, described: Json) -> Json:
-    """Leave out what a killed server tells of a stream's state by mistake.
+    """Correct the stream state that nats-server reports wrongly after it was killed.
 
-    It calls messages lost that were consumed or deleted; it forgets that an empty stream was purged, and when the last
-    message was stored if that one was deleted.
+    nats-server reports consumed or deleted messages as lost. nats-server also forgets that an empty stream was purged,
+    and loses the last timestamp if the last message was deleted.
     """
     value = body_of(described)
     known, state = body_of(mine).get("state"), value.get("state")

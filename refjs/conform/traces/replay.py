@@ -1,4 +1,4 @@
-"""Replays a trace on refjs at the times at which a server received its steps, and compares the two.
+"""Replays a trace on refjs at the times at which a server received its steps, and compares the replies.
 
 A step that the client sent late therefore causes no false difference, and hundreds of traces can run concurrently.
 """
@@ -25,7 +25,7 @@ _EARLY: Final = 4
 _LATE: Final = 24
 """A server may process a step up to ``_EARLY`` ms before and ``_LATE`` ms after its recorded time."""
 _LATE_TIMERS: Final = (350, 700, 1100)
-"""A repeating timer of nats-server drifts by about 1 ms in each of these periods, in ms."""
+"""The timer drifts to try, each given as the number of ms in which a nats-server timer drifts by 1 ms."""
 
 
 def find(
@@ -57,7 +57,7 @@ def find(
 
 
 def shifted_earlier(trace: Trace, time: int) -> Trace:
-    """Return ``trace`` with each step a ms earlier for every ``time`` ms: the effect of timers that drift."""
+    """Move each step 1 ms earlier for every ``time`` ms that have elapsed, to simulate timer drift."""
     steps = [msgspec.structs.replace(step, at=step.at - step.at // time) for step in trace.steps]
     return Trace(steps=steps, end=trace.end - trace.end // time)
 
@@ -66,7 +66,7 @@ def at_times(trace: Trace, recording: Recording) -> Trace:
     """Return ``trace`` with the recorded time of each step and the recorded duration of each restart."""
     steps: list[Step] = []
     absences = iter(recording.absences)
-    for step, at in zip(trace.steps, recording.times, strict=False):  # fewer where the connection was lost
+    for step, at in zip(trace.steps, recording.times, strict=False):  # Times are missing if the connection was lost.
         known = [each for each in recording.delays if each[0] <= step.at]
         timed = moved(msgspec.structs.replace(step, at=at), partial(after, known))
         steps.append(msgspec.structs.replace(timed, takes=next(absences)) if isinstance(timed, Restart) else timed)

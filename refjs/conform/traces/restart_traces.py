@@ -1,11 +1,11 @@
-"""Random traces of consumers in which the server restarts: those of ``consumer_traces``, interrupted once or twice.
+"""Generates random consumer traces in which the server restarts once or twice.
 
-All traces of a run share these restarts, and its seed tells which are kills: the lowest bit the first one, the next bit
-the second.
+The traces are based on ``consumer_traces``, and all traces of a run share the restarts. Bit 0 of the seed makes the
+first restart a kill, and bit 1 makes the second restart a kill.
 
-nats-server 2.15.1 does not know after a restart when a message is due again, nor in which order (docs/divergences.md).
-In each trace there is therefore either nothing due for hours, or one message, which is due when the server goes, with
-no client there to take it.
+After a restart, nats-server 2.15.1 loses the timing and order of redeliveries (docs/divergences.md). Each trace
+therefore takes one of two forms. In the first form, no redelivery is due for an hour. In the second form, a single
+message is overdue at the restart and no client is waiting for it.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from refjs.types.units import MILLISECOND
 
 _PACE: Final = 30
 _QUIET: Final = 240
-"""Ms without a request, before a restart and behind it."""
+"""The idle time in ms before and after a restart."""
 _OVERDUE: Final = 690
-"""After so many ms everything is due that was delivered."""
+"""The time in ms after which every delivered message is due for redelivery."""
 _MEETING: Final = 3000
-"""When most traces come to their first restart: all that are played together wait for one another there."""
+"""The usual time of the first restart. A common time helps, because concurrent traces wait for each other there."""
 _ACK_WAIT: Final = 576 * MILLISECOND
 _FAR: Final = 3600 * 1000 * MILLISECOND
 _CREATE: Final = "$JS.API.STREAM.CREATE."
@@ -36,13 +36,13 @@ _DELETE: Final = "$JS.API.STREAM.MSG.DELETE."
 _RESET: Final = "$JS.API.CONSUMER.RESET."
 _LIMITS: Final = ("max_msgs", "max_msgs_per_subject")
 _KILLS: Final = 3
-"""The bits of a seed that tell which restarts are kills."""
+"""A mask for the bits of the seed that select which restarts are kills."""
 _AGAIN: Final = " again"
-"""What is behind the name of a lane to which a client subscribes anew after a restart."""
+"""The suffix added to a lane's name when the client resubscribes after a restart."""
 
 
 def restart_trace(seed: int, number: int) -> Trace:
-    """Return the trace ``number`` of ``seed``, with one or two restarts; the lowest bits of ``seed`` tell the kills."""
+    """Generate trace ``number`` of ``seed`` with one or two restarts. The seed's lowest bits select the kills."""
     chance = Random(f"restarts {seed}/{number}")  # noqa: S311 - not a secret
     trace = consumer_trace(seed, number)
     overdue = chance.random() < 0.5 and not _pins(trace.steps)  # noqa: PLR2004
@@ -62,7 +62,7 @@ def restart_trace(seed: int, number: int) -> Trace:
 
 
 def _configs(steps: Sequence[Step]) -> Iterator[dict[str, Json]]:
-    """Yield each configuration that a consumer is to have."""
+    """Yield each consumer configuration that the steps send."""
     for step in steps:
         config = step.json.get("config") if isinstance(step, Request) and isinstance(step.json, dict) else None
         if isinstance(config, dict):
@@ -70,12 +70,12 @@ def _configs(steps: Sequence[Step]) -> Iterator[dict[str, Json]]:
 
 
 def _pins(steps: Sequence[Step]) -> bool:
-    """Tell whether clients may be pinned: nats-server pins clients that waited and have left."""
+    """Return whether a consumer pins clients, which matters because nats-server can pin a departed client."""
     return any(config.get("priority_policy") == "pinned_client" for config in _configs(steps))
 
 
 def _without_old_refusals(steps: Sequence[Step]) -> Iterator[Step]:
-    """Refuse nothing behind a reset: a delivery from before it would count again after a restart of nats-server."""
+    """Replace NAKs after a reset with +WPI, because a restarted nats-server would revive the old delivery."""
     was_reset = False
     for step in steps:
         was_reset |= isinstance(step, Request) and step.subject.startswith(_RESET)
@@ -86,7 +86,7 @@ def _without_old_refusals(steps: Sequence[Step]) -> Iterator[Step]:
 
 
 def _without_late_answers(steps: Sequence[Step]) -> Iterator[Step]:
-    """Let no ack behind a reset and a restart be confirmed: nats-server forgets how far it had looked in vain."""
+    """Stop requesting ack confirmations after a reset and a restart, as nats-server loses its scan position."""
     was_reset = restarted = False
     for step in steps:
         was_reset |= isinstance(step, Request) and step.subject.startswith(_RESET)
@@ -98,19 +98,22 @@ def _without_late_answers(steps: Sequence[Step]) -> Iterator[Step]:
 
 
 def _gives_up(steps: Sequence[Step]) -> bool:
-    """Tell whether a message may be delivered too often."""
+    """Return whether any consumer has a ``max_deliver`` limit."""
     return any(config.get("max_deliver", -1) != -1 for config in _configs(steps))
 
 
 def _placed(step: Step) -> Step:
-    """Name a sequence to each reset: else a consumer begins behind what it gave up, which nats-server may forget."""
+    """Give a reset an explicit sequence, because nats-server may forget which messages exceeded ``max_deliver``."""
     if isinstance(step, Request) and step.subject.startswith(_RESET) and step.json is None:
         return msgspec.structs.replace(step, json={"seq": 1})
     return step
 
 
 def _removes(steps: Sequence[Step]) -> bool:
-    """Tell whether messages go one by one: a killed nats-server takes back in their place what a limit had removed."""
+    """Return whether messages are removed individually, by a delete request or by the retention policy.
+
+    In that case, a killed nats-server can restore messages that a stream limit had removed.
+    """
     requests = [step for step in steps if isinstance(step, Request)]
     configs = [step.json for step in requests if step.subject.startswith(_CREATE)]
     return any(isinstance(config, dict) and config["retention"] != "limits" for config in configs) or any(
@@ -119,7 +122,7 @@ def _removes(steps: Sequence[Step]) -> bool:
 
 
 def _filed(step: Step, *, limited: bool) -> Step:
-    """Keep the stream in a file, as one in memory is gone after a restart (STR-SEQ-004), and maybe without limits."""
+    """Switch the stream to file storage so that it survives a restart (STR-SEQ-004), and optionally drop limits."""
     if isinstance(step, Request) and step.subject.startswith(_CREATE) and isinstance(step.json, dict):
         config = {key: value for key, value in step.json.items() if limited or key not in _LIMITS}
         return msgspec.structs.replace(step, json={**config, "storage": "file"})
@@ -127,7 +130,7 @@ def _filed(step: Step, *, limited: bool) -> Step:
 
 
 def _adapted(step: Step, *, overdue: bool) -> Step:
-    """Return ``step`` as nats-server can go on with it: nothing comes again for hours, or one message at a time."""
+    """Adjust a step so that either no redelivery is due for an hour or only one message is pending at a time."""
     if isinstance(step, Ack):
         text = step.text
         if overdue and "no_wait" in text:
@@ -141,7 +144,7 @@ def _adapted(step: Step, *, overdue: bool) -> Step:
     config = body.get("config")
     if isinstance(config, dict):
         return msgspec.structs.replace(step, json={**body, "config": _adapted_config(config, overdue=overdue)})
-    if overdue:  # when a full consumer refuses requests that would not wait is chance
+    if overdue:  # At max_ack_pending, nats-server rejects no_wait requests at unpredictable times.
         body = {key: value for key, value in body.items() if key != "no_wait"}
     return msgspec.structs.replace(step, json=body)
 
@@ -149,7 +152,7 @@ def _adapted(step: Step, *, overdue: bool) -> Step:
 def _adapted_config(config: dict[str, Json], *, overdue: bool) -> dict[str, Json]:
     config = dict(config)
     if config.get("deliver_policy") == "last_per_subject":
-        config["deliver_policy"] = "all"  # nats-server counts anew what it has, and otherwise
+        config["deliver_policy"] = "all"  # nats-server recomputes a different message set after a restart.
     if config["ack_policy"] in ("none", "flow_control"):
         return config
     if overdue:
@@ -160,7 +163,7 @@ def _adapted_config(config: dict[str, Json], *, overdue: bool) -> dict[str, Json
 
 
 def _interrupted(steps: Sequence[Step], location: int, restart: Restart, *, overdue: bool) -> Sequence[Step]:
-    """Put ``restart`` before the step at ``location``; it and all behind it come later."""
+    """Insert ``restart`` before the step at index ``location``, and delay all later steps."""
     before, at = steps[:location], steps[location].at
     leaving = [Unsubscribe(at=0, lane=lane) for lane in _heard(before)] if overdue else []
     coming = [
@@ -183,7 +186,7 @@ def _interrupted(steps: Sequence[Step], location: int, restart: Restart, *, over
 
 
 def _heard(steps: Sequence[Step]) -> Sequence[str]:
-    """Return the lanes on which messages may come behind ``steps``."""
+    """Return the lanes that can still receive messages after ``steps`` have run."""
     lanes: dict[str, None] = {}
     for step in steps:
         if isinstance(step, Unsubscribe):
@@ -194,7 +197,7 @@ def _heard(steps: Sequence[Step]) -> Sequence[str]:
 
 
 def _delayed(steps: Sequence[Step], since: int, delay: int) -> Sequence[Step]:
-    """Return ``steps`` so much later, and with them the points in time that they name, from ``since`` on."""
+    """Delay ``steps``, and also delay their timestamp placeholders that are at or after ``since``."""
     return [
         moved(msgspec.structs.replace(step, at=step.at + delay), lambda at: at + delay if at >= since else at)
         for step in steps

@@ -19,24 +19,24 @@ from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND, Nanos
 
 TOLERANCE: Final = 120
-"""By how many ms two servers may differ in when something happens."""
+"""The maximum allowed difference, in ms, between the times of the same event on two servers."""
 
 LATENESS: Final = 60
-"""The steps of a steady trace may be this many ms late without changing the replies."""
+"""A trace counts as steady if its steps can be this many ms late without changing the replies."""
 
 _EARLINESS: Final = 40
-"""By how many ms a server's timers may be late, which is as if the steps came early."""
+"""The assumed maximum lateness of a server's timers in ms, which has the same effect as early steps."""
 
 _SHIFTS: Final = 4
 _PACE: Final = 15
-"""So many ms at most a shifted step keeps from the one before."""
+"""A shifted step stays at least this many ms after the previous step, unless the original gap was smaller."""
 
 _PREFIX: Final = "x00q000000"
-"""As long as the prefixes used on a server, because names count towards the bytes of a stream."""
+"""The name prefix for refjs. Its length matches the prefixes on a server, because names count as stream bytes."""
 
 
 class Finding(NamedTuple):
-    """A trace in which refjs and a server differ, the first difference, and the replies of both."""
+    """A trace on which refjs and a server differ, with the first difference and the replies of both."""
 
     trace: Trace
     mismatch: Mismatch
@@ -47,12 +47,12 @@ class Finding(NamedTuple):
 
 
 def play_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
-    """Return what refjs does in ``trace`` as the release of ``profile``, on a new broker, in virtual time."""
+    """Play ``trace`` on a new refjs broker with the given profile, and return the normalised replies."""
     return observe(record_here(trace, _PREFIX, profile))
 
 
 def try_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
-    """Return what ``play_here`` does; where refjs fails, that is what it does."""
+    """Call ``play_here``, but return a failure of refjs as an observation instead of raising it."""
     try:
         return play_here(trace, profile)
     except TargetError as error:
@@ -60,7 +60,7 @@ def try_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
 
 
 def record_here(trace: Trace, prefix: str, profile: Profile = DEFAULT) -> Recording:
-    """Return every message that refjs sends in ``trace``, as ``play_here`` plays it; names begin with ``prefix``."""
+    """Play ``trace`` on a new refjs broker with names that start with ``prefix``, and return the raw recording."""
     disk = MemoryDisk() if has_restarts(trace) else None
     brokers: list[Broker] = []
 
@@ -76,14 +76,14 @@ def record_here(trace: Trace, prefix: str, profile: Profile = DEFAULT) -> Record
 
 
 def steady(trace: Trace) -> bool:
-    """Tell whether refjs does the same in ``trace`` when its steps come a little early or late."""
+    """Return whether refjs sends the same replies if the trace's steps are slightly early or late."""
     punctual = play_here(trace)
     others = (play_here(shifted(trace, number, _EARLINESS, LATENESS)) for number in range(_SHIFTS))
     return all(compare(punctual, each, TOLERANCE) is None for each in others)
 
 
 def shifted(trace: Trace, number: int, early: int, late: int) -> Trace:
-    """Return ``trace`` with its steps up to ``early`` ms earlier or ``late`` ms later, as the ``number`` has it."""
+    """Shift each step randomly by up to ``early`` ms earlier or ``late`` ms later, using ``number`` as the seed."""
     chance = random.Random(number)  # noqa: S311 (not a secret)
     steps: list[Step] = []
     last = previous = 0

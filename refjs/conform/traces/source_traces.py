@@ -1,8 +1,8 @@
-"""Random traces of a stream that copies others: a mirror, or one with sources.
+"""Generates random traces of a mirror or of a stream with sources.
 
-Copying takes its time, and what it finds depends on it.  Whenever something may have been copied, or have to be, a
-trace therefore waits until the stream that copies is at rest.  What chance decides all the same is left out: two
-origins that begin at once, origins that are made anew, and a copy that has no room (docs/divergences.md).
+Copying from an origin stream is asynchronous, and its result depends on timing. After each action, the trace therefore
+waits until the destination stream is idle. The traces also avoid three nondeterministic situations: two origins that
+start at once, a recreated origin and a full destination (docs/divergences.md).
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ _COPY: Final = "%C"
 _ORIGINS: Final = ("%S", "%T")
 _SUBJECTS: Final = {"%S": ["%.>"], "%T": ["t%.>", "%z.a"]}
 _QUIET: Final = 30
-"""Ms in which refjs has copied what there is."""
+"""The time in ms within which refjs copies all available messages."""
 _REPORTED: Final = 1_500
-"""Ms in which an origin has heard that it may let go of what was copied."""
+"""The time in ms within which an origin stream learns that it can remove the copied messages."""
 
 _ORIGIN: Final[Choices] = {
     "max_msgs": (3, 5),
@@ -63,7 +63,7 @@ _FORMS: Final[Choices] = {
 
 
 def write_copies(draft: Draft) -> None:
-    """Write what happens to one or two origins and to the stream that copies them."""
+    """Add random operations on one or two origin streams and on the stream that mirrors or sources them."""
     draft.timed = False
     draft.streams = ("%S", "%S", _COPY, _COPY)
     retention = draft.chance.choice(("limits", "limits", "limits", "limits", "workqueue", "interest"))
@@ -83,14 +83,14 @@ def write_copies(draft: Draft) -> None:
 
 
 def _rest(draft: Draft) -> None:
-    """Wait until everything is copied, and origins that wait for it know."""
+    """Wait until all messages are copied and, with interest or work-queue retention, acknowledged to the origin."""
     waits = draft.configs["%S"]["retention"] != "limits"
     for name in (_COPY, "%S") if waits else (_COPY,):
         draft.rest(name, _REPORTED if waits else _QUIET)
 
 
 def _create(draft: Draft) -> None:
-    """Create the stream that copies, or ask for it again."""
+    """Create the destination stream, or repeat its create request."""
     if _COPY not in draft.configs:
         draft.configs[_COPY] = _config(draft)
     draft.ask(f"STREAM.CREATE.{_COPY}", dict(draft.configs[_COPY]), "create")
@@ -103,12 +103,12 @@ def _config(draft: Draft) -> Object:
     if draft.happens(0.5):
         config["mirror"] = _origin(draft, "%S")
         if draft.configs["%S"].get("allow_direct") and config.get("retention") == "interest":
-            del config["retention"]  # it keeps nothing, and yet answers now and then for its origin
+            del config["retention"]  # The mirror would stay empty but still serve some of the origin's direct gets.
     else:
         config["sources"] = [_origin(draft, "%S")]
         config.pop("mirror_direct", None)
         if config.get("retention") == "interest":
-            del config["retention"]  # `seq` is told or not where no consumer wants a message (docs/divergences.md)
+            del config["retention"]  # Without interest, `seq` is reported unpredictably (docs/divergences.md).
         if draft.happens(0.5):
             config["subjects"] = ["o%.>"]
     return config
@@ -122,20 +122,20 @@ def _origin(draft: Draft, name: str) -> Json:
 
 
 def _update(draft: Draft) -> None:
-    """Change what the copy is like, or one of its sources."""
+    """Update the destination stream's configuration or its list of sources."""
     config = dict(draft.configs.get(_COPY, {"name": _COPY}))
     config |= draft.some({name: values for name, values in _COPYING.items() if name != "retention"}, 2)
     sources = config.get("sources")
     if isinstance(sources, list) and draft.happens(0.5):
         named = [source for source in sources if isinstance(source, dict) and source["name"] == "%T"]
-        from_the_start: Json = {"name": "%T", "opt_start_seq": 1}  # which nats-server may not take for granted
+        from_the_start: Json = {"name": "%T", "opt_start_seq": 1}  # nats-server may not start at 1 by default.
         if named:
             config["sources"] = [each for each in sources if each not in named]
             draft.gone["%T"] = None
         elif "%T" not in draft.gone:
             config["sources"] = [*sources, from_the_start]
     elif "mirror" in config and draft.happens(0.3):
-        del config["mirror"]  # it becomes a stream like others; nats-server lets it answer for its former origin
+        del config["mirror"]  # Promote the mirror. nats-server would keep serving direct gets for the origin.
         config.pop("mirror_direct", None)
         config["subjects"] = ["o%.>"]
     draft.configs[_COPY] = config
@@ -143,7 +143,7 @@ def _update(draft: Draft) -> None:
 
 
 def _delete(draft: Draft) -> None:
-    """Delete the copy, and make another one."""
+    """Delete the destination stream and create a new one."""
     draft.configs.pop(_COPY, None)
     draft.gone[_COPY] = None
     draft.ask(f"STREAM.DELETE.{_COPY}", kind="delete")
@@ -153,7 +153,7 @@ def _delete(draft: Draft) -> None:
 
 
 def _publish_own(draft: Draft) -> None:
-    """Publish to the second origin, or to the subjects of the copy."""
+    """Publish to the second origin stream or directly to the destination stream."""
     draft.publish(draft.chance.choice(("t%.a", "o%.a")), draft.chance.choice(requests.PAYLOADS), "pub")
 
 

@@ -1,4 +1,4 @@
-"""Where traces are played side by side: each begins when it is put there, and ends whatever others do."""
+"""Plays traces concurrently, and lets each trace start and finish independently of the other traces."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ from refjs.lazy_dataclass import dataclass
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
 _POLL: Final = 8 * MILLISECOND
-"""How often all are looked at: those that heard nothing may have waited long enough."""
+"""The interval at which every trace is polled, so that a trace with no incoming data can detect its timeout."""
 _TIMEOUT: Final = 60 * SECOND
-"""A busy machine may need long to let so many in, and out."""
+"""The timeout for connecting and cleaning up, which can be slow with many connections on a busy machine."""
 
 
 class Performer(Protocol):
-    """Knows when a trace goes on."""
+    """Decides when to send the next step of a trace."""
 
     player: Player
 
     def turn(self, now: Nanos) -> bytes:
-        """Return what is to be sent now, if anything; the player has finished behind the last step."""
+        """Return the bytes to send now, if any. After the last step, the player is marked as finished."""
 
 
 @final
 @dataclass(slots=True)
 class _Part:
-    """One trace on its connection."""
+    """The state of one running trace."""
 
     performer: Performer
     since: Nanos
@@ -40,7 +40,7 @@ class _Part:
 @final
 @dataclass(slots=True)
 class Stage:
-    """Traces on connections of one link; ``ahead`` is how far the server's clock is ahead of the link's."""
+    """Runs traces on the connections of one link. ``ahead`` is the server clock's offset from the link's clock."""
 
     link: Link
     ahead: Nanos = 0
@@ -54,7 +54,7 @@ class Stage:
         return len(self._parts)
 
     def begin(self, performer: Performer) -> str:
-        """Open a connection for a trace and return its name; raise ``TargetError`` where no server answers."""
+        """Open a connection for a trace and return its name. Raise ``TargetError`` if the server is unreachable."""
         name = str(next(self._names))
         self.link.open(name)
         self.link.send(name, performer.player.greeting(self.link.login))
@@ -62,9 +62,9 @@ class Stage:
         return name
 
     def turn(self) -> dict[str, Recording]:
-        """Do what is due, hear what comes next, and return what was heard in those traces that have ended.
+        """Send the steps that are due, receive incoming data, and return the recordings of the finished traces.
 
-        Raises ``TargetError`` where the server does not even answer a PING.
+        Raises ``TargetError`` if the server does not respond to a PING.
         """
         now = self.link.now()
         if now >= self._look:
@@ -83,13 +83,13 @@ class Stage:
         return {name: part.performer.player.recording for name, part in ended.items()}
 
     def _go_on(self, name: str, now: Nanos) -> bool:
-        """Take a trace as far as it can go now, and tell whether it has ended."""
+        """Advance a trace as far as possible and return whether it has finished."""
         part = self._parts[name]
         player = part.performer.player
         if not part.begun and not player.finished:
             if player.pending_answers:
                 if now > part.since + _TIMEOUT:
-                    raise TargetError("The target does not answer.")
+                    raise TargetError("The server does not respond to PING.")
                 return False
             part.begun = True
             player.begin(now, self.ahead)
@@ -100,7 +100,7 @@ class Stage:
         return player.finished
 
     def clear(self, timeout: Nanos = _TIMEOUT) -> None:
-        """End what is still played and wait until the server has removed the streams of all traces."""
+        """Abort the running traces and wait until the server has deleted their streams."""
         until = self.link.now() + timeout
         for part in self._parts.values():
             part.performer.player.finished = True

@@ -1,4 +1,4 @@
-"""Random traces of the stream API, and of every header that a publisher can send."""
+"""Generates random traces that test the stream API and every header that a publisher can send."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from refjs.conform.traces.trace import Request, Trace
 from refjs.types.units import SECOND
 
 _LONG: Final = 60 * SECOND
-"""No trace lasts so long."""
+"""A duration that is longer than any trace."""
 _TIMED: Final = 0.15
-"""The share of traces that let time pass.  These take longest to play."""
+"""The fraction of traces that depend on time. These traces take the longest to play."""
 _SETTLE_TIMED: Final = 400
 _COPYING: Final = 0.12
-"""How many traces are about a stream that copies others."""
+"""The fraction of traces that test a mirror or a stream with sources."""
 _WEIGHTS: Final[dict[Callable[[Draft], None], int]] = {
     requests.publish: 22,
     requests.publish_batch: 2,
@@ -36,7 +36,7 @@ _WEIGHTS: Final[dict[Callable[[Draft], None], int]] = {
 
 
 def stream_trace(seed: int, number: int) -> Trace:
-    """Return the trace ``number`` of ``seed``: up to three streams, and what is done to them."""
+    """Generate trace ``number`` of ``seed``, which performs random operations on up to three streams."""
     draft = Draft(seed, number, pace=12, settle=60)
     draft.timed = draft.happens(_TIMED)
     draft.subscribe("r%.>", lane="republished")
@@ -54,7 +54,7 @@ def stream_trace(seed: int, number: int) -> Trace:
 
 
 def depends_on_time(trace: Trace) -> bool:
-    """Tell whether something in ``trace`` ends after a short while, so that it matters when its steps come."""
+    """Return whether messages or message IDs can expire during ``trace``, so that the timing of steps matters."""
     bodies = [step.json for step in trace.steps if isinstance(step, Request)]
     return any(_ends_soon(body.get(name)) for body in bodies if isinstance(body, dict) for name in requests.TIMED)
 

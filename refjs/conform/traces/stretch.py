@@ -1,7 +1,6 @@
-"""The same trace, but slower: every time and every duration in it is multiplied.
+"""Slows down a trace by multiplying all of its times and durations by a factor.
 
-What depends on a few milliseconds at full speed does not when each of them has become many, however busy the machine
-is.
+A slower trace is less sensitive to the scheduling delays of a busy machine.
 """
 
 from __future__ import annotations
@@ -28,14 +27,14 @@ _DURATIONS: Final = frozenset(
         "priority_timeout",
     }
 )
-"""Members of requests that hold durations, in ns."""
+"""The request fields that hold durations in ns."""
 
 _MILLISECONDS: Final = re.compile(r"(?<=-NAK )\d+(?=ms)")
 _DELAY: Final = re.compile(r'(?:(?<="delay":)|(?<="delay": ))\d+')
 
 
 def stretched(trace: Trace, factor: int) -> Trace:
-    """Return ``trace`` with everything that is a matter of time ``factor`` times as long."""
+    """Return ``trace`` with all times and durations multiplied by ``factor``."""
     return Trace(steps=[_stretch(step, factor) for step in trace.steps], end=trace.end * factor)
 
 

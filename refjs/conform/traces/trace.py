@@ -1,11 +1,13 @@
-"""What a trace is: a timetable of what one client does to a server, as plain JSON.
+"""Defines the JSON format of a trace, which is a timed list of one client's operations.
 
-Nothing in a trace says what should come back: it is played on two servers and what they did is compared
-(``trace_compare``).  Each step has its time in ms since the start, so that leaving a step out moves no other.
+A trace contains no expected replies. Instead, the trace is played on two servers and ``compare`` checks that their
+replies agree. Each step has an absolute time in ms since the start, so removing a step does not shift the other steps.
 
-``%`` in a subject or a text stands for a prefix that no other trace has; ``{lane}`` for the name that came on that
-lane: of a consumer named by the server, or of a client that it pinned.  ``{pin}`` is the client that was pinned last,
-and ``{@500}`` the time 500 ms after the beginning.
+Subjects and payloads can contain these placeholders:
+- ``%`` is a name prefix that is unique to the trace.
+- ``{lane}`` is the server-assigned consumer name or pin ID that was received on that lane.
+- ``{pin}`` is the most recent pin ID.
+- ``{@500}`` is the timestamp 500 ms after the start of the trace.
 """
 
 from __future__ import annotations
@@ -20,25 +22,28 @@ from refjs.conform.matching import Json
 from refjs.types.saved_text import as_utf8
 
 MARK: Final = "%"
-"""Stands for the prefix of a trace."""
+"""The placeholder for a trace's unique name prefix."""
 
 REST: Final = "rest"
-"""How lanes begin whose requests wait until something has come to rest: a server in real time is asked until then."""
+"""The prefix of lanes whose request is repeated on a real server until the server's state has settled."""
 
 
 class TraceError(Exception):
-    """A file holds no trace; ``str(error)`` is one sentence."""
+    """A trace file or a state file is unreadable or invalid. The exception message is one sentence."""
 
 
 class _Step(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, tag_field="do"):
-    """What all steps have: when they happen, in ms since the trace began."""
+    """The base class of all steps. ``at`` is the step's time in ms since the trace began."""
 
     at: int
 
 
 @final
 class Request(_Step, frozen=True, kw_only=True, tag="request"):
-    """Publish ``json`` or ``text`` on ``subject``; what answers is collected on ``lane`` (empty: no reply subject)."""
+    """A step that publishes ``json`` or ``text`` on ``subject`` and collects the replies on ``lane``.
+
+    If ``lane`` is empty, the message has no reply subject.
+    """
 
     lane: str = ""
     subject: str
@@ -49,7 +54,7 @@ class Request(_Step, frozen=True, kw_only=True, tag="request"):
 
 @final
 class Subscribe(_Step, frozen=True, kw_only=True, tag="subscribe"):
-    """Collect what is published on ``subject``, as a member of the group ``queue`` where one is named."""
+    """A step that subscribes to ``subject``, optionally in the queue group ``queue``."""
 
     lane: str
     subject: str
@@ -58,17 +63,18 @@ class Subscribe(_Step, frozen=True, kw_only=True, tag="subscribe"):
 
 @final
 class Unsubscribe(_Step, frozen=True, kw_only=True, tag="unsubscribe"):
-    """Listen on ``lane`` no more."""
+    """A step that cancels the subscription of ``lane``."""
 
     lane: str
 
 
 @final
 class Ack(_Step, frozen=True, kw_only=True, tag="ack"):
-    """Acknowledge a delivery with ``text``; nothing happens where there was none yet.
+    """A step that acknowledges a delivery with ``text``. The step does nothing if there has been no delivery.
 
-    Of what ``consumer`` (``<stream>.<name>``) delivered so far, by consumer sequence, the one at index ``nth`` modulo
-    their number.  A confirmation is collected on ``lane`` (empty: not asked for).
+    The deliveries of ``consumer`` (``<stream>.<name>``) are sorted by consumer sequence, and ``nth`` is an index into
+    that list, modulo its length. The server's confirmation is collected on ``lane``. If ``lane`` is empty, no
+    confirmation is requested.
     """
 
     lane: str = ""
@@ -79,9 +85,10 @@ class Ack(_Step, frozen=True, kw_only=True, tag="ack"):
 
 @final
 class Confirm(_Step, frozen=True, kw_only=True, tag="confirm"):
-    """Answer the last flow-control request that came on ``lane``; nothing happens where there was none yet.
+    """A step that replies to the last flow-control request on ``lane``, if there has been one.
 
-    In ``headers``, ``{consumer}`` and ``{stream}`` are the sequences of the last message that came there.
+    In ``headers``, ``{consumer}`` and ``{stream}`` are replaced with the sequence numbers of the last message on that
+    lane.
     """
 
     lane: str
@@ -90,10 +97,10 @@ class Confirm(_Step, frozen=True, kw_only=True, tag="confirm"):
 
 @final
 class Restart(_Step, frozen=True, kw_only=True, tag="restart"):
-    """Stop the server and start it again; the client comes back with all its subscriptions.
+    """A step that restarts the server, after which the client reconnects and restores its subscriptions.
 
-    ``takes`` is how many ms no server is there.  Where it takes longer, all later steps are as much later.  With
-    ``kill`` the server has no time to store what it has in memory.
+    ``takes`` is the planned downtime in ms. If the restart takes longer, all later steps are delayed by the difference.
+    With ``kill``, the server gets no chance to flush its in-memory state.
     """
 
     takes: int = 0
@@ -105,25 +112,25 @@ Step: TypeAlias = Request | Subscribe | Unsubscribe | Ack | Confirm | Restart
 
 @final
 class Trace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Steps in the order of their times; what comes until ``end`` (ms) counts."""
+    """A list of steps sorted by time. Replies are recorded until ``end``, in ms since the start."""
 
     steps: Sequence[Step]
     end: int
 
 
 def has_restarts(trace: Trace) -> bool:
-    """Tell whether ``trace`` restarts its server."""
+    """Return whether ``trace`` restarts the server."""
     return any(isinstance(step, Restart) for step in trace.steps)
 
 
 def encode(trace: Trace) -> str:
-    """Return ``trace`` as JSON, a step a line."""
+    """Encode ``trace`` as JSON with one step per line."""
     lines = ",\n".join(f"  {msgspec.json.encode(step).decode()}" for step in trace.steps)
     return f'{{"end": {trace.end}, "steps": [\n{lines}\n]}}\n'
 
 
 def decode(data: bytes | str, name: str = "the trace") -> Trace:
-    """Return the trace that ``data`` holds; raise ``TraceError`` where it holds none."""
+    """Parse a trace from JSON. Raise ``TraceError`` if the trace is invalid."""
     try:
         trace = msgspec.json.decode(data, type=Trace)
     except (msgspec.DecodeError, RecursionError) as error:
@@ -135,7 +142,7 @@ def decode(data: bytes | str, name: str = "the trace") -> Trace:
 
 
 def read(path: Path) -> Trace:
-    """Return the trace in a file; raise ``TraceError`` where it cannot be read."""
+    """Read a trace from a file. Raise ``TraceError`` if the file is unreadable or invalid."""
     try:
         return decode(as_utf8(path.read_bytes()), str(path))
     except OSError as error:
