@@ -1,1 +1,1 @@
-"""A stream with its consumers as every replica of a group keeps it: state, log, files."""
+"""One replica of a stream and its consumers: the state machine, its log and its files."""

@@ -1,4 +1,4 @@
-"""A stream whose state is damaged, with no copy on another server: it goes on with what can be read."""
+"""Recovery of a damaged stream that has no copy on another server, using the data that is still readable."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from refjs.types.units import Seq
 
 
 def go_on_without_lost(replica: Replica) -> str:
-    """Let schedules and consumers forget what ``replica`` has lost of its messages; say what that was, if anything."""
+    """Remove lost messages from the replica's schedules and consumers.
+
+    Return a description of the loss, or an empty string if no messages were lost.
+    """
     stream, store = replica.stream, replica.stream.store
     if not store.lost:
         return ""
@@ -26,7 +29,7 @@ def go_on_without_lost(replica: Replica) -> str:
 
 
 def recount(replica: Replica) -> None:
-    """Let consumers wait for, and count, only what is there: messages were lost, or entries about them."""
+    """Drop missing messages from every consumer and recompute ``num_pending``, after messages or entries were lost."""
     stream, store = replica.stream, replica.stream.store
     for consumer in replica.consumers.values():
         for seq in [*consumer.outstanding(), *consumer.first]:
@@ -36,7 +39,7 @@ def recount(replica: Replica) -> None:
 
 
 def _ranges(store: MessageStore) -> str:
-    """Return which sequences were in the lost parts of the index."""
+    """Format the sequence ranges that the lost index pages covered."""
     ranges: list[tuple[Seq, Seq]] = []
     for first in store.lost:
         joins = ranges and ranges[-1][1] == first - 1
@@ -46,10 +49,10 @@ def _ranges(store: MessageStore) -> str:
 
 
 def rebuild(data: bytes, entries: list[bytes], profile: Profile) -> tuple[Replica, str]:
-    """Return the replica whose snapshot begins with ``data``, after ``entries``, and what of it is lost.
+    """Rebuild a replica from the truncated snapshot ``data`` and the log ``entries`` that follow the snapshot.
 
-    Consumers stand behind the messages: none is left but who was made since.  Raises ``CorruptData`` where not even the
-    stream's configuration can be read.
+    Return the replica and a description of the loss. A snapshot stores consumers after messages, so only the consumers
+    that ``entries`` create are recovered. Raise ``CorruptData`` if even the stream's configuration is unreadable.
     """
     reader = Reader(data)
     revision, restoring = reader.u64(), reader.flag()

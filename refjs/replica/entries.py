@@ -1,7 +1,7 @@
-"""The entries of a stream's group: those of the stream, and those of its consumers.
+"""The log entries of a stream's replication group, which cover both the stream and its consumers.
 
-A stream and its consumers share one log, so that no consumer can ever be ahead of its stream (R12), and retention is
-decided at the same place on every replica (docs/decisions/0003).
+A stream and its consumers share one log (docs/decisions/0003). As a result, a consumer can never be ahead of its stream
+(R12), and every replica makes retention decisions at the same log position.
 """
 
 from __future__ import annotations
@@ -34,9 +34,10 @@ from refjs.types.units import Nanos, Seq
 
 @final
 class Adopt:
-    """Put in force what the metadata says of the stream in its ``revision``; the first one is the stream's birth.
+    """Apply a ``revision`` of the stream's configuration from the metadata. The first ``Adopt`` creates the stream.
 
-    ``config`` is canonical (``types.plain``).  An older revision than the one in force changes nothing.
+    ``config`` is in the canonical encoding of ``types.plain``. The entry has no effect unless its revision is newer
+    than the current revision.
     """
 
     __slots__ = ("config", "revision", "timestamp")
@@ -49,7 +50,7 @@ class Adopt:
 
 @final
 class PublishBatch:
-    """Messages that are stored together or not at all (STR-BAT-006)."""
+    """An atomic batch of messages, which are stored together or not at all (STR-BAT-006)."""
 
     __slots__ = ("messages",)
 
@@ -59,7 +60,7 @@ class PublishBatch:
 
 @final
 class Publishes:
-    """Messages that arrived in a row, each stored or refused by itself, as if it were an entry of its own."""
+    """Consecutive publishes that share one log entry. Each message is stored or rejected independently."""
 
     __slots__ = ("messages",)
 
@@ -69,11 +70,11 @@ class Publishes:
 
 @final
 class RestorePart:
-    """A part of a backup, before the birth of the stream that is restored from it (STR-RST-003).
+    """One part of a backup, applied before the first ``Adopt`` entry creates the restored stream (STR-RST-003).
 
-    The messages are as they were, the sequences go on behind ``last_seq``, and ``consumers`` are canonical
-    (``consumer.snapshot``), each but for how many messages wait for it.  Where ``more`` was to follow and did not,
-    because the server ended, the stream is born empty.
+    The messages are stored unchanged, and the stream's sequence continues after ``last_seq``. ``consumers`` holds the
+    canonical encoding of each consumer (``consumer.snapshot``), whose ``num_pending`` is recomputed. ``more`` is true
+    if another part follows. If the server stops before the last part, the stream is created empty.
     """
 
     __slots__ = ("consumers", "last_seq", "messages", "more", "timestamp")
@@ -90,7 +91,7 @@ class RestorePart:
 
 @final
 class CreateConsumer:
-    """Create a consumer, or put a new configuration in force where ``name`` exists."""
+    """Create a consumer, or update its configuration if the consumer ``name`` already exists."""
 
     __slots__ = ("config", "name", "timestamp")
 
@@ -112,9 +113,9 @@ class DeleteConsumer:
 
 @final
 class ReleaseForConsumer:
-    """One step before the deletion of a consumer: remove the messages in ``[start, end)`` that no other one needs.
+    """One step of deleting a consumer: remove the messages in ``[start, end)`` that no other consumer needs.
 
-    The consumer ``name`` stays until the ``DeleteConsumer`` that follows the last step.
+    The consumer ``name`` exists until the ``DeleteConsumer`` entry that follows the last step.
     """
 
     __slots__ = ("end", "name", "start")
@@ -127,7 +128,7 @@ class ReleaseForConsumer:
 
 @final
 class RemoveUnneeded:
-    """One step before a change to interest retention: remove the messages in ``[start, end)`` that nobody needs."""
+    """One step of a change to interest retention: remove the messages in ``[start, end)`` that no consumer needs."""
 
     __slots__ = ("end", "start")
 
@@ -138,7 +139,7 @@ class RemoveUnneeded:
 
 @final
 class ForConsumer:
-    """An entry of the consumer ``name``."""
+    """A log entry that applies to the consumer ``name``."""
 
     __slots__ = ("entry", "name")
 
@@ -161,7 +162,7 @@ RareEntry: TypeAlias = (
     | Fire
     | PassOver
 )
-"""The entries that do not occur once per message."""
+"""The infrequent kinds of log entry, as opposed to the kinds that occur once per message."""
 _OtherEntry: TypeAlias = Publish | ForConsumer | Copied | RareEntry
 GroupEntry: TypeAlias = _OtherEntry | Publishes
 
@@ -181,11 +182,11 @@ _REMOVE_UNNEEDED: Final = 12
 
 @final
 class GroupCodec:
-    """Group entries as bytes, for logs that keep or replicate them."""
+    """Encodes and decodes a group's entries, for logs that store or replicate them."""
 
     def __init__(self) -> None:
         self.publishes = PublishEncoder(varint(_STREAM))
-        """For who knows already that an entry is one: nearly all are."""
+        """A faster encoder for callers that already know that an entry is a publish, as nearly all entries are."""
         self._in_a_row = PublishEncoder(b"")
 
     def encode(self, entry: GroupEntry) -> bytes:
@@ -200,7 +201,7 @@ class GroupCodec:
         return writer.done()
 
     def decode(self, data: bytes) -> GroupEntry:
-        """Return the entry that ``data`` encodes; raise ``CorruptData`` where it encodes none."""
+        """Decode the entry in ``data``. Raise ``CorruptData`` if the bytes are not a valid entry."""
         reader = Reader(data)
         entry = _read_entry(reader)
         reader.end()
@@ -208,7 +209,7 @@ class GroupCodec:
 
 
 def _write_rare(writer: Writer, entry: _OtherEntry) -> None:
-    """Append an entry of those kinds that do not come by the thousand."""
+    """Append the encoding of an entry that has no fast path."""
     match entry:
         case (
             Publish()

@@ -23,15 +23,15 @@ from refjs.types.message import StoredMessage
 
 @final
 class LateCounts:
-    """The unfinished counts.  Each one counts the messages that the stream held when it began."""
+    """The unfinished ``num_pending`` counts. Each count covers the messages that the stream held when it began."""
 
     def __init__(self) -> None:
         self.are_allowed = False
-        """Whether counts may be deferred.  The host sets this while it is a follower that schedules ``step``."""
+        """Whether counts may be deferred. The host sets this flag while it is a follower that schedules ``step``."""
         self.tallies: dict[Consumer, Tally] = {}
 
     def begin(self, store: MessageStore, consumer: Consumer) -> None:
-        """Start to count the messages that ``consumer`` wants from its next sequence on."""
+        """Start counting the messages that match the filters of ``consumer``, from its next sequence onwards."""
         self.tallies[consumer] = new_tally(store, consumer.filters, consumer.next_seq)
 
     def forget(self, consumer: Consumer) -> None:
@@ -39,13 +39,13 @@ class LateCounts:
         self.tallies.pop(consumer, None)
 
     def removed(self, message: StoredMessage) -> None:
-        """Count a message that was removed before the scan reached it, because its consumer subtracts it."""
+        """Count a message that was removed before the scan reached it, because the consumer subtracts that message."""
         for tally in self.tallies.values():
             if tally.next <= message.seq < tally.end and message.subject in tally.subjects:
                 tally.count += 1
 
     def step(self, store: MessageStore) -> None:
-        """Advance the oldest count by one step.  There must be at least one."""
+        """Advance the oldest count by one step. At least one count must be in progress."""
         consumer = next(iter(self.tallies))
         if not count_step(store, self.tallies[consumer]):
             consumer.num_pending += self.tallies.pop(consumer).count
@@ -56,13 +56,13 @@ class LateCounts:
         return consumer.num_pending + (0 if tally is None else _total(store, tally, use_tally=False))
 
     def finish(self, store: MessageStore) -> None:
-        """Finish all counts now."""
+        """Finish all deferred ``num_pending`` counts immediately."""
         for consumer, tally in list(self.tallies.items()):
             consumer.num_pending += _total(store, tally, use_tally=True)
             del self.tallies[consumer]
 
 
 def _total(store: MessageStore, tally: Tally, *, use_tally: bool) -> int:
-    """Return the result that ``tally`` will reach.  ``use_tally`` is passed on to ``count_from``."""
+    """Return the final count that ``tally`` will reach. ``use_tally`` is passed on to ``count_from``."""
     from_next = count_from(store, tally.patterns, tally.next, use_tally=use_tally)
     return tally.count + from_next - count_from(store, tally.patterns, tally.end, use_tally=use_tally)

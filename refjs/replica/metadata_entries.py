@@ -1,4 +1,4 @@
-"""The entries of the metadata log: which streams exist, and on which servers (docs/decisions/0003)."""
+"""The entries of the metadata log, which records the streams and the servers that host them (docs/decisions/0003)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,11 @@ from refjs.types.units import Nanos, Subject
 
 @final
 class Move:
-    """A stream on its way to other servers: since ``began`` it leaves ``origin``, where it had ``config``."""
+    """A stream move that is in progress.
+
+    The move started at the time ``began``. Before the move, the stream had the configuration ``config`` and was on the
+    servers in ``origin``.
+    """
 
     __slots__ = ("began", "config", "origin")
 
@@ -22,9 +26,10 @@ class Move:
 
 @final
 class Upload:
-    """The backup of which a stream is to become: who waits for the invitation, where it comes to, whose it is.
+    """The pending upload of a backup from which a stream will be restored.
 
-    ``client`` is JSON, as advisories show it.
+    ``reply`` is the subject on which the client waits for the response to its restore request. ``subject`` is the
+    subject that receives the backup. ``client`` describes the client in JSON, as it appears in advisories.
     """
 
     __slots__ = ("client", "reply", "subject")
@@ -37,12 +42,16 @@ class Upload:
 
 @final
 class AssignStream:
-    """The stream of ``config`` (canonical) exists in ``account``, kept by ``peers`` as the group ``group``.
+    """Assign a stream in ``account`` to the servers ``peers``, which host it as the replication group ``group``.
 
-    ``reply`` is where the client that asked for it waits: the stream's first leader answers.  ``revision`` counts the
-    configurations it has had; of two that create the same stream, the first one counts.  ``initial_members`` are the
-    members with which the group began, as long as its log need not tell others; ``move`` is there until the group has
-    exactly the members that ``peers`` names.  A stream with an ``upload`` is born when that has come (STR-RST-004).
+    - ``config`` is the stream's configuration in canonical encoding.
+    - ``reply`` is the reply subject of the create request. The stream's first leader sends the response.
+    - ``revision`` counts the configurations that the stream has had.
+    - ``initial_members`` lists the group's original members, until the group's own log defines the membership.
+    - ``move`` is set until the group has exactly the members in ``peers``.
+    - ``upload`` is set for a restored stream, which is created only after its backup has arrived (STR-RST-004).
+
+    If two entries create the same stream, the first entry wins.
     """
 
     __slots__ = (
@@ -86,26 +95,29 @@ class AssignStream:
         self.move = move
         self.upload = upload
         self.term = 0
-        """That in which the group was last said to have its members: who comes later believes no earlier leader."""
+        """The Raft term in which the membership was last finalized. New members ignore leaders of earlier terms."""
 
     @property
     def label(self) -> str:
-        """What log lines call the stream."""
+        """The account and stream name, formatted for log messages."""
         return f"'{self.account} > {self.name}'"
 
     def succeeded_by(self, config: bytes, revision: int) -> AssignStream:
-        """Return the assignment of the same stream in another revision, for which no request waits."""
+        """Return a copy of the assignment with the given configuration and revision, and no reply subject."""
         return self._with(config, revision, self.peers, self.initial_members, self.move)
 
     def moved_to(self, peers: list[str], config: bytes, began: Nanos) -> AssignStream:
-        """Return the assignment to other ``peers``, in the next revision; who had it before keeps it for now."""
+        """Return the next revision, assigned to ``peers``. The old servers keep their replicas until the move ends."""
         before = Move(self.peers, self.config, began) if self.move is None else self.move
         origin = before.origin + [peer for peer in self.peers if peer not in before.origin]
         move = Move(origin, before.config, before.began)
         return self._with(config, self.revision + 1, peers, self.initial_members, move)
 
     def finalized(self, term: int) -> AssignStream:
-        """Return the assignment when the group has its members: its log tells them, and who was left may forget."""
+        """Return the assignment after the group has reached its assigned membership.
+
+        The group's own log then defines the members, and the servers that left the group may delete their replicas.
+        """
         final = self._with(self.config, self.revision, self.peers, [], None)
         final.term = max(term, self.term)
         return final
@@ -131,17 +143,19 @@ class AssignStream:
         return changed
 
     def holders(self) -> list[str]:
-        """Return all servers that have a replica, or are to have one."""
+        """Return all servers that have a replica of the stream or are assigned one."""
         origin = [] if self.move is None else self.move.origin
         return self.peers + [peer for peer in origin if peer not in self.peers]
 
 
 @final
 class ReassignStream:
-    """The stream that is kept by ``group`` has ``config`` now; without ``update`` it is the one it has already.
+    """Change the configuration or the servers of the stream that ``group`` hosts.
 
-    ``reply`` is where the client that asked for it waits: the stream's leader answers.  ``peers`` are the servers that
-    keep it from now on, none where they stay, and ``timestamp`` is when that was decided.
+    If ``update`` is false, ``config`` is the configuration that the stream already has. ``reply`` is the reply subject
+    of the client's request, and the stream's leader sends the response. ``peers`` lists the servers that host the
+    stream from now on, and is empty if the servers do not change. ``timestamp`` is the time at which the new servers
+    were chosen.
     """
 
     __slots__ = ("account", "basis", "config", "group", "kind", "name", "peers", "reply", "timestamp", "update")
@@ -166,14 +180,17 @@ class ReassignStream:
         self.reply = reply
         self.update = update
         self.kind = kind
-        """That of the answer to an update."""
+        """The type of the API response that the client receives for an update."""
         self.peers = [] if peers is None else peers
         self.timestamp = timestamp
         self.basis = 0
-        """The revision that this was decided on, and applies to alone; 0 for any."""
+        """The revision on which this change is based.
+
+        The change applies only to that revision, unless the value is 0.
+        """
 
     def applied_to(self, known: AssignStream) -> AssignStream:
-        """Return the assignment that this makes of the known one."""
+        """Return the assignment that results from applying this entry to ``known``."""
         if self.peers and self.peers != known.peers:
             return known.moved_to(self.peers, self.config, self.timestamp)
         return known.succeeded_by(self.config, known.revision + 1 if self.update else known.revision)
@@ -181,7 +198,7 @@ class ReassignStream:
 
 @final
 class FinalizeStream:
-    """The group of the stream has the members that ``revision`` of its assignment names, as was said in ``term``."""
+    """Record that the stream's group has reached the membership of assignment ``revision``, as reported in ``term``."""
 
     __slots__ = ("account", "group", "name", "revision", "term")
 
@@ -193,13 +210,16 @@ class FinalizeStream:
         self.term = term
 
     def finalizes(self, known: AssignStream) -> bool:
-        """Tell whether this speaks of the present assignment, and brings news."""
+        """Return whether this entry refers to the current assignment and completes a move that is in progress."""
         return known.move is not None and (known.group, known.revision) == (self.group, self.revision)
 
 
 @final
 class RemoveStream:
-    """The stream ``name`` of ``account`` exists no more; one that another ``group`` keeps stays, where one is named."""
+    """Delete the stream ``name`` in ``account``.
+
+    If ``group`` is set, the entry applies only to a stream in that group.
+    """
 
     __slots__ = ("account", "group", "name")
 
@@ -209,7 +229,7 @@ class RemoveStream:
         self.group = group
 
     def means(self, known: AssignStream) -> bool:
-        """Tell whether this is about the stream that is ``known`` by the name."""
+        """Return whether this entry applies to ``known``, the current assignment with the same stream name."""
         return self.group in ("", known.group)
 
 
@@ -226,7 +246,7 @@ _IN_TERM: Final = 8
 
 @final
 class MetadataCodec:
-    """Meta entries as bytes."""
+    """Encodes and decodes the entries of the metadata log."""
 
     def encode(self, entry: MetaEntry) -> bytes:
         """Return the canonical encoding of ``entry``."""
@@ -251,7 +271,7 @@ class MetadataCodec:
                 writer.text(entry.group)
                 writer.blob(entry.reply)
                 writer.flag(entry.update)
-                if entry.peers or entry.basis:  # what a lone server wrote has none
+                if entry.peers or entry.basis:  # Entries from a standalone server have neither field.
                     _write_decision(writer, entry)
             case FinalizeStream():
                 writer.u64(_FINALIZE_STREAM)
@@ -271,7 +291,7 @@ class MetadataCodec:
         return writer.done()
 
     def decode(self, data: bytes) -> MetaEntry:
-        """Return the entry that ``data`` encodes; raise ``CorruptData`` where it encodes none."""
+        """Decode the entry in ``data``. Raise ``CorruptData`` if the bytes are not a valid entry."""
         reader = Reader(data)
         entry = _read_entry(reader)
         reader.end()
@@ -279,7 +299,7 @@ class MetadataCodec:
 
 
 def write_assignments(assignments: list[AssignStream]) -> bytes:
-    """Return the state of the metadata as canonical bytes; who waited for a stream has been answered long since."""
+    """Encode the metadata state canonically. Reply subjects are omitted, because those requests were answered."""
     codec, writer = MetadataCodec(), Writer()
     for each in assignments:
         writer.blob(codec.encode(each.succeeded_by(each.config, each.revision)))
@@ -287,7 +307,7 @@ def write_assignments(assignments: list[AssignStream]) -> bytes:
 
 
 def read_assignments(data: bytes) -> list[AssignStream]:
-    """Return what ``write_assignments`` wrote; raise ``CorruptData`` where it is something else."""
+    """Decode the output of ``write_assignments``. Raise ``CorruptData`` if the bytes are invalid."""
     codec, reader = MetadataCodec(), Reader(data)
     assignments: list[AssignStream] = []
     while not reader.at_end():
@@ -299,7 +319,7 @@ def read_assignments(data: bytes) -> list[AssignStream]:
 
 
 def _write_kind(writer: Writer, entry: AssignStream) -> None:
-    """Write that a stream is assigned, in which term it had its members last, and from what it is to be restored."""
+    """Write the type tag of an assignment, with its term and its upload if they are set."""
     if entry.term:
         writer.u64(_IN_TERM)
         writer.u64(entry.term)
@@ -313,7 +333,7 @@ def _write_kind(writer: Writer, entry: AssignStream) -> None:
 
 
 def _write_move(writer: Writer, entry: AssignStream) -> None:
-    """Write who founded the group and whence it moves; nothing for a group that is as it began."""
+    """Write the group's initial members and its move. Both are omitted if the membership has never changed."""
     if entry.initial_members == entry.peers and entry.move is None:
         return
     writer.texts(entry.initial_members)

@@ -1,4 +1,4 @@
-"""What became of an entry of a group's log once it was applied, where a stream alone has no word for it."""
+"""The outcomes of applying a group's log entries, in addition to the stream outcomes in ``stream.entries``."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.stream.entries import Outcome, Skipped, Stored
 
 @final
 class ConsumerMade:
-    """The consumer exists now, with the configuration asked for."""
+    """The outcome of creating or updating a consumer, which now has the requested configuration."""
 
     __slots__ = ("consumer",)
 
@@ -21,7 +21,7 @@ class ConsumerMade:
 
 @final
 class ConsumerGone:
-    """The consumer does not exist any more; ``found`` tells whether it did."""
+    """The outcome of deleting a consumer. ``found`` is true if the consumer existed."""
 
     __slots__ = ("found",)
 
@@ -31,9 +31,9 @@ class ConsumerGone:
 
 @final
 class BatchStored:
-    """All messages of a batch were stored, or skipped where no consumer was interested (STR-BAT-003).
+    """The outcome of a batch in which every message was stored, or skipped for lack of interest (STR-BAT-003).
 
-    One of them may have ``replaced`` others.
+    ``replaced`` is true if a rollup in the batch replaced other messages.
     """
 
     __slots__ = ("count", "last_seq", "messages", "replaced")
@@ -49,7 +49,7 @@ class BatchStored:
 
 @final
 class PublishOutcomes:
-    """What became of each of the messages that arrived in a row."""
+    """The outcome of each message in a ``Publishes`` entry."""
 
     __slots__ = ("outcomes",)
 
@@ -61,7 +61,7 @@ GroupOutcome: TypeAlias = Outcome | PublishOutcomes | BatchStored | Applied | Co
 
 
 def replaces_others(outcome: GroupOutcome) -> bool:
-    """Tell whether messages went because another one was to take their place, which is a purge (STR-ROL-004)."""
+    """Return whether the outcome includes a rollup, which counts as a purge of the replaced messages (STR-ROL-004)."""
     if isinstance(outcome, Stored):
         return outcome.rolled_up != b""
     return outcome.replaced if isinstance(outcome, BatchStored) else isinstance(outcome, Skipped) and outcome.empties

@@ -1,8 +1,8 @@
-"""A stream with its consumers: the state machine that every replica of a group folds its log into.
+"""A stream with its consumers: the state machine to which every replica of a group applies its log.
 
-What the stream and its consumers mean to each other is decided here, and only here: which consumer wants a message,
-and what a removed message means to those that had it pending; what acknowledged messages mean to the stream stands in
-``replica.retention``.
+This module is the only place that connects a stream to its consumers. A replica decides which consumers are interested
+in a message, and updates the consumers when a pending message is removed. ``replica.retention`` decides which
+acknowledged messages the stream removes.
 """
 
 from __future__ import annotations
@@ -89,26 +89,27 @@ class Replica:
         self.profile = profile
         self.stream = Stream(config, created, profile, body_store)
         self.revision = 0
-        """Which revision of what the metadata says of the stream is in force; 0 before its birth."""
+        """The revision of the stream's metadata assignment that is in effect, or 0 before the first ``Adopt`` entry."""
         self.restoring = False
-        """Whether more of a backup was to follow."""
+        """Whether a restore is in progress and more parts of the backup are expected."""
         self.positions = Positions()
-        """How far the origins of a mirror or of sources were copied."""
+        """The position up to which each mirrored or sourced stream has been copied."""
         self.consumers: dict[str, Consumer] = {}
         self._interest: Interest[Consumer] = Interest()
-        self._strayed: dict[str, Consumer] = {}  # those that delivered what their filter would not let through now
+        # Consumers with unacknowledged deliveries that no longer match their filters.
+        self._strayed: dict[str, Consumer] = {}
         self.late_counts = LateCounts()
         self.terminated: list[tuple[str, Delivery]] = []
-        """Deliveries that ended because their message left the stream; taken by the leader for its advisories."""
+        """Deliveries that ended because their message was removed. The leader drains this list to send advisories."""
         self.erased: list[StoredMessage] = []
-        """Messages that no disk may keep; taken by who keeps the log."""
+        """Securely deleted messages. The log's owner drains this list and overwrites the messages on disk."""
         self.is_emptied = False
-        """Whether a purge has removed all there was, whatever came after it; taken by who keeps the log."""
+        """Whether a purge has emptied the stream, even if new messages followed. The log's owner resets this flag."""
 
     # -- applying -----------------------------------------------------------------------------------------------
 
     def apply(self, entry: GroupEntry) -> GroupOutcome:
-        """Apply a committed entry; the outcome is a function of the state and the entry alone."""
+        """Apply a committed entry. The outcome depends only on the replica's state and the entry."""
         if isinstance(entry, Publish):
             return self._publish(entry)
         if isinstance(entry, Publishes):
@@ -120,7 +121,7 @@ class Replica:
         return self._apply_rare(entry)
 
     def _apply_rare(self, entry: RareEntry) -> GroupOutcome:
-        match entry:  # compiled, a match asks more slowly than isinstance
+        match entry:  # In compiled code, ``match`` is slower than ``isinstance``, so only rare entries use it.
             case PublishBatch():
                 return self._publish_batch(entry)
             case Fire():
@@ -167,7 +168,7 @@ class Replica:
         return outcome
 
     def _notify_published(self, outcome: Outcome, consumers: tuple[Consumer, ...]) -> None:
-        """Let consumers follow a message that was stored, or that no consumer wanted and that took the place of all."""
+        """Update the consumers after a message was stored, or after a skipped rollup emptied the stream."""
         if isinstance(outcome, Stored):
             self._notify_stored(outcome, consumers)
         elif isinstance(outcome, Skipped) and outcome.empties:
@@ -194,12 +195,12 @@ class Replica:
         return outcome
 
     def _copy(self, entry: Copied) -> Outcome | Unexpected:
-        """Store what an origin stored, each message once and in its order (P12)."""
+        """Store a message from an origin stream. Each message is stored exactly once and in order (P12)."""
         message, stream = entry.message, self.stream
         if not self.positions.follows(entry):
             return Unexpected()
         seq = entry.seq if entry.key == MIRROR else 0
-        if seq and seq <= stream.store.last_seq:  # a purge moved the mirror on (STR-PRG-005)
+        if seq and seq <= stream.store.last_seq:  # A purge moved the mirror past this message (STR-PRG-005).
             self.positions.note(entry)
             return Removed(0)
         consumers = self.interested(message.subject)
@@ -210,7 +211,7 @@ class Replica:
         return outcome
 
     def is_wanted(self, subject: Subject) -> bool:
-        """Tell whether a message on ``subject`` would be kept for any consumer (STR-RET)."""
+        """Return whether the retention policy would store a message on ``subject``, given the consumers (STR-RET)."""
         return self.stream.config.retention is not Retention.INTEREST or bool(self.interested(subject))
 
     def _publish_batch(self, entry: PublishBatch) -> BatchStored | Refused:
@@ -220,7 +221,7 @@ class Replica:
         return BatchStored([self._publish(message, checked=True) for message in entry.messages])
 
     def _notify_purged(self, pattern: Subject) -> None:
-        """Let the consumers that are concerned by a purge of ``pattern`` (empty: of all) move on (CON-PRG-003)."""
+        """Advance the consumers that a purge of ``pattern`` affects. An empty pattern matches all (CON-PRG-003)."""
         store = self.stream.store
         for consumer in self.consumers.values():
             filters = consumer.filters or _EVERYTHING
@@ -242,14 +243,14 @@ class Replica:
                     self.terminated.append((consumer.name, delivery))
 
     def _notify_marked(self, markers: list[Stored]) -> None:
-        """Offer the markers that were stored to the consumers; one that is gone already concerns none."""
+        """Notify the consumers of new delete markers, except for markers that have already been removed."""
         for marker in [stored.message for stored in markers]:
             if self.stream.store.get(marker.seq) is marker:
                 for consumer in self.interested(marker.subject):
                     consumer.stored(marker)
 
     def _empty(self, entry: Purge) -> Outcome:
-        """Purge everything; consumers are told of what they have delivered alone, however much there was."""
+        """Purge all messages. To keep this fast, consumers are notified only of their unacknowledged messages."""
         stream, consumers = self.stream, self.consumers.values()
         delivered = sorted({seq for consumer in consumers for seq in consumer.outstanding()})
         known = [message for seq in delivered if (message := stream.store.get(seq)) is not None]
@@ -291,9 +292,10 @@ class Replica:
         return outcome
 
     def _begin_as(self, config: StreamConfig) -> None:
-        """Begin with another configuration, where nothing has happened yet (STR-CFG-022).
+        """Replace the stream with a new one that uses ``config``, if it has not been used yet (STR-CFG-022).
 
-        A server opens a replica with what the metadata say now; its log may begin with what they said long before.
+        A server opens a replica with the current configuration from the metadata, but the replica's log may begin with
+        a much older configuration.
         """
         stream = self.stream
         is_empty = len(stream.store) == 0 and stream.store.last_seq == max(stream.config.first_seq - 1, 0)
@@ -301,7 +303,7 @@ class Replica:
             self.stream = Stream(config, stream.created, self.profile, stream.store.body_store)
 
     def _restore_part(self, entry: RestorePart) -> Outcome:
-        if not self.restoring and self.stream.config.first_seq:  # a backup has its own sequences
+        if not self.restoring and self.stream.config.first_seq:  # A backup has its own sequences.
             self._begin_as(replace(self.stream.config, first_seq=0))
         self.restoring = entry.more
         restore_messages(self.stream, entry.messages, entry.last_seq, entry.timestamp)
@@ -320,11 +322,11 @@ class Replica:
     def _adopt(self, entry: Adopt) -> Outcome:
         if entry.revision <= self.revision:
             return Removed(0)
-        if not self.revision:  # it is born so, and not changed: what a backup has brought stays
+        if not self.revision:  # The first revision is not applied as an update, so restored messages are kept.
             config = decode_stream_config(entry.config)
             self._begin_as(config)
             self.stream.config = config
-        if self.restoring:  # the server ended half-way
+        if self.restoring:  # The server stopped in the middle of the restore.
             self.restoring = False
             self.stream.store.clear()
             self.positions = Positions()
@@ -332,7 +334,7 @@ class Replica:
         return self._configure(Configure(entry.config, entry.timestamp))
 
     def _concerned(self, subject: Subject) -> list[Consumer]:
-        """Return the consumers to whom a message on ``subject`` can mean something."""
+        """Return the consumers that can be affected by the removal of a message on ``subject``."""
         strayed = [consumer for consumer in self._strayed.values() if not consumer.wants(subject)]
         return [*self.interested(subject), *strayed]
 
@@ -381,7 +383,7 @@ class Replica:
         return applied
 
     def _follow_filter(self, consumer: Consumer) -> None:
-        """Count anew what waits for ``consumer``; what it delivered before stays delivered (CON-CFG-035)."""
+        """Recompute ``num_pending`` after a filter change. Earlier deliveries remain valid (CON-CFG-035)."""
         store = self.stream.store
         first = [message for seq in consumer.first if (message := store.get(seq)) is not None]
         consumer.first = OrderedDict.fromkeys([each.seq for each in first if consumer.wants(each.subject)])
@@ -389,7 +391,7 @@ class Replica:
         self._note_strayed(consumer)
 
     def _recount(self, consumer: Consumer) -> None:
-        """Count what waits for ``consumer``; later, where that is much and may wait."""
+        """Recompute the consumer's ``num_pending``. A large count is done incrementally if that is allowed."""
         store, late = self.stream.store, self.late_counts
         late.forget(consumer)
         consumer.num_pending = len(consumer.first)
@@ -403,12 +405,12 @@ class Replica:
         self.late_counts.finish(self.stream.store)
 
     def _note_strayed(self, consumer: Consumer) -> None:
-        """Remember ``consumer`` where its filter does not tell any more whom a removed message concerns."""
+        """Track ``consumer`` separately if it has unacknowledged messages that its filters no longer match."""
         if self._has_strayed(consumer):
             self._strayed[consumer.name] = consumer
 
     def _has_strayed(self, consumer: Consumer) -> bool:
-        """Tell whether a consumer has delivered a message that is not settled, and that its filter does not match."""
+        """Return whether a consumer has an unacknowledged delivery that its filters do not match."""
         store = self.stream.store
         delivered = [message for seq in consumer.outstanding() if (message := store.get(seq)) is not None]
         return not all(consumer.wants(message.subject) for message in delivered)
@@ -421,7 +423,7 @@ class Replica:
         return Removed(before - len(store))
 
     def _remove_unneeded(self, entry: RemoveUnneeded) -> Removed:
-        """Do in a part of the stream what interest retention does when it comes into force."""
+        """Remove the messages in one sequence range that a change to interest retention would remove."""
         before, all_go = len(self.stream.store), not self.consumers
         messages = self.stream.store.between(entry.start, entry.end, lambda each: all_go or bool(self.interested(each)))
         retention.remove_acked(self.stream, messages, self.interested)
@@ -454,7 +456,7 @@ class Replica:
         return applied
 
     def _still_there(self, entry: ConsumerEntry) -> ConsumerEntry:
-        """Leave out of a delivery what was removed after it was proposed."""
+        """Drop from a ``Deliver`` entry the messages that were removed after the entry was proposed."""
         if isinstance(entry, Deliver):
             store = self.stream.store
             for seq in entry.seqs:
@@ -470,17 +472,21 @@ class Replica:
         for pattern in consumer.filters or _EVERYTHING:
             self._interest.remove(pattern, consumer)
 
-    # -- looking ------------------------------------------------------------------------------------------------
+    # -- queries -------------------------------------------------------------------------------------------------
 
     def interested(self, subject: Subject) -> tuple[Consumer, ...]:
-        """Return the consumers that want messages on ``subject``, each once even where two of its filters match."""
+        """Return the consumers whose filters match ``subject``, without duplicates."""
         if not self.consumers:
             return ()
         consumers = self._interest.match(subject)
         return consumers if len(consumers) < 2 else tuple(dict.fromkeys(consumers))  # noqa: PLR2004
 
     def without(self, name: str) -> retention.Interested:
-        """Return ``interested`` as it is when the consumer ``name`` is gone, in any order; for very many subjects."""
+        """Return a function like ``interested`` that excludes the consumer ``name``.
+
+        The function is meant to be called for a very large number of subjects, and returns the consumers in no
+        particular order.
+        """
         others = tuple([each for each in self.consumers.values() if each.name != name])
         if not any(each.filters for each in others):
             return lambda subject: others if is_concrete(subject) else ()
@@ -491,7 +497,7 @@ class Replica:
         return self._encode(write_stream)
 
     def outline(self) -> bytes:
-        """Return the state as canonical bytes without the messages' bodies, which may be on disk."""
+        """Return the state as canonical bytes without the message bodies, which may be on disk."""
         return self._encode(write_outline)
 
     def _encode(self, write: Callable[[Writer, Stream], None]) -> bytes:
@@ -504,19 +510,19 @@ class Replica:
 
     @staticmethod
     def revision_in(data: bytes) -> int:
-        """Return the revision of the replica whose ``snapshot`` is ``data``."""
+        """Return the revision in ``data``, which must be the output of ``snapshot``."""
         return Reader(data).u64()
 
     @staticmethod
     def revision_in_index(data: bytes) -> int:
-        """Return the revision of the replica whose ``index`` is ``data``."""
+        """Return the revision in ``data``, which must be the output of ``index``."""
         reader = Reader(data)
         reader.u64()
         return reader.u64()
 
     @classmethod
     def restore(cls, data: bytes, profile: Profile, body_store: BodyStore | None = None) -> Replica:
-        """Return the replica whose ``snapshot`` is ``data``, with its messages on ``body_store``."""
+        """Build a replica from the snapshot ``data``, and keep its messages in ``body_store``."""
         reader = Reader(data)
         revision, restoring = reader.u64(), reader.flag()
         return cls._of(revision, read_stream(reader, profile, body_store), reader, restoring=restoring)
@@ -524,7 +530,7 @@ class Replica:
     def index(self) -> bytes:
         """Return the state without the messages, as a checkpoint for ``from_index``.
 
-        Unlike ``snapshot``, this spills every message to the body store and finishes the incremental counts.
+        Unlike ``snapshot``, this method spills every message to the body store and finishes the incremental counts.
         """
         writer = Writer()
         writer.u64(_INDEX_VERSION)
@@ -537,7 +543,7 @@ class Replica:
 
     @classmethod
     def from_index(cls, data: bytes, profile: Profile, body_store: BodyStore) -> Replica:
-        """Return the replica whose ``index`` is ``data``; raise ``CorruptData`` where it is of an unknown version."""
+        """Build a replica from the output of ``index``. Raise ``CorruptData`` if the index version is unknown."""
         reader = Reader(data)
         version = reader.u64()
         if not 1 <= version <= _INDEX_VERSION:
@@ -547,7 +553,7 @@ class Replica:
         return cls._of(revision, stream, reader, restoring=restoring)
 
     def copied_to(self, body_store: BodyStore) -> tuple[Replica, list[str]]:
-        """Return a copy with its messages on ``body_store``, and what of them could not be read."""
+        """Copy the replica to ``body_store``. Return the copy and an error text for each unreadable message."""
         stream, lost = copy_stream(self.stream, body_store)
         writer = Writer()
         self._write_rest(writer)
@@ -562,7 +568,7 @@ class Replica:
 
     @classmethod
     def _of(cls, revision: int, stream: Stream, reader: Reader, *, restoring: bool) -> Replica:
-        """Return the replica of a stream and of the consumers that stand next."""
+        """Build a replica from ``stream`` and from the consumers and copy positions that follow in ``reader``."""
         replica = cls(stream.config, stream.created, stream.profile)
         replica.revision = revision
         replica.restoring = restoring
@@ -577,15 +583,15 @@ class Replica:
         return replica
 
     def digest(self) -> bytes:
-        """Return what stands for the state: replicas that applied the same prefix have the same (R11)."""
+        """Return a hash of the state. Replicas that have applied the same log prefix have the same hash (R11)."""
         return digest(self.snapshot())
 
     def fork(self) -> Replica:
-        """Return an independent copy."""
+        """Return an independent copy of the replica."""
         return Replica.restore(self.snapshot(), self.profile)
 
     def check_invariants(self) -> None:
-        """Assert the invariants of the stream, of its consumers, and between them.  The replica does not change."""
+        """Assert the invariants of the stream and its consumers, and their consistency. The replica does not change."""
         self.stream.check_invariants()
         for consumer in self.consumers.values():
             consumer.check_invariants(is_counting=consumer in self.late_counts.tallies)

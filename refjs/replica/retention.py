@@ -1,8 +1,8 @@
-"""Retention: what a stream lets go because its consumers have acknowledged it (STR-RET).
+"""Retention: removing messages from a stream after its consumers have acknowledged them (STR-RET).
 
-Under limits retention nothing goes for that reason.  A work queue lets a message go once its consumer has acknowledged
-it, an interest stream once all have that want it; what no consumer wants an interest stream does not store at all
-(``Replica.is_wanted``).
+Under limits retention, acknowledgements never remove messages. A work queue removes a message after its consumer has
+acknowledged it. An interest stream removes a message after every interested consumer has acknowledged it. If no
+consumer is interested, an interest stream does not store the message at all (``Replica.is_wanted``).
 """
 
 from __future__ import annotations
@@ -17,24 +17,27 @@ from refjs.types.message import StoredMessage
 from refjs.types.units import Seq, Subject
 
 Interested: TypeAlias = "Callable[[Subject], tuple[Consumer, ...]]"
-"""Returns the consumers that want messages on a subject."""
+"""A function that returns the consumers whose filters match a subject."""
 
 
 def remove_acked(stream: Stream, messages: Iterable[StoredMessage], interested: Interested) -> None:
-    """Remove those of ``messages`` that no consumer needs any more (STR-RET-001, STR-RET-005)."""
+    """Remove each message in ``messages`` that no consumer still needs (STR-RET-001, STR-RET-005)."""
     for message in list(messages):
         if not any(consumer.owes(message) for consumer in interested(message.subject)):
             stream.remove(message.seq)
 
 
 def acknowledged(stream: Stream, seqs: list[Seq], interested: Interested) -> None:
-    """Follow a consumer that has settled the messages at ``seqs``."""
+    """Apply the retention policy after a consumer has finished with the messages at ``seqs``."""
     if stream.config.retention is not Retention.LIMITS:
         remove_acked(stream, [message for seq in seqs if (message := stream.store.get(seq)) is not None], interested)
 
 
 def kept_for(stream: Stream, consumer: Consumer) -> list[StoredMessage]:
-    """Return what interest retention keeps for ``consumer``, others aside: to be let go where it wants that no more."""
+    """Return the messages that interest retention keeps for ``consumer``, regardless of other consumers.
+
+    These messages are candidates for removal when the consumer's filters or position change.
+    """
     if stream.config.retention is not Retention.INTEREST:
         return []
     return [message for message in stream.store.messages() if consumer.owes(message)]
@@ -43,11 +46,13 @@ def kept_for(stream: Stream, consumer: Consumer) -> list[StoredMessage]:
 def unneeded(
     stream: Stream, interested: Interested, most: int = 1 << 60, *, unwanted: bool = True
 ) -> list[StoredMessage]:
-    """Return the messages that no consumer needs, oldest first; where there are more than ``most``, some of them.
+    """Return the messages that no consumer needs, oldest first.
 
-    Those that no consumer ever wanted are among them only where ``unwanted`` ones are asked for.
+    The search stops early, with an unsorted result, after it finds more than ``most`` messages. Messages that match no
+    consumer's filter are included only if ``unwanted`` is true.
 
-    All are needed that a consumer has not come to yet: so a subject costs the same however many messages it has.
+    A message that a consumer has not reached yet is always needed. The search skips such messages, so their number does
+    not affect its cost.
     """
     found: list[StoredMessage] = []
     for chain in stream.store.subjects.values.values():
@@ -70,12 +75,12 @@ def _by_seq(message: StoredMessage) -> Seq:
 
 
 def consumer_deleted(stream: Stream, interested: Interested, *, was_last: bool) -> None:
-    """Let go what was stored for a consumer that is gone: it may lie behind a reset."""
+    """Remove the messages that were kept only for a deleted consumer, including messages that a reset skipped."""
     if stream.config.retention is not Retention.INTEREST:
         return
     if was_last:
         stream.empty()
-        stream.store.pass_over(stream.store.last_seq + 1)  # a new stream begins with 0 until then
+        stream.store.pass_over(stream.store.last_seq + 1)  # Until this call, a new stream has a first sequence of 0.
     else:
         for message in unneeded(stream, interested):
             stream.remove(message.seq)
@@ -87,7 +92,10 @@ def becomes_interest(before: Retention, after: Retention) -> bool:
 
 
 def changed(stream: Stream, before: Retention, interested: Interested, *, has_consumers: bool) -> None:
-    """Follow a new configuration; what no filter lets through stays until a consumer goes."""
+    """Apply a change of retention policy.
+
+    If the stream has consumers, messages that match none of their filters are kept until a consumer is deleted.
+    """
     if becomes_interest(before, stream.config.retention):
         for message in unneeded(stream, interested, unwanted=not has_consumers):
             stream.remove(message.seq)

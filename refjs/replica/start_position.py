@@ -1,4 +1,4 @@
-"""Where a new consumer starts in its stream (CON-POS)."""
+"""The start position of a new consumer in its stream (CON-POS)."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from refjs.types.units import Nanos, Seq, Subject
 
 
 def find_start(stream: Stream, config: ConsumerConfig, now: Nanos) -> Start:
-    """Return where a consumer of ``config`` created at ``now`` starts, and how many messages wait for it there."""
+    """Return the start position and pending message count of a consumer created with ``config`` at ``now``."""
     store, filters = stream.store, patterns_of(config)
     if config.deliver_policy is DeliverPolicy.LAST_PER_SUBJECT:
-        if stream.config.max_msgs_per_subject == 1:  # the last of each subject is all that there is
+        if stream.config.max_msgs_per_subject == 1:  # Every stored message is the last one on its subject.
             return _start_at(store, filters, max(store.first_seq, 1))
         first = last_per_subject(store, filters)
         if first:
@@ -26,7 +26,7 @@ def find_start(stream: Stream, config: ConsumerConfig, now: Nanos) -> Start:
 
 
 def start_to_count_from(stream: Stream, config: ConsumerConfig, now: Nanos) -> Seq:
-    """Return where ``find_start`` lets a consumer start, if it has much to count there; else 0."""
+    """Return the start sequence that ``find_start`` would choose if counting from it is expensive, or else 0."""
     filters = patterns_of(config)
     if not filters or config.deliver_policy is DeliverPolicy.LAST_PER_SUBJECT:
         return 0
@@ -39,7 +39,7 @@ def _start_at(store: MessageStore, filters: list[Subject], seq: Seq) -> Start:
 
 
 def start_seq(stream: Stream, config: ConsumerConfig, now: Nanos) -> Seq:
-    """Return from which sequence on a consumer of ``config`` created at ``now`` gets what matches."""
+    """Return the first sequence from which a consumer created with ``config`` at ``now`` receives messages."""
     store = stream.store
     floor = max(store.first_seq, 1)
     match config.deliver_policy:
@@ -63,16 +63,16 @@ def start_seq(stream: Stream, config: ConsumerConfig, now: Nanos) -> Seq:
 
 
 def _first_since(store: MessageStore, filters: list[Subject], seq: Seq) -> Seq:
-    """Return where a start in time is: at the first message that matches, where ``seq`` is not behind it.
+    """Return the start sequence for a start time: the later of ``seq`` and the first matching message.
 
-    But not at the stream's last message: there nats-server stays at ``seq``.
+    If the first matching message is the stream's last message, return ``seq``, as nats-server does.
     """
     found = next_matching(store, filters, store.first_seq)
     return seq if found is None or found.seq == store.last_seq else max(found.seq, seq)
 
 
 def _last_matching(store: MessageStore, config: ConsumerConfig, floor: Seq) -> Seq:
-    """Return where ``last`` starts: at the newest message that matches, or from the start where none does."""
+    """Return the start sequence for the ``last`` policy: the newest matching message, or ``floor`` if none matches."""
     filters = patterns_of(config)
     if not filters or filters == [ANY_REST]:
         return max(store.last_seq, floor)

@@ -1,4 +1,4 @@
-"""Where the bodies of a stream's messages are on disk: in its log, which has them already, or beside it."""
+"""On-disk storage of a stream's message bodies, either inside their log entries or as separate records."""
 
 from __future__ import annotations
 
@@ -14,15 +14,19 @@ from refjs.stream.copied import Copied
 from refjs.stream.entries import Publish
 
 MARK: Final = Struct("<Q")
-"""What stands before the data of every record: the last sequence before an entry, the origin of a loose piece."""
+"""The prefix of every record's data.
+
+For a log entry, the prefix is the stream's last sequence before the entry. For a loose record, the prefix is the
+location of the record from which it was derived, or 0.
+"""
 _NO_ORIGIN: Final = MARK.pack(0)
 _OVERHEAD: Final = 40
-"""What a message takes in a segment beyond its body, about."""
+"""The approximate number of bytes that a message occupies in a segment in addition to its body."""
 
 
 @final
 class StreamBodies(BodyStore):
-    """The body store of a stream whose log is ``segments``: most messages are in an entry of the log and stay there."""
+    """The body store of a stream whose log is ``segments``. Most bodies stay inside their original log entries."""
 
     def __init__(self, segments: Segments) -> None:
         self.segments = segments
@@ -35,7 +39,7 @@ class StreamBodies(BodyStore):
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
         locations = self.segments.put_all(pieces, _NO_ORIGIN)
-        if locations:  # all in one segment
+        if locations:  # All of the records are in the same segment.
             self.claim(locations[0], sum(map(len, pieces)) + _OVERHEAD * (len(pieces) - 1))
         return locations
 
@@ -63,7 +67,7 @@ class StreamBodies(BodyStore):
         self.segments.usage.release_all()
 
     def erase(self, location: int) -> None:
-        """Overwrite the body at ``location`` and the record it was made from.  Do nothing if it is already lost."""
+        """Overwrite the body at ``location`` and the record it was derived from. Do nothing if the body is lost."""
         try:
             index, data = self.segments.read(location)
         except (LostBodyError, WrongKey):

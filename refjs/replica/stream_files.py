@@ -1,7 +1,8 @@
-"""Where a lone server keeps a stream: in a directory whose name tells the key that it is encrypted with, if any.
+"""The directory of a stream on a standalone server. The directory name identifies the encryption key, if any.
 
-A stream that is still where an earlier version or another key has put it is copied to its new place.  A directory that
-is being written or removed is marked as unfinished, and means nothing; one that is not marked is never removed unread.
+A stream that was written by an earlier version or with a previous key is copied to its new directory. While a directory
+is being written or removed, it is marked as unfinished and its contents are ignored. An unmarked directory is never
+removed without being read first.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ from refjs.types.profile import Profile
 
 _UNFINISHED: Final = "unfinished"
 _KEPT: Final = "kept"
-"""What marks a directory that was left although it was copied: not all of it could be read."""
+"""The name of the marker file for an old directory that is kept because some of its data could not be copied."""
 
 
 def encrypted_groups(disk: Disk) -> Container[str]:
-    """Return the groups of which there are encrypted files."""
+    """Return the groups that have encrypted files on ``disk``."""
     directories = {name.rpartition("/")[0].removeprefix("streams/") for name in disk.list("streams/")}
     return {directory.rpartition("~")[0] for directory in directories if "~" in directory}
 
@@ -40,10 +41,10 @@ class StreamFiles:
         self._called = assignment.label
 
     def open(self, config: StreamConfig, profile: Profile, encrypted: Callable[[], Container[str]]) -> StreamLog:
-        """Find the stream's log, or begin it; ``encrypted`` returns the groups of which files are, with whatever key.
+        """Open the stream's log, or create it if it does not exist.
 
-        Raises, with nothing changed, ``WrongKey`` where it needs another key, ``NotAllowed`` where a file may not be
-        read and written.
+        ``encrypted`` returns the groups that have files encrypted with any key. Raise ``WrongKey`` if the stream needs
+        a different key, and ``NotAllowed`` if a file lacks read or write permission. Neither error changes the disk.
         """
         self._look_at_files()
         if not self._is_there(self._keys.current):
@@ -60,13 +61,13 @@ class StreamFiles:
         return log
 
     def _look_at_files(self) -> None:
-        """Raise ``NotAllowed`` where a file may not be read and written, also one that is not needed yet."""
+        """Raise ``NotAllowed`` if any file of the stream lacks read or write permission, even an unused file."""
         for key in (self._keys.current, *self._keys.former):
             for name in self._files(key):
                 self._disk.read_part(name, 0, 1)
 
     def remove(self) -> None:
-        """Remove everything of the stream: it was deleted."""
+        """Remove all files of a deleted stream."""
         for key in (self._keys.current, *self._keys.former):
             for name in self._files(key):
                 self._disk.remove(name)
@@ -75,12 +76,12 @@ class StreamFiles:
         return self._disk.list(f"{self._directory(key)}/")
 
     def _is_there(self, key: str) -> bool:
-        """Tell whether the stream is kept under ``key``, whole."""
+        """Return whether a complete copy of the stream is stored under ``key``."""
         files = self._files(key)
         return bool(files) and f"{self._directory(key)}/{_UNFINISHED}" not in files
 
     def _look_for_others(self, encrypted: Callable[[], Container[str]]) -> None:
-        """Raise ``WrongKey`` where a stream that is not new is kept under a key that we do not know."""
+        """Raise ``WrongKey`` if an existing stream is encrypted with a key that is not configured."""
         if not self._assignment.reply and self._assignment.group in encrypted():
             raise WrongKey(f"JetStream stream {self._called} is encrypted with a key that is not configured")
 
@@ -95,7 +96,7 @@ class StreamFiles:
         return StreamLog(self._disk, self._directory(key), self._called, cipher)
 
     def _move(self, key: str, config: StreamConfig, profile: Profile) -> StreamLog:
-        """Copy the stream from where another key, or none, has put it."""
+        """Copy the stream from the directory of a previous key, or from its unencrypted directory."""
         former = self._log(key)
         former.open(config, self._assignment.timestamp, profile)
         log = self._begin(config, profile)
@@ -106,7 +107,7 @@ class StreamFiles:
         return log
 
     def _adopt(self, config: StreamConfig, profile: Profile) -> StreamLog:
-        """Take the stream over from the one file that earlier versions kept it in."""
+        """Migrate the stream from the single-file format of earlier versions."""
         old = self._first_format()
         former, held = DurableLog.open(self._disk, old, GroupCodec())
         log = self._begin(config, profile)
@@ -118,7 +119,7 @@ class StreamFiles:
         return log
 
     def _begin(self, config: StreamConfig, profile: Profile) -> StreamLog:
-        """Begin at the right place, from which what an end in the middle left is removed."""
+        """Create an empty log under the current key, after removing any files left by an interrupted copy."""
         key = self._keys.current
         self._clear(key)
         self._disk.replace(f"{self._directory(key)}/{_UNFINISHED}", b"1")
@@ -127,21 +128,21 @@ class StreamFiles:
         return log
 
     def _finish(self, log: StreamLog) -> None:
-        """Let the new place be good, once all of it is durable."""
+        """Fsync the new directory, and then remove its unfinished marker."""
         log.write()
         self._disk.sync_now()
         self._disk.remove(f"{self._directory(self._keys.current)}/{_UNFINISHED}")
         self._disk.sync_now()
 
     def _clear_former(self) -> None:
-        """Remove what was copied to its new place, unless it is kept for what could not be read."""
+        """Remove the old directories that were copied, except for directories kept because of unreadable data."""
         for key in self._keys.former:
             files = self._files(key)
             if files and f"{self._directory(key)}/{_KEPT}" not in files:
                 self._clear(key)
 
     def _clear(self, key: str) -> None:
-        """Remove a directory, the mark that it means nothing last."""
+        """Remove a directory. The directory is marked as unfinished first, and the marker is removed last."""
         marker = f"{self._directory(key)}/{_UNFINISHED}"
         files = [name for name in self._files(key) if name != marker]
         if files:

@@ -1,11 +1,13 @@
-"""The log of a stream on a lone server: it keeps the entries, the messages in them, and the state they lead to.
+"""The log of a stream on a standalone server, which stores the entries, their messages and the resulting state.
 
-What is proposed is committed at once and written at the end of the turn (``flush``), before any answer leaves.  Now
-and then a new segment begins with the state so far, so that a restart reads little, and what is not needed any more is
-given back to the disk.  Where much is not needed at once, that does not wait for more entries to come.
+A proposed entry is committed immediately. ``flush`` writes the entry at the end of the event loop turn, before any
+response is sent. Each new segment begins with a checkpoint of the state, so a restart has few entries to replay.
+Segments that are no longer needed are deleted. If a lot of space becomes unused at once, the log reclaims the space
+without waiting for further entries.
 
-Before each entry stands the stream's last sequence.  So a hole in the log does not move what follows: the sequences
-that were in it are lost, are never given to others, and the operator is told which (docs/decisions/0020).
+Each entry is prefixed with the stream's last sequence, so a hole in the log does not shift the sequences of later
+messages. The sequences in the hole are lost and are never reused. The server logs the lost sequences for the operator
+(docs/decisions/0020).
 """
 
 from __future__ import annotations
@@ -34,60 +36,68 @@ from refjs.types.profile import Profile
 from refjs.types.units import Nanos, Seq
 
 SEGMENT_MIN: Final = 3 << 20
-"""What a restart reads again is less than this, or a part of what it reads anyway; below it, syncs would be many."""
+"""The minimum size of a full segment, in bytes.
+
+Smaller segments would cause too many fsyncs. A restart replays about one segment, whose size is this value or a small
+multiple of the checkpoint size.
+"""
 _PAGES: Final = 8
-"""How many pages of the index are written in a turn."""
+"""The number of index pages that are written in one event loop turn."""
 _POSTPONED_MAX: Final = 16
 _MOVED_MIN: Final = 48
 _MOVED_MAX: Final = 256
-"""How many messages are moved in a turn: as many as may have to be for those that it stores, within these bounds."""
+"""Compaction moves one message per log entry in each event loop turn, within these lower and upper bounds."""
 _CHECKPOINTS: Final = 4
-"""A segment grows to as many times the size of its preface, so that writing states costs little."""
+"""A segment grows to this multiple of its checkpoint's size, which keeps the cost of checkpoints low."""
 _WASTED: Final = 3
-"""So many whole segments may be unused: as many are while messages come and go at one pace."""
+"""The tolerated unused space, in segments. This much is normal if messages are added and removed at the same rate."""
 _STATES_KEPT: Final = 2
 
 
 @final
 class StreamLog(Log[GroupEntry]):
-    """The log of the stream ``called`` so in what the operator reads; ``replica`` is the state it leads to."""
+    """The log of one stream. ``called`` is the stream's name in log messages, and ``replica`` is the log's state."""
 
     def __init__(self, disk: Disk, directory: str, called: str, cipher: Cipher | None) -> None:
-        """Make a log that ``open`` must find first."""
+        """Create the log object. The caller must call ``open`` before using the log."""
         self.replica: Replica
         self.lines: list[LogLine] = []
         self.touched: list[StreamLog] = []
-        """Where it enters itself, once until it is flushed, when there is something to flush."""
+        """The list of logs that need a flush. This log adds itself to the list at most once between flushes."""
         self._called = called
         self.is_new = True
-        """Whether there was nothing of it."""
+        """Whether the stream had no data on disk when the log was opened."""
         self._segments = Segments(disk, directory, cipher)
         self.body_store = StreamBodies(self._segments)
         self._codec = GroupCodec()
         self._committed: list[tuple[int, GroupEntry]] = []
         self._is_touched = False
         self.has_promised = False
-        """Whether a client is told that an entry is kept that was not flushed yet; deliveries are no promise."""
+        """Whether a client will receive a confirmation for an entry that is not flushed yet.
+
+        Deliveries do not count.
+        """
         self._erased: list[int] = []
-        """Where messages are that must be overwritten before any answer leaves."""
+        """The locations of the messages that must be overwritten before any response is sent."""
         self._checkpoint_size = 0
         self._ended = False
         self._sparse = 0
-        """The segment that is being emptied, 0 for none."""
+        """The number of the segment that is being compacted, or 0 if there is none."""
         self._emptied_to: Seq = 0
         self._flushed_to = 0
-        """The index of the first entry that came after the last flush."""
+        """The index of the first entry that was proposed after the last flush."""
         self._postponed = 0
         self._has_moved = False
-        """Whether messages are elsewhere than the newest preface says, which has the older segments still."""
+        """Whether messages have moved since the newest checkpoint, which still refers to their old segments."""
         self._to_empty: list[int] = []
         self._states_due = 0
-        """Which segments are still to be emptied, and how many states to be written then, until the waste is gone."""
+        """The number of checkpoints still needed to reclaim space, after the segments in ``_to_empty`` are compacted.
+        """
 
     # -- opening ------------------------------------------------------------------------------------------------
 
     def open(self, config: StreamConfig, created: Nanos, profile: Profile) -> None:
-        """Find ``replica`` again, or begin it; raise ``WrongKey`` where the stream was written with another key."""
+        """Recover or create ``replica``. Raise ``WrongKey`` if the stream was written with a different key."""
         found = self._segments.open()
         self.is_new = found.is_new
         self.replica = Replica(config, created, profile, self.body_store)
@@ -98,7 +108,7 @@ class StreamLog(Log[GroupEntry]):
             self._checkpoint_size = len(found.checkpoint)
         lost = go_on_without_lost(self.replica)
         self._replay(found)
-        if self.lines:  # of damage
+        if self.lines:  # The replay reported damage.
             recount(self.replica)
         if found.torn_bytes:
             text = f"{found.torn_bytes} bytes at the end of its log were never synced and are cut off"
@@ -113,9 +123,9 @@ class StreamLog(Log[GroupEntry]):
             self.checkpoint()
 
     def _leave_out_missing(self) -> bool:
-        """Lose the messages of older files of which a part is missing, and tell; what else is damaged shows itself.
+        """Remove and log the messages lost from truncated or missing older segments. Return whether any were lost.
 
-        Those files are not read otherwise before a message is asked for.
+        Older segments are not otherwise read at startup, so other damage is detected only when a message is requested.
         """
         store, is_any = self.replica.stream.store, False
         for number, what in self._segments.shortened():
@@ -132,7 +142,7 @@ class StreamLog(Log[GroupEntry]):
         return is_any
 
     def adopt(self, entries: list[tuple[int, GroupEntry]], damage: Damage | None = None) -> None:
-        """Take over what a log of the first format held, up to its ``damage``, into a new one."""
+        """Import the entries of a log in the old single-file format, up to its ``damage``, into this new log."""
         self.is_new = False
         for index, entry in entries:
             self.replica.apply(entry)
@@ -144,7 +154,7 @@ class StreamLog(Log[GroupEntry]):
         self.checkpoint()
 
     def take_over(self, former: StreamLog) -> bool:
-        """Take over everything that ``former`` has into a new log; return whether all of it could be read."""
+        """Copy the state and messages of ``former`` into this new log. Return whether every message was readable."""
         self.replica, lost = former.replica.copied_to(self.body_store)
         self.is_new = former.is_new
         self._segments.next_index = former._segments.next_index
@@ -161,7 +171,8 @@ class StreamLog(Log[GroupEntry]):
             last: Seq = MARK.unpack_from(data)[0]
             if index != expected:
                 self._skip_to(last, holes.get(expected))
-            elif self.replica.revision and last > self.replica.stream.store.last_seq:  # as of an increment, refused now
+            # This can happen if a counter increment was accepted originally but rejected during the replay.
+            elif self.replica.revision and last > self.replica.stream.store.last_seq:
                 self._skip_to(last, None, "an entry of its log needs a message that is lost")
             expected = index + 1
             try:
@@ -184,7 +195,7 @@ class StreamLog(Log[GroupEntry]):
                 self._log_line(Level.ERROR, f"{_where(hole)}; what the stream holds is complete but for messages there")
 
     def _skip_to(self, last: Seq, hole: Hole | None, why: str = "entries of its log are missing") -> None:
-        """Go on behind a hole; the sequences in it are lost."""
+        """Continue after a hole in the log, and report the sequences in the hole as lost."""
         first = self.replica.stream.store.last_seq + 1
         self.replica.stream.lose(last)
         where = why if hole is None else _where(hole)
@@ -195,7 +206,7 @@ class StreamLog(Log[GroupEntry]):
         self.lines.append(LogLine(level, f"JetStream stream {self._called}: {text}"))
 
     def _set_locations(self, entry: GroupEntry, location: int) -> None:
-        """Let those who store what is in ``entry`` know where it is on disk."""
+        """Record the disk location of ``entry`` in each message that the entry contains."""
         if isinstance(entry, Publish):
             entry.location = location
         elif isinstance(entry, Copied):
@@ -227,7 +238,7 @@ class StreamLog(Log[GroupEntry]):
         return index
 
     def _append_row(self, messages: list[Publish]) -> int:
-        """Append an entry for each of ``messages``, so that each has a place; return the index of the last one."""
+        """Append one entry per message, so that each message has its own location. Return the last index."""
         segments, publishes, last_seq = self._segments, self._codec.publishes, self.replica.stream.store.last_seq
         index = segments.next_index
         for message in messages:
@@ -238,7 +249,7 @@ class StreamLog(Log[GroupEntry]):
         return index - 1
 
     def takes_rows(self) -> bool:
-        """Tell whether what comes in a row will be stored, so that the mark of each entry is known before."""
+        """Return whether consecutive publishes will be stored, so that their sequences are known in advance."""
         return self.replica.stream.takes_any
 
     def take_committed(self) -> list[tuple[int, GroupEntry]]:
@@ -254,15 +265,16 @@ class StreamLog(Log[GroupEntry]):
         if message.location:
             self._erased.append(abs(message.location))
 
-    # -- keeping ------------------------------------------------------------------------------------------------
+    # -- writing and compaction ----------------------------------------------------------------------------------
 
     def flush(self) -> bool:
-        """Write what was proposed; return whether a sync is wanted, after which ``clean`` gives space back."""
+        """Write the proposed entries, and return whether an fsync is needed so that ``clean`` can free space."""
         self._is_touched = self.has_promised = False
         if self._ended:
             return False
         entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
-        size_max = self._size_max() * (2 if self._states_due else 1)  # what is moved is not to be sparse again
+        # Allow a larger segment during compaction, so that the moved messages do not end up in another sparse segment.
+        size_max = self._size_max() * (2 if self._states_due else 1)
         if self._sparse:
             self._empty(min(max(entries, _MOVED_MIN), _MOVED_MAX))
         self.write()
@@ -275,7 +287,8 @@ class StreamLog(Log[GroupEntry]):
             self.checkpoint()
         if is_emptied:
             self._leave(newest)
-        may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN  # seldom, and else no call is made
+        # This is rarely true, so the check usually saves a call.
+        may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
         if not (may_waste and self._has_waste()):
             return is_due
         self._give_back()
@@ -285,14 +298,14 @@ class StreamLog(Log[GroupEntry]):
         return max(SEGMENT_MIN, _CHECKPOINTS * self._checkpoint_size)
 
     def _has_waste(self) -> bool:
-        """Tell whether there is work to be done so that space is given back."""
+        """Return whether there is unused disk space that should be reclaimed."""
         usage = self._segments.usage
         if not self._states_due and usage.is_wasteful(_WASTED * self._size_max()):
             self._to_empty, self._states_due = usage.all_sparse(), _STATES_KEPT
         return self._states_due > 0
 
     def _give_back(self) -> None:
-        """Do a part of that work; the next one follows the sync (``clean``)."""
+        """Do one step of reclaiming disk space. ``clean`` triggers the next step after the fsync."""
         if not self._sparse and self._to_empty:
             self._sparse, self._emptied_to = self._to_empty.pop(), 0
         if self._sparse:
@@ -304,13 +317,13 @@ class StreamLog(Log[GroupEntry]):
             self._segments.usage.put_up_with_waste()
 
     def go_on(self) -> None:
-        """Ask to be flushed where space is to be given back."""
+        """Request a flush if there is disk space to reclaim."""
         if self._has_waste() and not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
 
     def _postpones(self) -> bool:
-        """Write some of the index before the state, where much of it has changed, and tell whether that has time."""
+        """If many index pages have changed, write some of them. Return whether the checkpoint should be postponed."""
         if self._postponed < _POSTPONED_MAX and paging.save_index(self.replica.stream.store, _PAGES):
             self._postponed += 1
             return True
@@ -318,20 +331,20 @@ class StreamLog(Log[GroupEntry]):
         return False
 
     def _leave(self, segment: int) -> None:
-        """Need nothing of a ``segment`` with what a purge removed, nor of those before it (STR-PRG-011)."""
-        if len(self.replica.stream.store):  # published behind the purge, in the same turn
+        """Stop using ``segment`` and all earlier segments, which hold purged messages (STR-PRG-011)."""
+        if len(self.replica.stream.store):  # Messages were published after the purge, in the same turn.
             compaction.empty_segment(self.replica.stream.store, segment)
             self.checkpoint()
-        self.checkpoint()  # what the newest state but one needs is kept, too
+        self.checkpoint()  # The segments that the second-newest checkpoint needs are also kept.
 
     def write(self) -> None:
-        """Write what was proposed."""
+        """Write the proposed entries to disk."""
         self._segments.flush()
 
     def _overwrite(self) -> None:
-        """Overwrite what was erased; where the next start would read it, the state is written first."""
+        """Overwrite the securely deleted messages. If a restart would replay them, write a checkpoint first."""
         erased, self._erased = self._erased, []
-        if self._sparse:  # there may be copies of what was moved
+        if self._sparse:  # Compaction may have left copies of the moved messages.
             self._empty(1 << 60)
         if self._has_moved or any(location >> SEGMENT_SHIFT == self._segments.number for location in erased):
             self.checkpoint()
@@ -340,7 +353,7 @@ class StreamLog(Log[GroupEntry]):
         self._segments.remove_copies()
 
     def checkpoint(self) -> None:
-        """Begin a new segment with the state so far."""
+        """Start a new segment that begins with a checkpoint of the current state."""
         if not self._sparse and not self._states_due:
             self._sparse, self._emptied_to = self._segments.usage.sparse(), 0
         self._has_moved = False
@@ -349,32 +362,35 @@ class StreamLog(Log[GroupEntry]):
         self._segments.roll(checkpoint)
 
     def _empty(self, most: int) -> None:
-        """Move as many messages at ``most`` out of a segment that has few left, so that it can go."""
+        """Move at most ``most`` messages out of the sparse segment, so that the segment can be deleted."""
         self._has_moved = True
         try:
             self._emptied_to = compaction.empty_segment(self.replica.stream.store, self._sparse, self._emptied_to, most)
-        except LostBodyError:  # a page of the index, which no client has asked for: the next start tells of it
+        except LostBodyError:  # An index page is lost that no client has requested. The next startup reports the loss.
             self._emptied_to = 0
         if not self._emptied_to:
             self._sparse = 0
 
     def unneeded(self) -> list[int]:
-        """Return the segments that are not needed once what ``flush`` wrote is durable."""
+        """Return the segments that can be removed after the data written by ``flush`` is durable."""
         return self._segments.usage.dead()
 
     def clean(self, among: list[int] | None = None) -> None:
-        """Remove unneeded segments, all or those ``among``; what was written when they died is durable."""
+        """Remove the unneeded segments, or only the segments listed in ``among``.
+
+        The writes that made these segments unneeded must already be durable.
+        """
         if not self._ended:
             self._segments.clean(among)
             self.go_on()
 
     def end(self) -> None:
-        """Keep nothing any more: the stream was deleted."""
+        """Stop accepting and writing entries, because the stream was deleted."""
         self._ended = True
 
 
 def _messages(seqs: list[Seq]) -> str:
-    """Return how many messages there are, and where; with the verb."""
+    """Describe ``seqs`` as the subject and verb of a log message, such as "message 5 is"."""
     return f"message {seqs[0]} is" if len(seqs) == 1 else f"{len(seqs)} messages from {seqs[0]} to {seqs[-1]} are"
 
 

@@ -1,1 +1,1 @@
-"""The seams to durability: ``Disk``, ``Log`` and the binary codec."""
+"""Storage interfaces and formats: ``Disk``, ``Log`` and the binary codec."""

@@ -1,7 +1,7 @@
-"""The archive of a stream's backup: a row of records, each with a name, a time, a sequence, headers and data.
+"""The archive format of a stream backup: a list of records, each with a name, timestamp, sequence, headers and data.
 
-First comes the state, then the consumers, then the messages, whose names are their subjects (STR-SNAP-005).  A record
-of zeros ends it.
+The archive holds the stream's state, then its consumers, and then its messages (STR-SNAP-005). The name of a message
+record is the message's subject. A record of zeros marks the end of the archive.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ END: Final = bytes(5)
 _INVALID: Final = "archive: invalid archive stream"
 _RECORD_MAX: Final = 128 << 20
 _NUMBER_MAX: Final = 10
-"""How many bytes a number may take."""
+"""The maximum length of a varint, in bytes."""
 
 
 @final
 class ArchiveRecord:
-    """One record; ``seq`` 0 marks what is no message."""
+    """One record of a backup archive. ``seq`` is 0 if the record is not a message."""
 
     __slots__ = ("data", "headers", "name", "seq", "ts")
 
@@ -35,23 +35,23 @@ class ArchiveRecord:
 
 
 def write_record(name: bytes, ts: Nanos, seq: Seq, header_size: int, body: bytes) -> bytes:
-    """Return a record; ``body`` is its headers, of ``header_size`` bytes, and its data."""
+    """Encode one record. ``body`` holds ``header_size`` bytes of headers, followed by the data."""
     numbers = (varint(len(name)), varint(zigzag(ts)), varint(seq), varint(header_size), varint(len(body) - header_size))
     return b"%b%b%b%b%b%b%b" % (*numbers, name, body)
 
 
 @final
 class ArchiveReader:
-    """Reads an archive that comes in pieces; raises ``CorruptData`` where it is none."""
+    """Parses an archive that arrives in chunks. Raises ``CorruptData`` if the archive is invalid."""
 
     def __init__(self) -> None:
         self._rest = bytearray()
         self._began = False
         self.ended = False
-        """Whether the end was read; what follows it means nothing."""
+        """Whether the end marker has been read. Any data after the end marker is ignored."""
 
     def feed(self, data: bytes) -> list[ArchiveRecord]:
-        """Return the records that are complete now."""
+        """Add a chunk of the archive, and return the records that the chunk completes."""
         if self.ended:
             return []
         self._rest += data
@@ -77,12 +77,15 @@ class ArchiveReader:
         return records
 
     def end(self) -> None:
-        """Demand that the archive is complete."""
+        """Raise ``CorruptData`` if the archive is incomplete."""
         if not self.ended:
             raise CorruptData(_INVALID if self._rest else "EOF")
 
     def _record(self, at: int) -> tuple[ArchiveRecord | None, int]:
-        """Return the record at ``at``, None for that of the end, and where it ends; 0 where that is still to come."""
+        """Return the record at offset ``at`` and its end offset.
+
+        The record is None for the end marker. The end offset is 0 if the record is still incomplete.
+        """
         numbers: list[int] = []
         while len(numbers) < len(END):
             number, at = self._number(at)
@@ -104,12 +107,12 @@ class ArchiveReader:
         return ArchiveRecord(bytes(rest[at:body]), timestamp, seq, bytes(rest[body:data]), bytes(rest[data:end])), end
 
     def _number(self, at: int) -> tuple[int, int]:
-        """Return the number at ``at`` and where it ends; 0 where that is still to come."""
+        """Return the varint at offset ``at`` and its end offset. The end offset is 0 if the varint is incomplete."""
         number = shift = 0
         for index in range(at, min(at + _NUMBER_MAX, len(self._rest))):
             byte = self._rest[index]
             number |= (byte & 0x7F) << shift
-            if byte < 0x80:  # noqa: PLR2004 - the last of a number
+            if byte < 0x80:  # noqa: PLR2004 - the last byte of a varint
                 return number, index + 1
             shift += 7
         if len(self._rest) - at >= _NUMBER_MAX:

@@ -1,4 +1,4 @@
-"""The ``BodyStore`` seam: where bytes are put that are too many for memory, and found again by their place."""
+"""The ``BodyStore`` interface, which stores data that does not fit in memory and retrieves it by location."""
 
 from __future__ import annotations
 
@@ -6,40 +6,46 @@ from abc import ABC, abstractmethod
 from typing import Final
 
 SEGMENT_SHIFT: Final = 40
-"""A place is the number of a segment and, in this many bits below it, an offset there."""
+"""The number of low bits in a location that hold the offset within a segment. The high bits hold the segment number."""
 
 
 class LostBodyError(Exception):
-    """What was put in the body store is damaged; ``str(error)`` names the file and the byte, for an operator."""
+    """Data in the body store is damaged. ``str(error)`` gives the operator the file name and byte offset."""
 
 
 class BodyStore(ABC):
-    """Keeps blobs; a place is never 0 and never given twice while what is there is in use."""
+    """Stores blobs by location. A location is never 0, and is never reused while its blob is in use."""
 
     is_strict: bool = False
-    """Whether a message that is lost stops the stream: ``LostBodyError`` then reaches the server that began to apply an
-    entry."""
+    """Whether a lost message stops the stream.
+
+    If so, ``LostBodyError`` propagates to the code that applies the entry.
+    """
 
     @abstractmethod
     def put(self, data: bytes, origin: int = 0) -> int:
-        """Keep ``data`` and return its place; ``origin`` is that of something it was made from, erased with it."""
+        """Store ``data`` and return its location.
+
+        ``origin`` is the location of the record from which the data was derived. Erasing the data also erases that
+        record.
+        """
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
-        """Keep many blobs, each by itself; return their places."""
+        """Store each blob separately, and return the locations of the blobs."""
         return [self.put(data) for data in pieces]
 
     @abstractmethod
     def read(self, offset: int) -> bytes:
-        """Return what was put at ``offset``; raise ``LostBodyError`` where the disk has lost it."""
+        """Return the blob at ``offset``. Raise ``LostBodyError`` if the disk has lost the blob."""
 
     @abstractmethod
     def claim(self, offset: int, size: int) -> None:
-        """Note that ``size`` bytes which came to ``offset`` by another way, with an entry of the log, are in use."""
+        """Mark ``size`` bytes at ``offset`` as in use. The bytes were already written as part of a log entry."""
 
     @abstractmethod
     def release(self, offset: int, size: int) -> None:
-        """Note that the ``size`` bytes at ``offset`` are in use no more."""
+        """Mark the ``size`` bytes at ``offset`` as no longer in use."""
 
     @abstractmethod
     def release_all(self) -> None:
-        """Note that nothing is in use any more."""
+        """Mark all blobs as no longer in use."""

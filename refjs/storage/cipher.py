@@ -1,51 +1,54 @@
-"""The ``Cipher`` seam: how what is stored becomes unreadable without its key."""
+"""The ``Cipher`` and ``Keyring`` interfaces for encryption at rest."""
 
 from __future__ import annotations
 
 from typing import Protocol, final
 
 
-class WrongKey(Exception):  # noqa: N818 - the name says what was found
-    """What is stored was written with another key; ``str(error)`` is one sentence for an operator."""
+class WrongKey(Exception):  # noqa: N818 - named after the condition
+    """The stored data was written with a different key. ``str(error)`` is a one-sentence message for the operator."""
 
 
 class Cipher(Protocol):
-    """Seals pieces of data with one key; ``context`` is what a piece belongs to, and is not stored with it."""
+    """Authenticated encryption with one key.
+
+    ``context`` is associated data, which is not stored with the ciphertext.
+    """
 
     def seal(self, data: bytes, context: bytes) -> bytes:
-        """Return ``data`` so that only ``open`` with the same key and ``context`` gives it back."""
+        """Encrypt ``data`` so that only ``open`` with the same key and ``context`` can decrypt it."""
 
     def open(self, sealed: bytes, context: bytes) -> bytes:
-        """Return what was sealed; raise ``WrongKey`` where key or ``context`` are others, or a byte has changed."""
+        """Decrypt ``sealed``. Raise ``WrongKey`` if the key or ``context`` differs, or if the data was modified."""
 
 
 class Keyring(Protocol):
-    """The keys of a server, each known by a name that tells nothing of it; the empty name is that of no key.
+    """The encryption keys of a server. Each key has a name that does not reveal the key.
 
-    What is written with ``current`` is kept under that name.  What is under one of the ``former`` names is still read,
-    and written anew.
+    The empty name means no encryption. New data is encrypted with the ``current`` key and stored under that key's name.
+    Data that is stored under one of the ``former`` names is still readable, and is rewritten with the current key.
     """
 
     @property
     def current(self) -> str:
-        """The name of the key that is written with."""
+        """The name of the key that encrypts new data."""
 
     @property
     def former(self) -> tuple[str, ...]:
-        """The names of those that may have been written with before, the likeliest first."""
+        """The names of the keys that may have encrypted older data, most likely first."""
 
     def cipher(self, key: str, purpose: str) -> Cipher | None:
-        """Return what seals and opens what belongs to ``purpose`` (a stream) with ``key``; None where nothing does."""
+        """Return the cipher for ``key`` and ``purpose``, such as a stream, or None if the data is not encrypted."""
 
 
 @final
 class NoKeys:
-    """The keyring of a server that encrypts nothing."""
+    """The keyring of a server that does not use encryption."""
 
     def __init__(self) -> None:
         self.current = ""
         self.former: tuple[str, ...] = ()
 
     def cipher(self, key: str, purpose: str) -> Cipher | None:
-        """Return None: nothing is sealed."""
+        """Return None, because no data is encrypted."""
         return None

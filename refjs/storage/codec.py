@@ -1,10 +1,13 @@
-"""The canonical binary codec of the core: how entries, snapshots and digests become bytes.
+"""The canonical binary encoding that the core uses for log entries, snapshots and digests.
 
-Canonical means that one value has one encoding: numbers are varints of the shortest form, signed numbers zigzag,
-booleans 0 or 1, and whatever has a length carries it first; only the numbers of a long column have one width for all.
-So equal values have equal bytes and equal digests, on every machine, and bytes that no writer produces are refused.
-There are no field names: readers and writers of one record stand side by side in one module and begin it with a version
-where it goes to disk.
+The encoding is canonical, which means that each value has exactly one encoding. Equal values therefore have equal bytes
+and equal digests on every machine. The reader rejects bytes that no writer would produce.
+
+Unsigned numbers are varints in their shortest form, and signed numbers are zigzag varints. Booleans are 0 or 1.
+Variable-length values are prefixed with their length. Only columns, which are long lists of numbers, use a fixed width.
+
+The encoding has no field names. The reader and writer of each record type are in the same module, and a record that is
+written to disk begins with a version number.
 """
 
 from __future__ import annotations
@@ -17,19 +20,19 @@ from refjs.types.digits import U64_MAX
 
 I64_MAX: Final = (1 << 63) - 1
 I64_MIN: Final = -(1 << 63)
-_MORE: Final = 0x80  # the bit of a varint's byte that says that another one follows
+_MORE: Final = 0x80  # The continuation bit of a varint byte.
 _VARINT_BITS: Final = 70
 _DIGEST_SIZE: Final = 16
 _U32_MAX: Final = (1 << 32) - 1
 
 
-class CorruptData(Exception):  # noqa: N818 - the name says what was found, as the catalogue does
-    """The bytes encode no value: cut short, overlong, or not of this format."""
+class CorruptData(Exception):  # noqa: N818 - named after the condition, as in the catalogue
+    """The bytes cannot be decoded, because they are truncated, too long, or in a different format."""
 
 
 @final
 class Writer:
-    """Encodes values, one after the other; ``done`` gives the bytes."""
+    """Encodes a sequence of values. ``done`` returns the encoded bytes."""
 
     __slots__ = ("_out",)
 
@@ -44,32 +47,32 @@ class Writer:
             self._out += varint(value)
 
     def i64(self, value: int) -> None:
-        """Write a signed number of 64 bits as a zigzag varint."""
+        """Write a signed 64-bit number as a zigzag varint."""
         self.u64(zigzag(value))
 
-    def flag(self, value: bool) -> None:  # noqa: FBT001 - the value is what is written
+    def flag(self, value: bool) -> None:  # noqa: FBT001 - the boolean is data, not an option
         """Write a boolean as one byte."""
         self._out.append(1 if value else 0)
 
     def blob(self, value: bytes) -> None:
-        """Write bytes, their length first."""
+        """Write a byte string, prefixed with its length."""
         self.u64(len(value))
         self._out += value
 
     def encoded(self, values: bytes) -> None:
-        """Write what another writer has encoded."""
+        """Append bytes that another writer has already encoded."""
         self._out += values
 
     def text(self, value: str) -> None:
-        """Write text as UTF-8, its length in bytes first; lone surrogates survive."""
+        """Write a string as UTF-8, prefixed with its length in bytes. Lone surrogates are preserved."""
         self.blob(value.encode("utf-8", "surrogatepass"))
 
     def u64s(self, values: list[int]) -> None:
-        """Write a list of unsigned numbers, its length first."""
+        """Write a list of unsigned numbers, prefixed with its length."""
         self.u64(len(values))
         assert not values or (min(values) >= 0 and max(values) <= U64_MAX), "an unsigned number must fit into 64 bits"
         append = self._out.append
-        for number in values:  # as ``u64`` does, and a third of the time
+        for number in values:  # This loop inlines ``u64`` and is three times as fast.
             rest = number
             while rest >= _MORE:
                 append(rest & 0x7F | _MORE)
@@ -77,19 +80,19 @@ class Writer:
             append(rest)
 
     def blobs(self, values: list[bytes]) -> None:
-        """Write a list of bytes, its length first."""
+        """Write a list of byte strings, prefixed with its length."""
         self.u64(len(values))
         for value in values:
             self.blob(value)
 
     def texts(self, values: list[str]) -> None:
-        """Write a list of texts, its length first."""
+        """Write a list of strings, prefixed with its length."""
         self.u64(len(values))
         for value in values:
             self.text(value)
 
     def column(self, values: list[int]) -> None:
-        """Write very many unsigned numbers in one go, each in four bytes or, where one is too large for that, eight."""
+        """Write a long list of unsigned numbers in four bytes each, or eight bytes each if any number needs more."""
         numbers = array("I" if max(values, default=0) <= _U32_MAX else "Q", values)
         if byteorder == "big":
             numbers.byteswap()
@@ -97,7 +100,7 @@ class Writer:
         self.blob(numbers.tobytes())
 
     def done(self) -> bytes:
-        """Return all that was written."""
+        """Return all bytes written so far."""
         return bytes(self._out)
 
 
@@ -108,12 +111,12 @@ _BEGINNINGS: Final = [bytes((value | _MORE,)) for value in range(_MORE)]
 
 
 def zigzag(value: int) -> int:
-    """Return the unsigned number by which ``Writer.i64`` writes a signed one."""
+    """Return the zigzag encoding of a signed number, as used by ``Writer.i64``."""
     return value << 1 if value >= 0 else (-value << 1) - 1
 
 
 def varint(value: int) -> bytes:
-    """Return what ``Writer.u64`` writes; of small numbers, such as most lengths, it is known."""
+    """Return the bytes that ``Writer.u64`` writes. Small numbers, such as most lengths, come from a lookup table."""
     if 0 <= value < len(_SHORT):
         return _SHORT[value]
     assert 0 <= value <= U64_MAX, "an unsigned number must fit into 64 bits"
@@ -121,7 +124,7 @@ def varint(value: int) -> bytes:
 
 
 def _long_varint(value: int) -> bytes:
-    """Return what ``varint`` does, for a number that was looked at: most of the long ones are times."""
+    """Encode a range-checked number as a varint, with a fast path for nine-byte values such as timestamps."""
     end = value >> 56
     if 0 < end < _MORE:
         return b"%b%b%b%b%b%b%b%b%b" % (
@@ -140,7 +143,7 @@ def _long_varint(value: int) -> bytes:
 
 @final
 class Reader:
-    """Decodes what a ``Writer`` wrote; every method raises ``CorruptData`` where the bytes do not say its kind."""
+    """Decodes the output of a ``Writer``. Each method raises ``CorruptData`` if the next bytes are not of its type."""
 
     __slots__ = ("_at", "_data")
 
@@ -189,7 +192,7 @@ class Reader:
         return value == 1
 
     def blob(self) -> bytes:
-        """Read bytes."""
+        """Read a length-prefixed byte string."""
         size = self.u64()
         begin = self._at
         end = begin + size
@@ -199,14 +202,14 @@ class Reader:
         return self._data[begin:end]
 
     def text(self) -> str:
-        """Read text: names, as a rule, which are looked up all the time, and sooner where equal ones are one object."""
+        """Read a string and intern it. Most strings are names, and interning speeds up their frequent lookups."""
         try:
             return intern(self.blob().decode("utf-8", "surrogatepass"))
         except UnicodeDecodeError as error:
             raise CorruptData("a text is not UTF-8") from error
 
     def skip(self, encoded: bytes) -> bool:
-        """Read what another writer has ``encoded``, if that is what comes; tell whether it is."""
+        """Skip the bytes ``encoded`` if they come next, and return whether they were skipped."""
         if not self._data.startswith(encoded, self._at):
             return False
         self._at += len(encoded)
@@ -224,40 +227,40 @@ class Reader:
         return [self.u64() for _ in range(self.count())]
 
     def column(self, count: int) -> list[int]:
-        """Read ``count`` unsigned numbers."""
+        """Read a column of ``count`` unsigned numbers."""
         width, data = self.u64(), self.blob()
         if width not in {4, 8} or len(data) != count * width:
             raise CorruptData(f"{len(data)} bytes are no column of {count} numbers")
-        numbers = array("I" if width == 4 else "Q", data)  # noqa: PLR2004 - as ``Writer.column`` has it
+        numbers = array("I" if width == 4 else "Q", data)  # noqa: PLR2004 - the width used by ``Writer.column``
         if byteorder == "big":
             numbers.byteswap()
         return numbers.tolist()
 
     def blobs(self) -> list[bytes]:
-        """Read a list of bytes."""
+        """Read a list of byte strings."""
         return [self.blob() for _ in range(self.count())]
 
     def texts(self) -> list[str]:
-        """Read a list of texts."""
+        """Read a list of strings."""
         return [self.text() for _ in range(self.count())]
 
     def rest(self) -> bytes:
-        """Return the bytes not yet read and end there."""
+        """Consume and return all remaining bytes."""
         begin, self._at = self._at, len(self._data)
         return self._data[begin:]
 
     def at_end(self) -> bool:
-        """Tell whether everything was read."""
+        """Return whether all bytes have been read."""
         return self._at == len(self._data)
 
     def end(self) -> None:
-        """Demand that everything was read."""
+        """Raise ``CorruptData`` if any bytes are left unread."""
         if self._at != len(self._data):
             raise CorruptData(f"{len(self._data) - self._at} bytes are left over")
 
 
 def digest(data: bytes) -> bytes:
-    """Return the 16 bytes that stand for ``data`` in comparisons of replicas (BLAKE2b)."""
-    from hashlib import blake2b  # noqa: PLC0415 - brings OpenSSL, and only comparisons need it
+    """Return the 16-byte BLAKE2b hash of ``data``, which is used to compare replicas."""
+    from hashlib import blake2b  # noqa: PLC0415 - loads OpenSSL, which only replica comparisons need
 
     return blake2b(data, digest_size=_DIGEST_SIZE).digest()

@@ -1,6 +1,7 @@
-"""What a log was before its last snapshots: for who needs records that it has no more, and in case that it is damaged.
+"""Earlier versions of a log file, from before its most recent snapshots.
 
-The files share their bytes with what the log was, so that keeping them costs no writes.
+The old files provide records that compaction has removed from the log, and can be used to repair a damaged log. Each
+old file is a hard link to a former log file, so keeping it requires no extra writes.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from refjs.storage.write_ahead_log import Recovery, Wal
 
 @final
 class CompactedLog:
-    """The files ``<directory>/<first index>``, oldest first; of those from before a restart only the last is of use."""
+    """The files ``<directory>/<first index>``, oldest first. After a restart, only the newest old file is useful."""
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
@@ -23,7 +24,10 @@ class CompactedLog:
         self.stretches = [RecordReader(name, 0, [], 0) for name in names]
 
     def keep(self, log: Wal, index: int, size: int) -> None:
-        """Keep ``log`` up to ``index`` before something else takes its place, and of what was before ``size`` bytes."""
+        """Keep the records of ``log`` up to ``index`` before the log file is replaced.
+
+        Older files are deleted until the kept records total at most ``size`` bytes.
+        """
         stretch = log.stretch().up_to(index, f"{self._directory}/{log.first_index}")
         self._disk.link(log.name, stretch.name)
         self.stretches = [each for each in self.stretches if each.name != stretch.name]
@@ -34,13 +38,13 @@ class CompactedLog:
         self.stretches.append(stretch)
 
     def forget(self) -> None:
-        """Keep nothing: what comes now does not follow from it."""
+        """Delete all kept files, because the new log does not continue from them."""
         for stretch in self.stretches:
             self._disk.remove(stretch.name)
         self.stretches = []
 
     def repair(self, log: Wal, recovery: Recovery) -> Recovery:
-        """Return ``recovery``, or a better one where ``log`` has only lost the state that it begins with."""
+        """Recover ``log`` from a kept file if its checkpoint is damaged. Otherwise return ``recovery`` unchanged."""
         if recovery.damage is not None and recovery.damage.at == 0:
             for stretch in reversed(self.stretches):
                 repaired = log.recover_from(stretch.name)

@@ -1,20 +1,23 @@
-"""The checksum CRC-32C (Castagnoli), fast without a library.
+"""A fast CRC-32C (Castagnoli) checksum in pure Python.
 
-A checksum is the remainder of the data, read as a polynomial over two elements, modulo a fixed one.  Long numbers are
-shifted and added by the interpreter at the speed of memory, so the data are one long number here: what stands in front
-is folded onto the rest until little is left, and that goes byte by byte through a table.
+A CRC is the remainder of the data, read as a polynomial over GF(2), modulo a fixed polynomial. Python shifts and XORs
+large integers at memory speed, so this module treats the data as one large integer. The front of the integer is
+repeatedly folded onto the rest until only a few bytes remain. Those bytes are processed one at a time with a lookup
+table.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-_POLYNOMIAL: Final = 0x82F63B78  # its coefficients from x^31 (bit 0) down to x^0 (bit 31), as all numbers here
+# All polynomials in this module are bit-reversed: bit 0 is the coefficient of x^31, and bit 31 is the coefficient of
+# x^0.
+_POLYNOMIAL: Final = 0x82F63B78
 _ALL: Final = 0xFFFF_FFFF
 _DEGREE: Final = 31
 _SIZE_BITS: Final = 32
 _SHORT: Final = 32
-"""How many bytes are cheaper in the table than folded."""
+"""Up to this many bytes, the lookup table is faster than folding."""
 
 
 def _table() -> list[int]:
@@ -38,7 +41,7 @@ def _times(one: int, other: int) -> int:
 
 
 def _shifts() -> list[list[int]]:
-    """Return by how much the front is shifted to move it 1, 2, 4 ... bytes ahead: once for each coefficient."""
+    """Return the shifts that fold data forward by 1, 2, 4, ... bytes, with one shift per nonzero coefficient."""
     shifts: list[list[int]] = []
     power = 1 << _DEGREE - 8  # x^8
     for _ in range(_SIZE_BITS):
@@ -58,7 +61,7 @@ def crc32c(data: bytes) -> int:
         return _by_table(data, _ALL) ^ _ALL
     number = int.from_bytes(data, "little") ^ _ALL
     while size > _SHORT:
-        back = 1 << (size - 1).bit_length() - 1  # the largest power of two below the size
+        back = 1 << (size - 1).bit_length() - 1  # The largest power of two below the size.
         if size - back < size >> 3:
             back >>= 1
         number, size = _fold(number, size, back)
@@ -66,14 +69,14 @@ def crc32c(data: bytes) -> int:
 
 
 def _fold(number: int, size: int, back: int) -> tuple[int, int]:
-    """Add the front of a number of ``size`` bytes onto its last ``back`` ones; return the result and its size."""
+    """Fold the front of a ``size``-byte number onto its last ``back`` bytes. Return the result and its size."""
     front_bits = (size - back) * 8
     front = number & (1 << front_bits) - 1
     rest = number >> front_bits
     product = 0
     for shift in _SHIFTS[back.bit_length() - 1]:
         product ^= front << shift
-    # the product is 31 bits longer than the front, and both end with the same coefficient as the rest
+    # The product is 31 bits longer than the front. The product and the rest are aligned at their last coefficient.
     length = max(front_bits + _DEGREE, back * 8)
     length += -length % 8
     return product << length - front_bits - _DEGREE ^ rest << length - back * 8, length // 8

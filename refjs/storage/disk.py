@@ -1,8 +1,10 @@
-"""The ``Disk`` seam: all that the core asks of a file system.
+"""The ``Disk`` interface: all of the file system operations that the core uses.
 
-Writes are visible to reads at once and durable only after a sync: the core emits the effect ``SyncDisk(ticket)`` and
-learns by the event ``DiskSynced(ticket)`` that everything appended before it survives a power failure.  The server
-puts real files behind this, the simulator a disk that loses what was not synced, tears a write or flips a bit.
+A write is visible to reads immediately, but is durable only after an fsync. The core requests an fsync with the effect
+``SyncDisk(ticket)``. The event ``DiskSynced(ticket)`` confirms that all earlier appends will survive a power failure.
+
+The server implements this interface with real files. The simulator's implementation can lose unsynced data, tear writes
+and flip bits.
 """
 
 from __future__ import annotations
@@ -11,49 +13,52 @@ from typing import Protocol
 
 
 class DiskError(Exception):
-    """The disk refused: full, read-only, gone.  ``str(error)`` is one sentence for an operator."""
+    """A disk operation failed, for example because the disk is full, read-only or missing.
+
+    ``str(error)`` is a one-sentence message for the operator.
+    """
 
 
-class NotAllowed(DiskError):  # noqa: N818 - a kind of refusal
-    """The disk is well, and the file there, but this process may not do that with it."""
+class NotAllowed(DiskError):  # noqa: N818 - named after the condition
+    """The disk works and the file exists, but this process lacks permission for the operation."""
 
 
-class Unreadable(DiskError):  # noqa: N818 - a kind of refusal
-    """What is there cannot be read by any process, as from a bad sector; other files may be well."""
+class Unreadable(DiskError):  # noqa: N818 - named after the condition
+    """No process can read the file, for example because of a bad sector. Other files may still be intact."""
 
 
 class Disk(Protocol):
-    """Flat files, named by slash-separated paths; every method may raise ``DiskError``."""
+    """A flat set of files, named by slash-separated paths. Every method may raise ``DiskError``."""
 
     def append(self, name: str, data: bytes) -> None:
-        """Append ``data`` to ``name``, creating it first where it does not exist."""
+        """Append ``data`` to the file ``name``, and create the file if it does not exist."""
 
     def read(self, name: str) -> bytes:
-        """Return the whole content of ``name``; empty where it does not exist."""
+        """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
-        """Return ``size`` bytes of ``name`` from ``at`` on; fewer where it ends before, none where it is missing."""
+        """Return up to ``size`` bytes of the file ``name`` from offset ``at``. A missing file reads as empty."""
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
-        """Put ``data`` in the place of the bytes that stand at ``at`` in ``name``."""
+        """Overwrite the bytes at offset ``at`` in the file ``name`` with ``data``."""
 
     def sync_now(self) -> None:
-        """Make everything written so far durable before returning."""
+        """Make all earlier writes durable before returning."""
 
     def truncate(self, name: str, size: int) -> None:
-        """Cut ``name`` to ``size`` bytes."""
+        """Truncate the file ``name`` to ``size`` bytes."""
 
     def replace(self, name: str, data: bytes) -> None:
-        """Put ``data`` in the place of ``name``'s content, whole or not at all.
+        """Atomically replace the contents of the file ``name`` with ``data``.
 
-        It may become durable before what was written earlier.
+        The replacement may become durable before earlier writes do.
         """
 
     def link(self, name: str, other: str) -> None:
-        """Let ``other`` be what ``name`` is now, and stay so once ``replace`` puts something else into its place."""
+        """Create ``other`` as a hard link to ``name``. The link keeps the old contents if ``name`` is replaced."""
 
     def remove(self, name: str) -> None:
-        """Remove ``name``; nothing happens where it does not exist."""
+        """Remove the file ``name`` if it exists."""
 
     def list(self, prefix: str) -> list[str]:
-        """Return the names that start with ``prefix``, sorted."""
+        """Return the sorted names of the files that start with ``prefix``."""

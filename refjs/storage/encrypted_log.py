@@ -1,4 +1,4 @@
-"""A log in one file, encrypted where there is a key: the file's name tells which, as ``storage.cipher`` has it."""
+"""A single-file log with optional encryption. The file name includes the name of the key (see ``storage.cipher``)."""
 
 from __future__ import annotations
 
@@ -13,12 +13,15 @@ from refjs.storage.write_ahead_log import Wal
 E = TypeVar("E")
 
 Moved: TypeAlias = Callable[[str, str, bytes], bytes | None]
-"""What a log begins with, once what it refers to has come from one key to another; None where it cannot."""
+"""A function that moves the data that a checkpoint refers to from one key to another.
+
+The function returns the updated checkpoint, or None on failure.
+"""
 
 
 @final
 class EncryptedFile:
-    """The places of one log, ``<stem>~<key><suffix>``, without the key's name where it is in the clear."""
+    """The file of one log, named ``<stem>~<key><suffix>``, or ``<stem><suffix>`` if the log is not encrypted."""
 
     def __init__(
         self, disk: Disk, keys: Keyring, purpose: str, *, stem: str, suffix: str = "", moved: Moved | None = None
@@ -36,11 +39,14 @@ class EncryptedFile:
     def _is_there(self, key: str) -> bool:
         try:
             return bool(self._disk.read_part(self._name(key), 0, 1))
-        except Unreadable:  # and damaged
+        except Unreadable:  # The file exists but is damaged.
             return True
 
     def check(self) -> None:
-        """Raise ``WrongKey`` where the log is there under an unknown key only; one that was emptied is only damaged."""
+        """Raise ``WrongKey`` if the log exists only under an unknown key.
+
+        An empty file under a known key counts as damage, not as a wrong key.
+        """
         known = (self._keys.current, *self._keys.former)
         if not any(self._is_there(key) for key in known):
             others = set(self._disk.list(self._stem)) - {self._name(key) for key in known}
@@ -49,9 +55,10 @@ class EncryptedFile:
                 raise WrongKey(f"what is stored is encrypted, and {problem}")
 
     def open_with_current_key(self) -> tuple[str, Cipher | None]:
-        """Return the file and its cipher, written anew with the current key where a former one was used.
+        """Return the log's file name and cipher, after re-encrypting the log if it was written with a former key.
 
-        A damaged log stays under its key: what it lacks must not be forgotten.  Raises ``WrongKey`` as ``check`` does.
+        A damaged log stays under its old key, because rewriting the log would hide the damage. This method raises
+        ``WrongKey`` in the same cases as ``check``.
         """
         self.check()
         current = self._keys.current
@@ -66,7 +73,7 @@ class EncryptedFile:
         return self._name(key), self._keys.cipher(key, self._purpose)
 
     def _rewrite(self, key: str) -> bool:
-        """Write the log anew; tell whether all of it could be read."""
+        """Rewrite the log with the current key. Return False, without rewriting the log, if any of it is unreadable."""
         held, current = Wal(self._disk, *self._locate(key)).recover(), self._keys.current
         checkpoint = held.checkpoint if self._moved is None else self._moved(key, current, held.checkpoint)
         if held.damage is not None or checkpoint is None:
@@ -77,6 +84,6 @@ class EncryptedFile:
 
 
 def open_sealed(disk: Disk, name: str, keys: Keyring, codec: Codec[E]) -> tuple[DurableLog[E], list[tuple[int, E]]]:
-    """Open the log called ``name``, whichever of the ``keys`` it was written with; may raise ``WrongKey``."""
+    """Open the log ``name``, which may be encrypted with any of the ``keys``. Raise ``WrongKey`` if none fits."""
     file, cipher = EncryptedFile(disk, keys, name, stem=name, suffix=".log").open_with_current_key()
     return DurableLog.open(disk, file, codec, cipher)

@@ -1,8 +1,8 @@
-"""The ``Log`` seam: where a state machine proposes entries and learns what was committed.
+"""The ``Log`` interface, through which a state machine proposes entries and receives the committed entries.
 
-One path for one server and for many: on one server the log commits at once (``LocalLog`` in memory, ``DurableLog`` on
-a disk), in a replicated group it commits by Raft (``cluster.group.GroupLog``).  The state machine does not know which
-(docs/decisions/0003).
+Standalone and clustered servers use the same code path (docs/decisions/0003). On a standalone server, the log commits
+entries immediately, in memory (``LocalLog``) or on disk (``DurableLog``). In a replicated group, the log commits
+entries through Raft (``cluster.group.GroupLog``). The state machine does not depend on the kind of log.
 """
 
 from __future__ import annotations
@@ -19,64 +19,70 @@ from refjs.types.message import StoredMessage
 
 E = TypeVar("E")
 _LONG: Final = 1 << 20
-"""How many bytes of entries a log may have, however short the state is that they lead to."""
+"""The number of bytes of entries that a log may hold without compaction, however small its snapshot is."""
 
 
 class Codec(Protocol[E]):
-    """How entries become bytes: canonical, so that equal entries have equal bytes."""
+    """A canonical encoding of log entries, in which equal entries have equal bytes."""
 
     def encode(self, entry: E) -> bytes:
         """Return the canonical encoding of ``entry``."""
 
     def decode(self, data: bytes) -> E:
-        """Return the entry that ``data`` encodes; raise ``CorruptData`` where it encodes none."""
+        """Decode the entry in ``data``. Raise ``CorruptData`` if the bytes are not a valid entry."""
 
 
 class Log(ABC, Generic[E]):
-    """An append-only log of entries, each known by its index (the first is 1)."""
+    """An append-only log of entries. Each entry has an index, starting at 1."""
 
     fault: str = ""
-    """Why it cannot be opened; empty where it is open."""
+    """The reason why the log could not be opened, or an empty string if the log is open."""
     hidden: bool = False
-    """Whether that is because its files may not be used: it may be whole, and cannot be removed."""
+    """Whether the log failed to open because its files are inaccessible.
+
+    Such a log may be intact, and cannot be removed.
+    """
 
     @abstractmethod
     def propose(self, entry: E) -> int:
-        """Append ``entry`` and return the index at which it will commit, or 0 where this replica does not lead."""
+        """Append ``entry`` and return the index at which it will commit, or 0 if this replica is not the leader."""
 
     @abstractmethod
     def take_committed(self) -> list[tuple[int, E]]:
-        """Return, once, what was committed since the last call, in order of the index."""
+        """Return the entries committed since the last call, in index order."""
 
     @abstractmethod
     def leads(self) -> bool:
-        """Tell whether this replica may propose now."""
+        """Return whether this replica may currently propose entries."""
 
     def takes_rows(self) -> bool:
-        """Tell whether messages that arrived in a row should be proposed as one entry."""
+        """Return whether consecutive publishes should be proposed as one entry."""
         return True
 
     def hands_over(self) -> bool:
-        """Tell whether this replica proposes no more, and still learns first what becomes of what it has proposed."""
+        """Return whether this replica has stopped proposing but still awaits the outcome of its earlier proposals."""
         return False
 
     def erase(self, message: StoredMessage) -> None:
-        """Overwrite, before any answer leaves, what is on disk of a message that was removed (STR-MDEL-001)."""
+        """Overwrite a removed message on disk before any response is sent (STR-MDEL-001)."""
 
     def take_snapshot(self) -> bytes | None:
-        """Return, once, the state to restore before applying what ``take_committed`` returns, where there is one."""
+        """Return the snapshot to restore before applying the entries from ``take_committed``, or None.
+
+        Each snapshot is returned only once.
+        """
         return None
 
     def is_long(self) -> bool:
-        """Tell whether its owner should ``compact`` it; one that sees to that itself is never too long."""
+        """Return whether the owner should call ``compact``. A log that compacts itself always returns False."""
         return False
 
     def compact(self, snapshot: bytes) -> None:
-        """Put ``snapshot``, the owner's state after all that was committed, in the place of all entries."""
+        """Replace all entries with ``snapshot``, which is the owner's state after all committed entries."""
 
 
 class LocalLog(Log[E]):
-    """A log of one server: what is proposed is committed."""
+    """The in-memory log of a standalone server, which commits every proposed entry immediately."""
 
     def __init__(self) -> None:
         self.last_index = 0
@@ -99,7 +105,7 @@ class LocalLog(Log[E]):
 
 @final
 class ClosedLog(Log[E]):
-    """The log of a group whose own cannot be opened: it has nothing, and takes nothing."""
+    """A placeholder for a group's log that could not be opened. The placeholder is empty and rejects all proposals."""
 
     def __init__(self, fault: str, *, hidden: bool) -> None:
         self.fault = fault
@@ -117,28 +123,28 @@ class ClosedLog(Log[E]):
 
 @final
 class DurableLog(Log[E]):
-    """A log of one server that outlives it: what is proposed is committed and appended to a file.
+    """The persistent log of a standalone server, which commits each proposed entry and appends it to a file.
 
-    When the file is synced is the owner's policy.  A log with ``damage`` does not lead: it has lost entries that were
-    perhaps acknowledged, and says so instead of going on without them.  Any method may raise ``DiskError``.
+    The log's owner decides when to fsync the file. A log with ``damage`` rejects proposals, because it has lost entries
+    that may have been acknowledged. The damage is reported rather than ignored. Any method may raise ``DiskError``.
     """
 
     def __init__(self, wal: Wal, codec: Codec[E]) -> None:
-        """Wrap a ``wal`` that was recovered; ``open`` does it."""
+        """Wrap a ``wal`` that has already been recovered. Callers normally use ``open`` instead."""
         self._wal = wal
         self._codec = codec
         self._committed: list[tuple[int, E]] = []
         self.damage: Damage | None = wal.damage
         self.torn_bytes = 0
         self.repaired = ""
-        """What was damaged and is whole again, for the operator."""
+        """A message for the operator that describes repaired damage, or an empty string."""
         self.snapshot = b""
 
     @classmethod
     def open(
         cls, disk: Disk, name: str, codec: Codec[E], cipher: Cipher | None = None
     ) -> tuple[DurableLog[E], list[tuple[int, E]]]:
-        """Return the log kept in ``name``, and what it holds after its ``snapshot``: indexes and entries, in order."""
+        """Open the log in the file ``name``. Return the log and the indexed entries that follow its ``snapshot``."""
         wal = Wal(disk, name, cipher)
         recovery = wal.recover()
         log = DurableLog(wal, codec)
@@ -155,12 +161,12 @@ class DurableLog(Log[E]):
 
     @property
     def last_index(self) -> int:
-        """The index of the last entry; 0 where there was never one."""
+        """The index of the last entry, or 0 if the log has never had an entry."""
         return self._wal.next_index - 1
 
     @property
     def size(self) -> int:
-        """The size of the file, in bytes: what ``compact`` would win back."""
+        """The size of the log file in bytes, which is the space that ``compact`` could reclaim."""
         return self._wal.size
 
     def propose(self, entry: E) -> int:

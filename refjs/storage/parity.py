@@ -1,10 +1,12 @@
-"""A guard of a long stretch of bytes: a little more to keep, by which a damaged part of it is made good.
+"""Parity data, called a guard, from which a damaged part of a long byte string can be repaired.
 
-The stretch is seen as rows of equal width, each of several blocks.  The guard holds a checksum of every block, which
-tells the damaged ones, and the sum (exclusive or) of all rows, from which a block is found again if the others of its
-column are whole.  So whatever run of bytes is damaged is restored where it is shorter than a row by a block: at least
-4 KiB, which a drive loses as one, and one part in 64 of a long stretch.  The guard ends with a gap, lest such a loss
-hit it and the stretch behind it at once.
+The byte string is divided into rows of equal width, and each row is divided into blocks. The guard holds a checksum of
+every block, which identifies the damaged blocks. The guard also holds the XOR of all rows. A damaged block can be
+reconstructed from that XOR if the other blocks in its column are intact.
+
+Any run of damaged bytes can be repaired if the run is at least one block shorter than a row. This limit is at least 4
+KiB, the unit in which a drive loses data, and about 1/64 of a long byte string. The guard ends with padding, so that
+one lost block cannot damage both the guard and the data that follows it.
 """
 
 from __future__ import annotations
@@ -18,18 +20,18 @@ _CHECK_SIZE: Final = 4
 
 
 def guard(data: bytes) -> bytes:
-    """Return the guard of ``data``, of ``guard_size(len(data))`` bytes."""
+    """Return the guard for ``data``. The guard is ``guard_size(len(data))`` bytes long."""
     width = _width(len(data))
     return b"".join(_checks(data)) + _sum(data, width).to_bytes(width, "little") + bytes(_BLOCK)
 
 
 def guard_size(size: int) -> int:
-    """Return the size of the guard of ``size`` bytes."""
+    """Return the size of the guard for ``size`` bytes of data."""
     return _CHECK_SIZE * _blocks(size) + _width(size) + _BLOCK
 
 
 def repair(data: bytes, guarded: bytes) -> bytes:
-    """Return ``data`` with what is damaged restored by its guard, as far as that goes: the caller checks the whole."""
+    """Repair ``data`` from its guard as far as possible. The caller must verify the result with a checksum."""
     width = _width(len(data))
     repaired = bytearray(data)
     damaged = _damaged(data, guarded)
@@ -44,13 +46,13 @@ def repair(data: bytes, guarded: bytes) -> bytes:
 
 
 def intact_size(data: bytes, guarded: bytes) -> int:
-    """Return how many bytes of ``data`` are certainly whole, from its beginning on."""
+    """Return the length of the longest prefix of ``data`` that is known to be intact."""
     damaged = _damaged(data, guarded)
     return damaged[0] if damaged else len(data)
 
 
 def _damaged(data: bytes, guarded: bytes) -> list[int]:
-    """Return where the blocks begin that do not check."""
+    """Return the offsets of the blocks that fail their checksums."""
     known = [guarded[at : at + _CHECK_SIZE] for at in range(0, _CHECK_SIZE * _blocks(len(data)), _CHECK_SIZE)]
     return [number * _BLOCK for number, check in enumerate(_checks(data)) if check != known[number]]
 
@@ -64,7 +66,7 @@ def _blocks(size: int) -> int:
 
 
 def _width(size: int) -> int:
-    """Return how long a row is; a stretch that is shorter than the shortest one is a row itself."""
+    """Return the row width for ``size`` bytes of data. Data shorter than the minimum width forms a single row."""
     return min(size, _BLOCK * max(2, -(-_blocks(size) // _ROWS_MAX)))
 
 

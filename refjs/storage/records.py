@@ -1,9 +1,11 @@
-"""Records: how pieces of data stand in a file, each with its length, its number, its checksums and a closing mark.
+"""The on-disk record format, which frames each piece of data with a length, a number, checksums and an end marker.
 
-A record carries its length, its number, a checksum of its data, a checksum of these three, the data and a mark that is
-never zero.  That is enough to tell a record that was cut short by a crash from one that was damaged later: a torn write
-leaves a prefix of what was appended, perhaps followed by zeros; whatever else is found is damage.  Mistaking a torn
-write for damage costs a complaint, the reverse would cost acknowledged data.
+A record begins with its length, its number, a checksum of its data, and a checksum of those three fields. The data
+follows, and then an end marker that is never zero.
+
+The format distinguishes a record that was torn by a crash from a record that was damaged later. A torn write leaves a
+prefix of the appended bytes, possibly followed by zeros. Any other invalid content is treated as damage. Mistaking a
+torn write for damage causes only a false alarm, whereas the opposite mistake would lose acknowledged data.
 """
 
 from __future__ import annotations
@@ -17,15 +19,15 @@ from refjs.lazy_dataclass import dataclass
 from refjs.storage.disk import Disk, Unreadable
 
 _FRAME: Final = Struct("<IQI")  # data length, number, data checksum
-_CHECKED: Final = Struct("<IQII")  # a frame, and its checksum
+_CHECKED: Final = Struct("<IQII")  # a frame followed by its checksum
 _NUMBER_AT: Final = 4
-"""Where in a frame the number stands."""
+"""The offset of the record number within a frame."""
 _CHECK_SIZE: Final = 4
-_crc32: Final = crc32  # compiled, what is final is at hand, and what is imported is looked up
+_crc32: Final = crc32  # Compiled code accesses a ``Final`` name directly, but has to look up an imported name.
 _CLOSE: Final = b"\xa5"
 FRAME_SIZE: Final = _FRAME.size + _CHECK_SIZE
 OVERHEAD: Final = FRAME_SIZE + len(_CLOSE)
-"""What a record costs beyond its data, in bytes."""
+"""The number of bytes that a record occupies in addition to its data."""
 TORN: Final = -1
 BAD_FRAME: Final = -2
 
@@ -33,7 +35,7 @@ BAD_FRAME: Final = -2
 @final
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """A hole in a file: from byte ``at`` on, the record ``first_index_lost`` and all behind it cannot be trusted."""
+    """Damage in a file, starting at byte ``at``. The record ``first_index_lost`` and all later records are suspect."""
 
     file: str
     at: int
@@ -46,10 +48,9 @@ class Damage:
 
 @final
 class Found:
-    """What stands at one place of a file: a record of ``size`` bytes, or ``problem``, which says what is wrong there.
+    """The result of parsing a record: its data ``size`` and ``number``, or a ``problem`` that describes the damage.
 
-    ``size`` is ``TORN`` where the record was never written to its end, and ``BAD_FRAME`` where not even its length is
-    known.
+    ``size`` is ``TORN`` if the record was not completely written, and ``BAD_FRAME`` if even its length is unreadable.
     """
 
     __slots__ = ("number", "problem", "size")
@@ -61,13 +62,13 @@ class Found:
 
 
 def pack(number: int, data: bytes) -> bytes:
-    """Return ``data`` as a record."""
+    """Encode ``data`` as a record with the given number."""
     head = _FRAME.pack(len(data), number, _crc32(data))
     return b"%b%b%b%b" % (head, _crc32(head).to_bytes(_CHECK_SIZE, "little"), data, _CLOSE)
 
 
 def pack_loose(pieces: list[bytes], beginning: bytes) -> list[bytes]:
-    """Return a record without a number for each of ``pieces``, behind the same ``beginning``."""
+    """Encode each of ``pieces`` as an unnumbered record whose data is prefixed with ``beginning``."""
     records: list[bytes] = []
     size, checked = len(beginning), _crc32(beginning)
     for piece in pieces:
@@ -78,12 +79,12 @@ def pack_loose(pieces: list[bytes], beginning: bytes) -> list[bytes]:
 
 
 def written_size(data: bytes) -> int:
-    """Return where the last zeros of a file begin: a closing mark behind that place was never written."""
+    """Return the size of a file without its trailing zeros. No end marker was written beyond that offset."""
     return len(data.rstrip(b"\0"))
 
 
 def look(data: bytes, at: int, written: int) -> Found:
-    """Tell what stands at ``at`` in a file of which ``written`` bytes were written."""
+    """Parse the record at offset ``at`` in a file whose first ``written`` bytes were written."""
     if written <= at + FRAME_SIZE:
         return Found(TORN, 0)
     size, number, checksum, frame_checksum = _CHECKED.unpack_from(data, at)
@@ -98,7 +99,7 @@ def look(data: bytes, at: int, written: int) -> Found:
 
 
 def length(head: bytes) -> int:
-    """Return the length of the data behind a frame, or -1 where the frame does not check."""
+    """Return the data length in the frame ``head``, or -1 if the frame fails its checksum."""
     if len(head) < FRAME_SIZE or _crc32(head[: _FRAME.size]) != number_at(head, _FRAME.size):
         return -1
     size: int = _FRAME.unpack_from(head)[0]
@@ -106,7 +107,7 @@ def length(head: bytes) -> int:
 
 
 def next_record(data: bytes, at: int, written: int) -> int:
-    """Return where the next whole record begins at or behind ``at``, whatever stands between; ``written`` for none."""
+    """Return the offset of the next intact record at or after ``at``, or ``written`` if there is none."""
     while at < written:
         if number_at(data, at + _FRAME.size) == _crc32(data[at : at + _FRAME.size]):
             found = look(data, at, written)
@@ -120,7 +121,7 @@ def next_record(data: bytes, at: int, written: int) -> int:
 
 
 def find_record(data: bytes, number: int, at: int, written: int) -> int:
-    """Return where the whole record ``number`` begins at or behind ``at``, whatever stands before; -1 for nowhere."""
+    """Return the offset of the intact record ``number`` at or after ``at``, or -1 if it is not found."""
     wanted = number.to_bytes(8, "little")
     offset = data.find(wanted, at + _NUMBER_AT)
     while offset >= 0:
@@ -132,7 +133,7 @@ def find_record(data: bytes, number: int, at: int, written: int) -> int:
 
 
 def number_at(data: bytes, at: int) -> int:
-    """Return the checksum that stands at ``at``; one that no data has where the file ends before."""
+    """Return the 32-bit checksum stored at offset ``at``, or -1 if the data is too short."""
     if at + _CHECK_SIZE > len(data):
         return -1
     return int.from_bytes(data[at : at + _CHECK_SIZE], "little")
@@ -140,7 +141,10 @@ def number_at(data: bytes, at: int) -> int:
 
 @final
 class RecordReader:
-    """Records of the file ``name``, from ``first_index`` on: they begin at ``offsets``, and end at ``end``."""
+    """Reads the records of the file ``name`` by index, starting at ``first_index``.
+
+    ``offsets`` holds the start offset of each record, and ``end`` is the end offset of the last record.
+    """
 
     __slots__ = ("_end", "_offsets", "first_index", "name")
 
@@ -154,24 +158,25 @@ class RecordReader:
         return 0 <= index - self.first_index < len(self._offsets)
 
     def up_to(self, index: int, name: str) -> RecordReader:
-        """Return the part up to ``index``, which the file ``name`` has as well."""
+        """Return a reader for the records up to ``index``, which reads them from the identical file ``name``."""
         count = max(0, index + 1 - self.first_index)
         end = self._offsets[count] if count < len(self._offsets) else self._end
         return RecordReader(name, self.first_index, self._offsets[:count], end)
 
     def size_after(self, index: int) -> int:
-        """Return how many bytes the records behind ``index`` take."""
+        """Return the total size in bytes of the records after ``index``."""
         at = max(0, index + 1 - self.first_index)
         return self._end - self._offsets[at] if at < len(self._offsets) else 0
 
     def last_before(self, size: int) -> int:
-        """Return the last index before the newest records, which take ``size`` bytes at most."""
+        """Return the lowest index for which all later records total at most ``size`` bytes."""
         return self.first_index + bisect_left(self._offsets, self._end - size) - 1
 
     def read(self, disk: Disk, first: int, size: int) -> list[bytes]:
-        """Return what the records from ``first`` on hold, which must be here: ``size`` bytes at most, or one record.
+        """Return the data of the records from index ``first``, up to ``size`` bytes but at least one record.
 
-        There are fewer, or none, where the disk has lost one.
+        The record ``first`` must be in this file. The result stops before the first record that the disk has lost, so
+        the result can be empty.
         """
         offsets, at = self._offsets, first - self.first_index
         begin = offsets[at]

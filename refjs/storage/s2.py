@@ -1,7 +1,8 @@
-"""Streams in S2 framing, an extension of Snappy's, as backups of streams come (STR-SNAP-004).
+"""The S2 stream format, an extension of Snappy framing that is used for stream backups (STR-SNAP-004).
 
-A stream is a row of frames: a mark of the format, then blocks with the checksum of what they hold.  Everything is read;
-written are plain blocks only, which every reader takes: to compress would cost more than to send.
+An S2 stream is a sequence of frames: a format identifier, followed by blocks that each carry a checksum of their
+contents. This module reads both compressed and uncompressed blocks. The module writes only uncompressed blocks, which
+every reader accepts, because compressing the data would take longer than sending it.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from refjs.storage.crc32c import crc32c
 
 MARK: Final = b"\xff\x06\x00\x00S2sTwO"
 BLOCK_MAX: Final = 1 << 20
-"""How many bytes a block should hold at most."""
+"""The recommended maximum number of bytes in one block."""
 
 _MARKS: Final = (b"S2sTwO", b"sNaPpY")
 _COMPRESSED: Final = 0x00
@@ -28,7 +29,7 @@ _MASK: Final = 0xA282EAD8
 
 
 def block(data: bytes) -> bytes:
-    """Return the frame that holds ``data`` as it is."""
+    """Return a frame that holds ``data`` uncompressed."""
     return b"\x01%b%b%b" % ((len(data) + _CHECKSUM).to_bytes(3, "little"), _checksum(data), data)
 
 
@@ -39,14 +40,17 @@ def _checksum(data: bytes) -> bytes:
 
 @final
 class S2Reader:
-    """Reads a stream that comes in pieces; raises ``CorruptData``, in nats-server's words, where it is none."""
+    """Decodes an S2 stream that arrives in chunks.
+
+    Invalid input raises ``CorruptData`` with nats-server's error text.
+    """
 
     def __init__(self) -> None:
         self._rest = bytearray()
         self._marked = False
 
     def feed(self, data: bytes) -> bytes:
-        """Return what the frames hold that are complete now."""
+        """Add a chunk of the stream, and return the decoded contents of the frames that the chunk completes."""
         rest = self._rest
         rest += data
         found: list[bytes] = []
@@ -63,7 +67,7 @@ class S2Reader:
         return b"".join(found)
 
     def end(self) -> None:
-        """Demand that no frame is left half read."""
+        """Raise ``CorruptData`` if the stream ends in the middle of a frame."""
         if self._rest:
             raise CorruptData(_CORRUPT)
 
@@ -86,7 +90,7 @@ class S2Reader:
 
 
 def decompress(data: bytes) -> bytes:
-    """Return what a compressed block holds; raise ``CorruptData`` where it is none."""
+    """Decompress one block. Raise ``CorruptData`` if the block is invalid."""
     reader = _Block(data)
     try:
         return reader.read()
@@ -96,7 +100,7 @@ def decompress(data: bytes) -> bytes:
 
 @final
 class _Block:
-    """A compressed block: texts, and copies of what stands a distance back."""
+    """A decoder for one compressed block, which consists of literals and back-references to earlier output."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -105,7 +109,7 @@ class _Block:
         self._distance = 0
 
     def read(self) -> bytes:
-        """Return all of it; raise ``IndexError`` where it ends too early."""
+        """Return the decompressed block. Raise ``IndexError`` if the block is truncated."""
         size = self._size()
         data, out = self._data, self._out
         while self._at < len(data):
@@ -127,7 +131,7 @@ class _Block:
             byte = self._data[self._at]
             self._at += 1
             size |= (byte & 0x7F) << shift
-            if byte < 0x80:  # noqa: PLR2004 - the last of a number
+            if byte < 0x80:  # noqa: PLR2004 - the last byte of a varint
                 break
             shift += 7
         if size > _READ_MAX:
@@ -142,7 +146,7 @@ class _Block:
         return int.from_bytes(self._data[begin : self._at], "little")
 
     def _text_length(self, length: int) -> int:
-        return (length if length < 60 else self._number(length - 59)) + 1  # noqa: PLR2004 - as the format has it
+        return (length if length < 60 else self._number(length - 59)) + 1  # noqa: PLR2004 - defined by the format
 
     def _take(self, length: int) -> None:
         begin = self._at
@@ -152,7 +156,7 @@ class _Block:
         self._out += self._data[begin : self._at]
 
     def _copy_length(self, tag: int) -> int:
-        """Return how much is copied, and note from where."""
+        """Parse a back-reference, store its distance, and return its length."""
         kind, length = tag & 3, tag >> 2
         if kind == 1:
             distance = (tag >> 5) << 8 | self._number(1)
@@ -160,12 +164,12 @@ class _Block:
                 return self._repeat_length(length & 7)
             self._distance = distance
             return (length & 7) + 4
-        self._distance = self._number(2 if kind == 2 else 4)  # noqa: PLR2004 - as the format has it
+        self._distance = self._number(2 if kind == 2 else 4)  # noqa: PLR2004 - defined by the format
         return length + 1
 
     def _repeat_length(self, code: int) -> int:
-        """Return how much is copied from as far back as the last time: S2's own."""
-        if code < 5:  # noqa: PLR2004 - as the format has it
+        """Return the length of a repeat, which is an S2 extension that reuses the previous copy distance."""
+        if code < 5:  # noqa: PLR2004 - defined by the format
             return code + 4
         return self._number(code - 4) + (8, 260, 65_540)[code - 5]
 
@@ -176,5 +180,5 @@ class _Block:
         begin = len(out) - distance
         if length <= distance:
             out += out[begin : begin + length]
-        else:  # what is copied reaches into what it makes
+        else:  # The source range overlaps the bytes that the copy produces.
             out += (out[begin:] * (length // distance + 1))[:length]

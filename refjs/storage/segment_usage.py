@@ -1,4 +1,4 @@
-"""How much of each older segment is still in use, and when one can go."""
+"""Tracks how much of each older segment is still in use, and decides when a segment can be deleted."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from refjs.storage.body_store import SEGMENT_SHIFT
 from refjs.storage.codec import Reader, Writer
 
 _SPARSE: Final = 2
-"""A segment of which less than one part in so many is in use is worth being emptied."""
+"""A segment is worth compacting if the fraction in use is below ``1 / _SPARSE``."""
 _WASTED: Final = 4
-"""Unused bytes are worth work of their own where they are one part in so many of those in use."""
+"""Extra work to reclaim space is worthwhile if the unused bytes exceed ``1 / _WASTED`` of the bytes in use."""
 _UNKNOWN: Final = 1 << 60
 
 
@@ -20,12 +20,12 @@ class _Use:
 
     def __init__(self) -> None:
         self.size = 0
-        """Of the whole file; 0 while it is written to."""
+        """The size of the segment file, or 0 while the segment is still being written."""
         self.used = 0
         self.is_kept = False
-        """Whether it is damaged: nothing that cannot be read is ever deleted."""
+        """Whether the segment is damaged and must be kept. Unreadable data is never deleted."""
         self.was_dead = False
-        """Whether nothing of it was in use already when the preface before the newest was written."""
+        """Whether the segment was already completely unused when the second-newest checkpoint was written."""
 
     def is_dead(self) -> bool:
         return self.size > 0 and self.used == 0 and not self.is_kept
@@ -36,21 +36,21 @@ class _Use:
 
 @final
 class SegmentUsage:
-    """Counts by segment; a segment goes when neither of the two newest prefaces needs it."""
+    """The bytes in use per segment. A segment is deleted when neither of the two newest checkpoints needs it."""
 
     def __init__(self) -> None:
         self._uses: dict[int, _Use] = {}
         self._dead: list[int] = []
         self.released = 0
-        """How many bytes have become unused since the waste was last summed up."""
+        """The number of bytes that have become unused since the wasted space was last calculated."""
         self._used_then = 0
-        """And how many were in use then."""
+        """The number of bytes that were in use when the wasted space was last calculated."""
 
     def __contains__(self, number: int) -> bool:
         return number in self._uses
 
     def claim(self, location: int, size: int) -> None:
-        """Note that ``size`` more bytes are in use."""
+        """Record that ``size`` more bytes are in use in the segment of ``location``."""
         number = location >> SEGMENT_SHIFT
         use = self._uses.get(number)
         if use is None:
@@ -58,27 +58,27 @@ class SegmentUsage:
         use.used += size
 
     def release(self, location: int, size: int) -> None:
-        """Note that ``size`` bytes are in use no more."""
+        """Record that ``size`` bytes are no longer in use in the segment of ``location``."""
         use = self._uses.get(location >> SEGMENT_SHIFT)
         if use is not None:
             use.used -= size
             self.released += size
-            if use.used < 0:  # a damaged index has named the place: what is in use there is not known any more
+            if use.used < 0:  # A damaged index referred to this location, so the segment's true usage is unknown.
                 use.used, use.is_kept = 0, True
 
     def release_all(self) -> None:
-        """Note that nothing is in use any more."""
+        """Record that no data in any segment is still in use."""
         for use in self._uses.values():
             use.used = 0
         self.released = _UNKNOWN
 
     def keep(self, number: int) -> None:
-        """Never let a segment go: it is damaged."""
+        """Mark a segment as damaged, so that it is never deleted."""
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].is_kept = True
 
     def close(self, number: int, size: int) -> None:
-        """Note that a segment is written to its end; find those that can go."""
+        """Record the final size of a completed segment, and find the segments that can now be deleted."""
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].size = size
         self.released += size - self._uses[number].used
@@ -89,49 +89,50 @@ class SegmentUsage:
             use.was_dead = use.is_dead()
 
     def drop_unused(self, newest: int) -> None:
-        """Let every segment before ``newest`` go at once of which nothing is in use."""
+        """Mark every unused segment before ``newest`` for deletion, without waiting for more checkpoints."""
         dead = [number for number, use in self._uses.items() if use.is_dead() and number < newest]
         for number in dead:
             del self._uses[number]
         self._dead += dead
 
     def has_unused(self) -> bool:
-        """Tell whether there are older segments of which nothing is in use."""
+        """Return whether any older segment is completely unused."""
         return any(use.is_dead() for use in self._uses.values())
 
     def has_dead(self) -> bool:
-        """Tell whether there are segments that can be removed."""
+        """Return whether any segments are marked for deletion."""
         return bool(self._dead)
 
     def dead(self) -> list[int]:
-        """Return the segments that can be removed once the newest preface is durable."""
+        """Return the segments that can be deleted after the newest checkpoint is durable."""
         return list(self._dead)
 
     def take_dead(self, among: list[int] | None) -> list[int]:
-        """Return, once, the segments that can be removed, of all or of those ``among``."""
+        """Return and forget the segments marked for deletion. If ``among`` is given, take only those segments."""
         taken = [number for number in self._dead if among is None or number in among]
         self._dead = [number for number in self._dead if number not in taken]
         return taken
 
     def in_use(self) -> list[tuple[int, int]]:
-        """Return the older segments of which something is in use, with their sizes."""
+        """Return the number and size of each older segment that still holds live data."""
         return [(number, use.size) for number, use in self._uses.items() if use.used and use.size]
 
     def sparse(self) -> int:
-        """Return a segment that is worth being emptied, or 0."""
+        """Return the number of a segment that is worth compacting, or 0 if there is none."""
         for number, use in self._uses.items():
             if use.is_sparse():
                 return number
         return 0
 
     def all_sparse(self) -> list[int]:
-        """Return the segments that are worth being emptied."""
+        """Return the numbers of all segments that are worth compacting."""
         return [number for number, use in self._uses.items() if use.is_sparse()]
 
     def is_wasteful(self, least: int) -> bool:
-        """Tell whether dead and sparse segments take more than ``least`` bytes for nothing, and much beside the rest.
+        """Return whether unused and sparse segments waste enough space to justify compaction.
 
-        That is summed up only when half as much has become unused since the last time, so that it costs little to ask.
+        The wasted space must exceed both ``least`` bytes and a fixed fraction of the bytes in use. To keep this check
+        cheap, the wasted space is recalculated only after another ``least / 2`` bytes have become unused.
         """
         if 2 * self.released < least:
             return False
@@ -142,25 +143,26 @@ class SegmentUsage:
         return waste > max(least, self._used_then // _WASTED)
 
     def put_up_with_waste(self) -> None:
-        """Note that what could be given back was: what is left, as what cannot be read, is no reason to try again.
+        """Record that compaction has finished, so that remaining waste such as unreadable data does not restart it.
 
-        What was removed meanwhile is one: it may have been moved just before.
+        Data that was removed during the compaction can trigger another compaction, because that data may have just been
+        moved to a new segment.
         """
         removed = self._used_then - sum([use.used for use in self._uses.values()])
         self.released = _UNKNOWN if removed * _WASTED > self._used_then else max(removed, 0)
 
     def used(self) -> dict[int, int]:
-        """Return how many bytes are in use of each segment that is needed, or may be."""
+        """Return the number of bytes in use in each segment that is not marked for deletion."""
         return {number: use.used for number, use in self._uses.items()}
 
     def write(self, writer: Writer) -> None:
-        """Append the counts."""
+        """Append the usage counts of all segments."""
         writer.u64(len(self._uses))
         for number, use in self._uses.items():
             writer.u64s([number, use.size, use.used, int(use.is_kept), int(use.was_dead)])
 
     def read(self, reader: Reader) -> None:
-        """Take up what ``write`` wrote."""
+        """Load the usage counts that ``write`` encoded."""
         self._uses, self.released = {}, _UNKNOWN
         for _ in range(reader.count()):
             number, size, used, is_kept, was_dead = reader.u64s()

@@ -1,12 +1,15 @@
-"""A log in segments: numbered entries and loose pieces of data, in files that begin with what came before them.
+"""A segmented log: a series of files that each hold a checkpoint, followed by log entries and other records.
 
-Each file begins with a *preface*: the owner's state at that moment.  So the newest file is enough to go on from, and
-older ones are kept only for what is still in use of them (``storage.usage``), and one more, should the newest preface
-be damaged.  Behind it stand records (``storage.records``): entries with their index, and loose pieces, which have none
-and are found by their place alone.
+Each segment file begins with a *checkpoint* of the owner's state at the time the file was created. Recovery therefore
+needs to replay only the newest file. An older file is kept while it holds live data (``storage.segment_usage``). One
+more file is kept in case the newest checkpoint is damaged.
 
-Writes are gathered and reach the disk together by ``flush``, once a turn (docs/decisions/0020).  What a crash cut off
-is cut for good; what is damaged is told as ``Hole``, and what stands behind it is read all the same.
+The checkpoint is followed by records (``storage.records``). A record is either a log entry, which has an index, or a
+*loose record*, which has no index and is found only by its location.
+
+Writes are buffered, and ``flush`` writes them to disk once per event loop turn (docs/decisions/0020). Recovery
+truncates a record that was torn by a crash. A damaged range is reported as a ``Hole``, and the records after the hole
+are still read.
 """
 
 from __future__ import annotations
@@ -42,7 +45,8 @@ from refjs.storage.segment_usage import SegmentUsage
 
 VERSION: Final = 1
 _MAGIC: Final = b"rjsg"
-_HEADER: Final = Struct("<4sHHQQQI")  # magic, version, sealed, number, first index, preface length, preface checksum
+# magic, version, encrypted flag, segment number, first index, checkpoint length, checkpoint checksum
+_HEADER: Final = Struct("<4sHHQQQI")
 _CHECK: Final = Struct("<I")
 _CONTEXT: Final = Struct("<QQ")
 _HEADER_SIZE: Final = _HEADER.size + _CHECK.size
@@ -55,9 +59,10 @@ _AHEAD: Final = 64 << 10
 @final
 @dataclass(frozen=True, slots=True)
 class Hole:
-    """What is damaged: ``file`` from byte ``at`` to ``end``, and with it the entries ``first`` to ``last``.
+    """A damaged range of ``file``, from byte ``at`` to byte ``end``, which held the entries ``first`` to ``last``.
 
-    ``last`` is 0 where nothing follows that would tell how many there were, and below ``first`` where none is missing.
+    ``last`` is 0 if no entry follows the hole, so that the number of lost entries is unknown. ``last`` is less than
+    ``first`` if no entry is missing.
     """
 
     file: str
@@ -71,47 +76,50 @@ class Hole:
 @final
 @dataclass(slots=True)
 class Opened:
-    """What was found: the newest preface that can be read, and the entries behind it as index, data and place."""
+    """The result of opening a segmented log: the newest readable checkpoint and the entries that follow it.
+
+    Each item of ``entries`` holds an index, the entry's data and its location.
+    """
 
     checkpoint: bytes = b""
     first_index: int = 1
-    """Of the entries behind the preface."""
+    """The index of the first entry after the checkpoint."""
     entries: list[tuple[int, bytes, int]] = field(default_factory=list)
     holes: list[Hole] = field(default_factory=list)
     torn_bytes: int = 0
     unwritten: list[str] = field(default_factory=list)
-    """The files that were begun, and not written as far as their first record."""
+    """The segment files that were created but were not written as far as their first record."""
     is_new: bool = False
 
 
 @final
 class ReadCache:
-    """Reads parts of numbered files whose bytes never change; ``forget`` where some did.
+    """A read-ahead cache for numbered files. The owner must call ``forget`` if any existing bytes of a file change.
 
-    It keeps what was read lately: a reader of one message after the other asks the disk only now and then.
+    The cache keeps recently read ranges, so reading messages in order rarely needs disk access.
     """
 
     def __init__(self, disk: Disk, name: Callable[[int], str]) -> None:
-        """Read from ``disk``, where ``name`` returns the name of a file."""
+        """Create a cache that reads from ``disk``. ``name`` maps a file number to a file name."""
         self._disk = disk
         self._name = name
         self._windows: list[tuple[int, int, bytes]] = []
 
     def forget(self) -> None:
-        """Read everything anew from now on."""
+        """Discard all cached data."""
         self._windows = []
 
     def around(self, number: int, at: int, size: int) -> tuple[bytes, int]:
-        """Return a part of the file ``number``, and where in it ``at`` is.
+        """Return a range of bytes from the file ``number``, and the position of the file offset ``at`` in that range.
 
-        It goes on for at least ``size`` bytes from there, unless the file ends before.
+        The range extends at least ``size`` bytes beyond ``at``, unless the file ends earlier.
         """
         ahead = _NEAR
         for index, (file, begin, data) in enumerate(self._windows):
             if file == number and begin <= at <= begin + len(data):
                 if at + size <= begin + len(data):
                     return data, at - begin
-                ahead = _AHEAD  # a reader that comes to the end of a window goes on
+                ahead = _AHEAD  # The access is sequential, so read further ahead.
                 del self._windows[index]
                 break
         data = self._disk.read_part(self._name(number), at, max(size, ahead))
@@ -122,35 +130,38 @@ class ReadCache:
 
 @final
 class Segments:
-    """The files ``<directory>/<number>.seg``; ``open`` comes first, once, and after it the first ``roll``.
+    """The segment files ``<directory>/<number>.seg``. Call ``open`` once, before the first ``roll``.
 
-    Every method may raise ``DiskError``, but those that only gather: ``append`` and ``put``.
+    Every method may raise ``DiskError``, except for ``append`` and ``put``, which only buffer data.
     """
 
     def __init__(self, disk: Disk, directory: str, cipher: Cipher | None = None) -> None:
         self.usage = SegmentUsage()
         self.next_index = 1
         self.number = 0
-        """Of the file that is written to; 0 before there is one."""
+        """The number of the segment that is being written, or 0 if no segment exists yet."""
         self.size = 0
-        """Of the file that is written to, with what is gathered for it."""
+        """The size of the segment that is being written, including buffered data."""
         self._disk = disk
         self._directory = directory
         self._cipher = cipher
         self._gathered: list[bytes] = []
         self._locations: list[int] = []
-        """Where the first of what is gathered will stand; found when something of it is read."""
+        """The file offsets of the buffered records, computed on demand when a buffered record is read."""
         self._written = 0
         self._windows = ReadCache(disk, self.name)
 
     def name(self, number: int) -> str:
-        """Return the name of a file."""
+        """Return the file name of the segment ``number``."""
         return f"{self._directory}/{number:08d}.seg"
 
     # -- opening ------------------------------------------------------------------------------------------------
 
     def open(self) -> Opened:
-        """Read the newest preface and all behind it; raise ``WrongKey``, having changed nothing, for another key's."""
+        """Read the newest checkpoint and all records after it.
+
+        If the log was written with a different key, raise ``WrongKey`` without changing any file.
+        """
         numbers = self._numbers()
         found = Opened()
         after: list[tuple[int, bytes, int]] = []
@@ -161,7 +172,7 @@ class Segments:
             if not problem and self._outlives_former(number):
                 problem = f"what it needs of {self.name(number - 1)} was never synced"
                 self.usage, self.next_index, found.checkpoint, found.first_index = SegmentUsage(), 1, b"", 1
-            if problem and written_size(data) <= begin:  # it was never written to its end
+            if problem and written_size(data) <= begin:  # The checkpoint was never completely written.
                 found.torn_bytes += len(data)
                 found.unwritten.append(self.name(number))
                 self._disk.remove(self.name(number))
@@ -174,12 +185,12 @@ class Segments:
         for number, data, begin in reversed(after):
             self._read_records(number, data, begin, found)
         found.is_new = not after
-        if after:  # not one that was removed: what follows goes on in the file that was read last
+        if after:  # Continue in the newest surviving file, not in a file that was removed.
             self.number = after[0][0]
         return found
 
     def _outlives_former(self, number: int) -> bool:
-        """Tell whether the preface of a file reached the disk, and the end of the file before it did not."""
+        """Return whether a segment's checkpoint reached the disk although the end of the previous segment did not."""
         former, size = self.name(number - 1), dict(self.usage.in_use()).get(number - 1, 0)
         try:
             is_there = size > 0 and len(self._disk.read_part(former, 0, 1)) > 0
@@ -191,9 +202,10 @@ class Segments:
         return [int(name[-12:-4]) for name in self._disk.list(f"{self._directory}/") if name.endswith(".seg")]
 
     def resume(self, usage: Reader | None) -> None:
-        """Instead of ``open``: go on in a new file from a state that is kept elsewhere, where ``usage`` was written.
+        """Start a new segment from a state that is stored outside this log. Use this method instead of ``open``.
 
-        What that state does not know goes; with None it is everything.
+        ``usage`` holds the segment usage that was saved with the state. Segments that are not listed in ``usage`` are
+        deleted. If ``usage`` is None, all segments are deleted.
         """
         self.usage, self._gathered, self._locations = SegmentUsage(), [], []
         if usage is not None:
@@ -205,13 +217,13 @@ class Segments:
         self._begin(b"")
 
     def check(self) -> str:
-        """Return what is wrong with the older files of which something is in use, if anything."""
+        """Verify the older segments that hold live data. Return the first problem found, or an empty string."""
         for number, size in self.usage.in_use():
             try:
                 data = self._disk.read(self.name(number))
             except Unreadable as error:
                 return str(error)
-            if not _has_header(data):  # it would say how far to pass over the preface
+            if not _has_header(data):  # Without the header, the length of the checkpoint is unknown.
                 return f"{self.name(number)} is damaged at byte 0"
             at = _HEADER_SIZE + _HEADER.unpack_from(data)[5]
             while at < size:
@@ -222,9 +234,9 @@ class Segments:
         return ""
 
     def shortened(self) -> list[tuple[int, str]]:
-        """Return the older files of which something is in use and the end, or all, is missing; and what is left.
+        """Return the number and a description of each older segment that holds live data but is truncated or missing.
 
-        It asks for the last byte of each, so that it costs little however much they hold.
+        Only the last byte of an intact segment is read, so the cost does not depend on the size of the segments.
         """
         short: list[tuple[int, str]] = []
         for number, size in self.usage.in_use():
@@ -233,13 +245,13 @@ class Segments:
                 if self._disk.read_part(name, size - 1, 1):
                     continue
                 left = len(self._disk.read(name))
-            except Unreadable:  # a request for a message there will be told
+            except Unreadable:  # The error is reported when a message in this segment is requested.
                 continue
             short.append((number, f"{name} has {left} of its {size} bytes" if left else f"{name} is gone or empty"))
         return short
 
     def _read_checkpoint(self, number: int, data: bytes, found: Opened) -> tuple[int, str]:
-        """Take up the preface of a file; return where its records begin, and what is wrong with it."""
+        """Load the checkpoint of a segment. Return the offset of its first record and any problem found."""
         if not _has_header(data):
             return _HEADER_SIZE, "the header does not check"
         magic, version, is_sealed, itself, first_index, length, checksum = _HEADER.unpack_from(data)
@@ -250,7 +262,7 @@ class Segments:
             raise WrongKey(f"{self.name(number)} was written by a later version (format {version}, known: {VERSION})")
         if bool(is_sealed) != (self._cipher is not None):
             raise WrongKey(f"{self.name(number)} is {'' if is_sealed else 'not '}encrypted")
-        if number == 1:  # before it there was nothing
+        if number == 1:  # The first segment has no checkpoint.
             return begin, ""
         checkpoint = data[_HEADER_SIZE:begin]
         if len(checkpoint) != length or crc32(checkpoint) != checksum:
@@ -266,14 +278,15 @@ class Segments:
 
     def _read_records(self, number: int, data: bytes, at: int, found: Opened) -> None:
         name, written, whole = self.name(number), written_size(data), _has_header(data)
-        if not whole:  # the header would say how long the preface is: no mark ends that
+        if not whole:  # Search for the first record, because only the header gives the length of the checkpoint.
             at = max(at, find_record(data, self.next_index, at, written))
         while at < len(data):
             record = look(data, at, written)
             if record.size == TORN:
                 break
             if record.problem or (record.number and record.number < self.next_index):
-                after = at + 1 if record.size < 0 else at + record.size + OVERHEAD  # its mark may be what is damaged
+                # The end marker itself may be damaged, so skip the whole record if its size is known.
+                after = at + 1 if record.size < 0 else at + record.size + OVERHEAD
                 end = next_record(data, after, written)
                 problem = record.problem or "a record stands where it does not belong"
                 found.holes.append(
@@ -297,7 +310,7 @@ class Segments:
             self.usage.keep(number)
 
     def _index_at(self, data: bytes, at: int, written: int) -> int:
-        """Return the index of the first entry at or behind ``at``; 1 where there is none."""
+        """Return the index of the first entry at or after the offset ``at``, or 1 if there is none."""
         while at < written:
             record = look(data, at, written)
             if record.problem or record.size == TORN:
@@ -308,7 +321,7 @@ class Segments:
         return 1
 
     def _remove_unknown(self, numbers: list[int], newest: int) -> None:
-        """Remove files before the ``newest`` of which nothing is in use: the end came before their turn."""
+        """Remove the unused segments before ``newest``, which remain if the server stopped before deleting them."""
         for number in numbers:
             if number < newest and number not in self.usage:
                 self._disk.remove(self.name(number))
@@ -316,17 +329,17 @@ class Segments:
     # -- writing ------------------------------------------------------------------------------------------------
 
     def append(self, index: int, data: bytes) -> int:
-        """Gather an entry, which must be the next one; return its place."""
+        """Buffer the entry ``index``, which must be the next entry, and return its location."""
         assert index == self.next_index, f"{self._directory}: entry {index} cannot follow {self.next_index - 1}"
         self.next_index = index + 1
         return self._gather(index, data)
 
     def put(self, data: bytes) -> int:
-        """Gather a loose piece of data; return its place."""
+        """Buffer a loose record and return its location."""
         return self._gather(0, data)
 
     def put_all(self, pieces: list[bytes], beginning: bytes = b"") -> list[int]:
-        """Gather many loose pieces of data, each behind the same ``beginning``; return their places."""
+        """Buffer a loose record for each of ``pieces``, prefixed with ``beginning``, and return their locations."""
         if self._cipher is not None:
             return [self._gather(0, beginning + data) for data in pieces]
         records = pack_loose(pieces, beginning)
@@ -346,18 +359,18 @@ class Segments:
 
     @property
     def gathered(self) -> int:
-        """How many bytes are to be written."""
+        """The number of buffered bytes that have not been written yet."""
         return self.size - self._written
 
     def flush(self) -> None:
-        """Write what was gathered."""
+        """Write the buffered records to disk."""
         if self._gathered:
             gathered, self._gathered, self._locations = self._gathered, [], []
             self._disk.append(self.name(self.number), b"".join(gathered))
             self._written = self.size
 
     def roll(self, checkpoint: bytes) -> None:
-        """Begin a new file with ``checkpoint``, the owner's state after all entries so far."""
+        """Start a new segment with ``checkpoint``, which is the owner's state after all entries so far."""
         self.flush()
         if self.number:
             self.usage.close(self.number, self.size)
@@ -380,9 +393,10 @@ class Segments:
         return content if self._cipher is None else self._cipher.seal(content, _CONTEXT.pack(number, 0))
 
     def clean(self, among: list[int] | None = None) -> None:
-        """Remove the files that nothing is in use of; the newest preface must be durable.
+        """Remove the segments that are marked for deletion. The newest checkpoint must be durable.
 
-        Where it may be another one by now, ``among`` says which files were dead when the sync began.
+        If a newer checkpoint may have been written since the fsync began, pass the segments that were marked for
+        deletion at that time as ``among``.
         """
         for number in self.usage.take_dead(among):
             self._disk.remove(self.name(number))
@@ -391,7 +405,10 @@ class Segments:
     # -- reading ------------------------------------------------------------------------------------------------
 
     def read(self, location: int) -> tuple[int, bytes]:
-        """Return the index (0: none) and the data at ``location``; raise ``LostBodyError`` where they are lost."""
+        """Return the index and data of the record at ``location``. The index of a loose record is 0.
+
+        Raise ``LostBodyError`` if the record is damaged.
+        """
         number, at = location >> SEGMENT_SHIFT, location & _OFFSET
         if number == self.number and at >= self._written:
             data, begin = self._find_gathered(at), 0
@@ -404,7 +421,7 @@ class Segments:
         return record.number, self._open_sealed(data[begin : begin + record.size], number, at)
 
     def _find_gathered(self, at: int) -> bytes:
-        """Return the record that is to be written at ``at``, or nothing."""
+        """Return the buffered record that will be written at offset ``at``, or empty bytes if there is none."""
         locations, gathered = self._locations, self._gathered
         location = locations[-1] + len(gathered[len(locations) - 1]) if locations else self._written
         for record in gathered[len(locations) :]:
@@ -414,11 +431,11 @@ class Segments:
         return gathered[found] if found < len(locations) and locations[found] == at else b""
 
     def _read_record(self, number: int, at: int) -> tuple[bytes, int, Found]:
-        """Return a part of a file, where in it the record at ``at`` begins, and what stands there."""
+        """Read the record at ``at``. Return a buffer, the record's position in the buffer, and the parse result."""
         try:
             data, begin = self._windows.around(number, at, OVERHEAD)
             record = look(data, begin, len(data))
-            if record.size == TORN:  # or only what was read of the file ends within it
+            if record.size == TORN:  # The record may only extend beyond the range that was read.
                 size = length(data[begin : begin + FRAME_SIZE])
                 data, begin = self._windows.around(number, at, max(size, 0) + OVERHEAD)
                 record = look(data, begin, len(data))
@@ -432,7 +449,10 @@ class Segments:
     # -- erasing ------------------------------------------------------------------------------------------------
 
     def erase(self, location: int) -> None:
-        """Overwrite what stands at ``location``, which must be in an older file: it would be read at the next start."""
+        """Overwrite the record at ``location`` with zeros.
+
+        The record must be in an older segment, because the newest segment is replayed at the next startup.
+        """
         number, at = location >> SEGMENT_SHIFT, location & _OFFSET
         assert number < self.number, "a log that is still to be read cannot lose an entry"
         size = length(self._disk.read_part(self.name(number), at, FRAME_SIZE))
@@ -441,7 +461,7 @@ class Segments:
             self._windows.forget()
 
     def remove_copies(self) -> None:
-        """Remove at once the older files that were emptied: they have copies of what is somewhere else now."""
+        """Immediately remove the older segments that were compacted, because they hold copies of moved messages."""
         self.usage.drop_unused(self.number - 1)
         if self.usage.has_dead():
             self._disk.sync_now()
@@ -449,5 +469,5 @@ class Segments:
 
 
 def _has_header(data: bytes) -> bool:
-    """Tell whether a file begins with a whole header."""
+    """Return whether ``data`` begins with an intact segment header."""
     return len(data) >= _HEADER_SIZE and crc32(data[: _HEADER.size]) == number_at(data, _HEADER.size)

@@ -1,19 +1,21 @@
-"""The write-ahead log: numbered records in one file that says what is missing from it.
+"""The write-ahead log: one file of numbered records, in a format that detects lost data.
 
-A file is a header and records.  The header carries the index of the first record and a *preface*: what the owner must
-know of all that came before (a snapshot; empty at first).  Header and preface are replaced together, so compaction is
-one atomic step.  Between the two stands the preface's guard (``storage.guard``), by which some damage is made good;
-files of version 1 have none.
+The file consists of a header, a *checkpoint* and records. The header holds the index of the first record. The
+checkpoint is the owner's snapshot of all earlier records, and is empty in a new log. The header and the checkpoint are
+replaced together, so compaction is one atomic step. Parity data between the header and the checkpoint
+(``storage.parity``) allows some damage to the checkpoint to be repaired. Files of format version 1 have no parity data.
 
-What a record carries (``storage.records``) is enough to tell the three ways in which a file can end:
+The record format (``storage.records``) distinguishes three ways in which a file can end:
 
-- It ends inside a record, or in zeros: the last writes were cut by a crash.  They were never synced, no client was told
-  of them, and they are cut off (*torn*).
-- A record is there but does not check, or is not the one that must follow: *damage*.  What was synced is lost, and
-  nothing behind that place is read.  The file is left as it is until its owner, who may have peers, decides.
-- It ends after a record: it is whole.
+- The file is *torn* if it ends inside a record or in zeros, because a crash interrupted the last writes. The torn
+  writes were never fsynced or acknowledged to a client, so recovery truncates them.
+- The file is *damaged* if a record fails its checksum or has an unexpected number. In that case fsynced data is lost,
+  and recovery reads no further records. The file is left unchanged until the log's owner, which may have peers, decides
+  how to recover.
+- The file is intact if it ends after a complete record.
 
-With a cipher what records and preface hold is sealed; headers, numbers and checksums are not.
+If the log has a cipher, the checkpoint and the data of each record are encrypted. Headers, record numbers and checksums
+are not encrypted.
 """
 
 from __future__ import annotations
@@ -43,7 +45,7 @@ VERSION: Final = 2
 _UNGUARDED: Final = 1
 _BAD_CHECKPOINT: Final = "the preface does not check"
 _MAGIC: Final = b"rjwl"
-_HEADER: Final = Struct("<4sIQQI")  # magic, version, first index, preface length, preface checksum
+_HEADER: Final = Struct("<4sIQQI")  # magic, version, first index, checkpoint length, checkpoint checksum
 _CHECK: Final = Struct("<I")
 _HEADER_SIZE: Final = _HEADER.size + _CHECK.size
 _ASIDE: Final = ".damaged"
@@ -54,9 +56,9 @@ _CHECKPOINT: Final = b"preface"
 @final
 @dataclass(frozen=True, slots=True)
 class Recovery:
-    """What a file held: the records from ``first_index`` on, the preface before them, and what was wrong.
+    """The result of reading a log file: its checkpoint, its records from ``first_index``, and any damage found.
 
-    ``missing`` tells that there was no file, or one of which not even the header was ever durable.
+    ``missing`` is true if the file did not exist, or if not even its header had become durable.
     """
 
     first_index: int
@@ -66,12 +68,12 @@ class Recovery:
     torn_bytes: int
     missing: bool
     repaired: str = ""
-    """What was damaged and is whole again, for the operator."""
+    """A message for the operator that describes repaired damage, or an empty string."""
 
 
 @final
 class _Head(NamedTuple):
-    """What a header says: the preface of ``length`` bytes begins at ``begin``."""
+    """A parsed file header. The checkpoint is ``length`` bytes long and starts at the offset ``begin``."""
 
     first_index: int
     begin: int
@@ -80,7 +82,7 @@ class _Head(NamedTuple):
 
 
 def _read_head(data: bytes) -> _Head | str:
-    """Return what the header of a file says, or what is wrong with it."""
+    """Parse the header of a log file. If the header is invalid, return a description of the problem."""
     if len(data) < _HEADER_SIZE or crc32(data[: _HEADER.size]) != number_at(data, _HEADER.size):
         return "the header does not check"
     magic, version, first_index, length, checksum = _HEADER.unpack_from(data)
@@ -92,10 +94,10 @@ def _read_head(data: bytes) -> _Head | str:
 
 @final
 class Wal:
-    """Appends records and finds them again; every method may raise ``DiskError``.
+    """A write-ahead log that appends and recovers records. Every method may raise ``DiskError``.
 
-    ``recover`` comes first, once.  A damaged log takes no records until ``truncate_from`` or ``reset`` has given up
-    what cannot be read; the unreadable file is then kept aside under the name ``<name>.damaged``.
+    Call ``recover`` once, before any other method. A damaged log accepts no records until ``truncate_from`` or
+    ``reset`` has discarded the unreadable part. The damaged file is then preserved under the name ``<name>.damaged``.
     """
 
     __slots__ = (
@@ -123,12 +125,12 @@ class Wal:
         self._offsets: list[int] = []
         self._size = 0
         self._begin = 0
-        """Where the records begin."""
+        """The file offset of the first record."""
         self._gathered: list[bytes] = []
         self._tail_unsure = False
         self._checkpoint = b""
         self._beginning: tuple[int, bytes, list[bytes]] = (1, b"", [])
-        """What the file is to begin with where it is not there, or not to be read."""
+        """The first index, checkpoint and records with which to create the file if it is missing or unreadable."""
         self._repaired = ""
 
     @property
@@ -143,13 +145,14 @@ class Wal:
 
     @property
     def records_size(self) -> int:
-        """How much of it the records take."""
+        """The total size of the records in the file, in bytes."""
         return self._size - self._begin
 
     def recover(self) -> Recovery:
-        """Read the file, cut a torn tail, and report; a file that is missing is created by the first write.
+        """Read the log file, truncate a torn tail, and return the contents.
 
-        Raises ``WrongKey`` where the cipher is not the one that it was written with.
+        A missing file is created by the first write. Raise ``WrongKey`` if the file was written with a different
+        cipher.
         """
         try:
             data = self._disk.read(self.name)
@@ -162,7 +165,7 @@ class Wal:
         if problem:
             return self._damaged(0, problem, 1, b"", [])
         checkpoint = self._opened(self._checkpoint, _CHECKPOINT) if self._checkpoint else b""
-        self._checkpoint = b""  # its owner keeps it, and not the log
+        self._checkpoint = b""  # The log's owner keeps the checkpoint, so the log does not need a copy.
         return self._read_records(data, checkpoint)
 
     def _read_records(self, data: bytes, checkpoint: bytes) -> Recovery:
@@ -188,9 +191,9 @@ class Wal:
         return Recovery(self.first_index, checkpoint, records, None, torn, missing=False, repaired=self._repaired)
 
     def recover_from(self, former: str) -> Recovery | None:
-        """Return what is here though the preface is lost, by what the log was before it: the file ``former`` has that.
+        """Recover a log whose checkpoint is lost, using the file ``former``, which holds the log before compaction.
 
-        None where that is not the one before, or has no more of it.
+        Return None if ``former`` does not hold the records that immediately precede this log.
         """
         data = self._readable(self.name)
         head, before = _read_head(data), Wal(self._disk, former, self._cipher).recover()
@@ -205,7 +208,8 @@ class Wal:
         self.first_index, self._offsets, self._size = first_index, [], 0
         self._beginning = first_index, checkpoint, records
         if after.damage is None:
-            self.damage = Damage(self.name, 0, head.first_index, _BAD_CHECKPOINT)  # so that the file is put aside
+            # Setting ``damage`` makes ``reset`` preserve the damaged file.
+            self.damage = Damage(self.name, 0, head.first_index, _BAD_CHECKPOINT)
             self.reset(first_index, checkpoint, records)
         repaired = f"{self.name}: the preface was damaged and could be made anew"
         return Recovery(
@@ -213,7 +217,7 @@ class Wal:
         )
 
     def _read_header(self, data: bytes) -> str:
-        """Read header and preface; return what is wrong with them, or nothing."""
+        """Read the header and the checkpoint. Return a description of any problem, or an empty string."""
         head = _read_head(data)
         if isinstance(head, str):
             return head
@@ -225,7 +229,10 @@ class Wal:
         return ""
 
     def _whole(self, head: _Head, checkpoint: bytes) -> bytes | None:
-        """Return the preface, restored by its guard, in the file as well, where it is damaged; None if that fails."""
+        """Return the verified checkpoint, or None if the checkpoint is damaged beyond repair.
+
+        A damaged checkpoint is repaired from its parity data, and the repair is written back to the file.
+        """
         if len(checkpoint) == head.length and crc32(checkpoint) == head.checksum:
             return checkpoint
         if len(checkpoint) != head.length or head.begin == _HEADER_SIZE:
@@ -238,7 +245,7 @@ class Wal:
         return repaired
 
     def read_checkpoint(self) -> bytes:
-        """Return the preface as the file has it now; raise ``DiskError`` where that is damaged."""
+        """Read the current checkpoint from the file. Raise ``DiskError`` if the checkpoint is damaged."""
         head = _read_head(self._disk.read_part(self.name, 0, _HEADER_SIZE))
         if isinstance(head, str):
             raise DiskError(f"{self.name}: {head}")
@@ -259,15 +266,15 @@ class Wal:
         return Recovery(self.first_index, checkpoint, records, self.damage, 0, missing=False, repaired=self._repaired)
 
     def stretch(self) -> RecordReader:
-        """Return where the records are in the file, as long as none is removed."""
+        """Return a reader for the records in the file. The reader is valid until a record is removed."""
         return RecordReader(self.name, self.first_index, self._offsets, self._size)
 
     def read(self, stretch: RecordReader, first: int, size: int) -> list[bytes]:
-        """Return records from a stretch of this log, or of what it was before: see ``RecordReader.read``."""
+        """Read and decrypt records from this log or an earlier version of its file. See ``RecordReader.read``."""
         return [self._opened(data, _RECORD) for data in stretch.read(self._disk, first, size)]
 
     def last_found(self) -> int:
-        """Return the last index of which there is a record here, or in what was put aside because of a hole."""
+        """Return the highest record index in this log or in the preserved copy of its damaged file."""
         data, last = self._readable(f"{self.name}{_ASIDE}"), self.next_index - 1
         written = written_size(data)
         at = next_record(data, 0, written)
@@ -278,9 +285,10 @@ class Wal:
         return last
 
     def remains(self) -> tuple[bytes, list[bytes]]:
-        """Return what can be read of a log whose preface is damaged: its beginning, and the records behind it.
+        """Return the intact prefix of a damaged checkpoint, and the readable records that follow the checkpoint.
 
-        The log was put aside.  Nothing can be read of one that is encrypted, or has no guard.
+        The data is read from the preserved copy of the damaged file. The result is empty if the file is encrypted or
+        has no parity data.
         """
         data = self._readable(f"{self.name}{_ASIDE}")
         head = _read_head(data)
@@ -299,12 +307,12 @@ class Wal:
         return checkpoint[: intact_size(checkpoint, guarded)], records
 
     def append(self, index: int, data: bytes) -> None:
-        """Append one record; ``index`` must be ``next_index``."""
+        """Append and write one record. ``index`` must equal ``next_index``."""
         self.gather(index, data)
         self.flush()
 
     def gather(self, index: int, data: bytes) -> None:
-        """Put one record behind the others, to be written with them by ``flush``."""
+        """Buffer one record, which the next ``flush`` writes to disk."""
         assert self.damage is None, "a damaged log takes no records"
         assert index == self.next_index, f"{self.name}: record {index} cannot follow {self.next_index - 1}"
         if self._size == 0:
@@ -315,7 +323,7 @@ class Wal:
         self._size += len(frame)
 
     def flush(self) -> None:
-        """Write what was gathered; where the disk refuses, none of it is in the log."""
+        """Write the buffered records. If the write fails, none of the buffered records are added to the log."""
         if not self._gathered:
             return
         gathered, self._gathered = self._gathered, []
@@ -327,16 +335,16 @@ class Wal:
                 self._tail_unsure = False
             self._disk.append(self.name, frames)
         except DiskError:
-            self._tail_unsure = True  # a part may have been written; cut it before the next record
+            self._tail_unsure = True  # The write may be partial, so truncate the file before the next write.
             del self._offsets[-len(gathered) :]
             self._size = written
             raise
 
     def truncate_from(self, index: int) -> None:
-        """Remove the record ``index`` and all behind it, where there are any."""
+        """Remove the record ``index`` and all later records, if there are any."""
         assert index >= self.first_index
         self.flush()
-        if self._size == 0:  # the header is missing or cannot be read
+        if self._size == 0:  # The header is missing or unreadable.
             self.reset(*self._beginning)
         keep = index - self.first_index
         if keep >= len(self._offsets) and self.damage is None:
@@ -347,12 +355,16 @@ class Wal:
         else:
             self._put_aside()
             whole = self._disk.read_part(self.name, 0, size)
-            self._disk.replace(self.name, whole)  # not cut: what is aside may be this very file
+            # Do not truncate in place, because the preserved copy may be a hard link to this file.
+            self._disk.replace(self.name, whole)
         del self._offsets[keep:]
         self._size = size
 
     def reset(self, first_index: int, checkpoint: bytes, records: list[bytes]) -> None:
-        """Begin anew, atomically: ``checkpoint`` stands for all before ``first_index``, ``records`` follow it."""
+        """Atomically replace the log with ``checkpoint`` and ``records``.
+
+        The checkpoint covers all records before ``first_index``, and the new records start at ``first_index``.
+        """
         self._gathered = []
         self._put_aside()
         kept = self._sealed(checkpoint, _CHECKPOINT) if checkpoint else b""
@@ -372,7 +384,7 @@ class Wal:
         self._tail_unsure = False
 
     def _put_aside(self) -> None:
-        """Keep what cannot be read: nothing unreadable is ever deleted."""
+        """Preserve a copy of a damaged file, because unreadable data is never deleted."""
         if self.damage is None:
             return
         aside = f"{self.name}{_ASIDE}"
@@ -383,7 +395,7 @@ class Wal:
         self.damage = None
 
     def _readable(self, name: str) -> bytes:
-        """Return the content of a file, or nothing where the disk cannot read it."""
+        """Return the contents of a file, or empty bytes if the disk cannot read the file."""
         try:
             return self._disk.read(name)
         except Unreadable:

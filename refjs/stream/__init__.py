@@ -1,1 +1,1 @@
-"""A stream as a fold over its entries."""
+"""The stream state machine, whose state is the result of applying log entries in order."""

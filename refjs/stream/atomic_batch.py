@@ -1,7 +1,7 @@
-"""Whether an atomic batch may be stored: judged as a whole, before any of its messages is (STR-BAT-006, ADR-50).
+"""Validation of an atomic batch, before any of its messages is stored (STR-BAT-006, ADR-50).
 
-Each message is judged as if those before it in the batch had been stored; the first that may not be stored decides for
-all of them.
+Each message is checked as if the earlier messages of the batch had been stored. The first message that fails a check
+causes the whole batch to be rejected.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _LAST_MSG_ID: Final = "Nats-Expected-Last-Msg-Id"
 
 
 def check_batch(stream: Stream, messages: list[Publish]) -> ApiError | None:
-    """Return why ``stream`` may not store ``messages`` together, or None."""
+    """Return the error that prevents ``stream`` from storing ``messages`` as one batch, or None."""
     checker = _BatchChecker(stream)
     for message in messages:
         error = checker.check(message)
@@ -34,7 +34,7 @@ def check_batch(stream: Stream, messages: list[Publish]) -> ApiError | None:
 
 @final
 class _BatchChecker:
-    """What the messages that were judged so far would have made of the stream."""
+    """Checks a batch message by message, and tracks the effect that the earlier messages would have on the stream."""
 
     def __init__(self, stream: Stream) -> None:
         self._stream = stream
@@ -44,7 +44,7 @@ class _BatchChecker:
         self._ids: set[bytes] = set()
 
     def check(self, message: Publish) -> ApiError | None:
-        """Return why ``message`` may not follow those before it, or None."""
+        """Return the error that prevents ``message`` from following the earlier messages of the batch, or None."""
         error = self._check(message, read_conditions(message.body[: message.header_size]))
         self._count += 1
         self._written[message.subject] = self._written.get(message.subject, 0) + 1
@@ -52,7 +52,7 @@ class _BatchChecker:
         return error
 
     def _check(self, message: Publish, conditions: Conditions | None) -> ApiError | None:
-        """Ask in the order of STR-BAT-015, which is not that of a publish of its own."""
+        """Run the checks in the order of STR-BAT-015, which differs from the order for a single publish."""
         stream = self._stream
         if conditions is not None and conditions.expected_last_msg_id:
             return table.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH.filled(_LAST_MSG_ID)
@@ -72,13 +72,16 @@ class _BatchChecker:
         return error or self._check_room(message)
 
     def _check_size(self, message: Publish) -> ApiError | None:
-        """Check what is asked anew; whether a message is too long was asked when it came (STR-BAT-005)."""
+        """Reject the message if the stream is sealed or the headers are too large.
+
+        The total size of the message was already checked when the message arrived (STR-BAT-005).
+        """
         if self._stream.config.sealed:
             return table.STREAM_SEALED
         return table.STREAM_HEADER_EXCEEDS_MAXIMUM if message.header_size > HEADERS_MAX else None
 
     def _check_id(self, message: Publish, conditions: Conditions) -> ApiError | None:
-        """Check that neither the batch nor the stream has the message already (STR-BAT-009)."""
+        """Check that the message ID is not already in the batch or in the duplicate window (STR-BAT-009)."""
         if conditions.msg_id:
             if conditions.msg_id in self._ids or self._stream.window.find(conditions.msg_id, message.timestamp):
                 return table.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE
@@ -86,7 +89,10 @@ class _BatchChecker:
         return None
 
     def _check_terms(self, conditions: Conditions) -> ApiError | None:
-        """Check what the configuration alone decides; without TTLs an invalid one is refused as any (STR-TTL-003)."""
+        """Run the checks that depend only on the stream's configuration.
+
+        If TTLs are disabled, an invalid TTL gets the same error as a valid TTL (STR-TTL-003).
+        """
         config, profile = self._stream.config, self._stream.profile
         if conditions.expected_stream and conditions.expected_stream != config.name.encode():
             return table.STREAM_NOT_MATCH
@@ -102,7 +108,10 @@ class _BatchChecker:
         return table.MESSAGE_SOURCE_HDR_NOT_ALLOWED if refused else None
 
     def _check_sequences(self, message: Publish, conditions: Conditions) -> ApiError | None:
-        """Check the stream's last sequence, then the subject's, as the batch moves them (STR-BAT-007, STR-BAT-008)."""
+        """Check the expected last sequence of the stream, and then of the subject (STR-BAT-007, STR-BAT-008).
+
+        Both checks take the earlier messages of the batch into account.
+        """
         expected = conditions.expected_last_seq
         running = self._stream.store.last_seq + self._count
         if expected not in (ABSENT, running):
@@ -120,7 +129,7 @@ class _BatchChecker:
         return schedules.check(self._stream.config, self._stream.store, message)
 
     def _check_rollup(self, message: Publish, conditions: Conditions) -> ApiError | None:
-        """Check that a rollup removes nothing of the batch itself (STR-BAT-012)."""
+        """Check that a rollup does not remove any message of its own batch (STR-BAT-012)."""
         refused = self._stream.check_rollup(conditions)
         if refused is not None:
             return refused.error
@@ -131,7 +140,7 @@ class _BatchChecker:
         return None
 
     def _check_room(self, message: Publish) -> ApiError | None:
-        """Let discard new refuse what the messages before left no room for (STR-LIM-004)."""
+        """Under ``discard: new``, reject a message if earlier messages of the batch fill the stream (STR-LIM-004)."""
         config, store = self._stream.config, self._stream.store
         if config.discard is not Discard.NEW:
             return None

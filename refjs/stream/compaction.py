@@ -26,10 +26,10 @@ def seqs_in_segment(store: MessageStore, segment: int) -> list[Seq]:
 
 
 def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int = 1 << 60) -> Seq:
-    """Move the live bodies and index pages out of ``segment``.  A body that cannot be read stays where it is.
+    """Move the live message bodies and index pages out of ``segment``.
 
-    One call begins at the sequence ``start`` and does about as much work as moving ``most`` messages.  It returns the
-    ``start`` for the next call, or 0 if it has finished.
+    A body that cannot be read is not moved. One call begins at the sequence ``start`` and does about as much work as
+    moving ``most`` messages. The return value is the ``start`` for the next call, or 0 if the segment is finished.
     """
     pages, body_store = store.pages, store.body_store
     assert pages is not None

@@ -1,6 +1,6 @@
 """The ``Nats-*`` headers with which a publisher attaches conditions to a message (STR-DUP, STR-EXP, STR-ROL).
 
-Read from the stored header block itself, so that an entry need not carry them twice.
+The conditions are parsed from the message's header block, so a log entry does not need a second copy of them.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from refjs.wire.headers import CRLF
 
 ABSENT: Final = -1
 IMPOSSIBLE: Final = U64_MAX
-"""What a sequence that is no number compares as: it never matches (STR-EXP-002)."""
+"""The value used for an expected sequence that is not a number. This value never matches a sequence (STR-EXP-002)."""
 _MSG_ID: Final = b"Msg-Id:"
 
 
 @final
 class Conditions:
-    """The conditions of one publish; ``ABSENT`` and empty mark a header that is not there, or has no value."""
+    """The conditions of one publish. A header that is missing or has no value is ``ABSENT`` or an empty string."""
 
     __slots__ = (
         "expected_last_msg_id",
@@ -37,7 +37,7 @@ class Conditions:
     )
 
     def __init__(self, lines: list[bytes]) -> None:
-        """Take up ``lines``, each from behind its ``Nats-`` on."""
+        """Parse the header ``lines``, from which the ``Nats-`` prefix has been removed."""
         self.msg_id = b""
         self.expected_stream = b""
         self.expected_last_seq: Seq = ABSENT
@@ -47,16 +47,16 @@ class Conditions:
         self.increment = b""
         self.rollup = b""
         self.scheduled = False
-        """Whether anything is said of schedules."""
+        """Whether the message has any header whose name starts with ``Nats-Schedule``."""
         self.source = b""
         self.ttl: Nanos = NO_TTL
-        for line in reversed(lines):  # of equal headers the first counts
+        for line in reversed(lines):  # If a header is repeated, its first value wins.
             name, colon, value = line.partition(CRLF)[0].partition(b":")
             if colon:
                 self._read(name, value.lstrip(b" "))
 
     def _read(self, name: bytes, value: bytes) -> None:
-        """Take up one header."""
+        """Store the value of one header in the matching attribute."""
         if name == b"Msg-Id":
             self.msg_id = value
         elif name == b"Expected-Stream":
@@ -82,14 +82,14 @@ class Conditions:
 
 
 def read_conditions(block: bytes) -> Conditions | None:
-    """Return the conditions that ``block`` states, or None where it states none."""
+    """Return the conditions in the header ``block``, or None if the block has no ``Nats-*`` header."""
     stated = block.split(b"\r\nNats-")[1:]
     if not stated:
         return None
     line = stated[0]
     if len(stated) > 1 or line[: len(_MSG_ID)] != _MSG_ID:
         return Conditions(stated)
-    conditions = Conditions([])  # most publishers that state anything state an ID and nothing else
+    conditions = Conditions([])  # Fast path: the message ID is usually the only ``Nats-*`` header.
     end = line.find(CRLF)
     conditions.msg_id = line[len(_MSG_ID) : end if end >= 0 else len(line)].lstrip(b" ")
     return conditions

@@ -1,7 +1,8 @@
-"""What a stream may be asked to be: defaults, contradictions, and what an update may change.
+"""Validation of stream configurations: defaults, conflicting options, and the changes that an update may make.
 
-The order of the checks is nats-server's, for a configuration may break several rules and the answer names the first
-(STR-CRT-001, STR-CFG-041, STR-UPD-003).  Everything here is a pure question about configurations.
+A configuration can break several rules, and the response reports only the first error. The checks therefore run in the
+same order as in nats-server (STR-CRT-001, STR-CFG-041, STR-UPD-003). The functions in this module depend only on
+configurations, never on a stream's state.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ _ACCOUNT_SPACE: Final = b"$SYS.ACCOUNT.>"
 
 
 def check_name(config: StreamConfig, name: str) -> ApiError | None:
-    """Tell why ``config`` may not stand in a request on the subject of stream ``name``, or None."""
+    """Return an error if ``config`` does not match the stream ``name`` of the request, or the name has a slash."""
     if config.name != name:
         return STREAM_MISMATCH
     if "/" in name or "\\" in name:
@@ -60,7 +61,10 @@ def check_name(config: StreamConfig, name: str) -> ApiError | None:
 
 
 def check_create(config: StreamConfig) -> ApiError | None:
-    """Tell what a new stream cannot be from the start, or None; asked before the defaults (STR-CRT-001)."""
+    """Return an error if ``config`` has an option that a new stream cannot have (STR-CRT-001).
+
+    This check runs before the defaults are filled in.
+    """
     if config.sealed:
         return _invalid("stream configuration for create can not be sealed")
     if config.mirror_direct and config.mirror is None:
@@ -71,9 +75,10 @@ def check_create(config: StreamConfig) -> ApiError | None:
 def with_defaults(
     config: StreamConfig, profile: Profile, *, pedantic: bool, others: Mapping[str, StreamConfig] = NO_OTHERS
 ) -> StreamConfig | ApiError:
-    """Return ``config`` with its defaults filled in, or why it is none (STR-CFG-041).
+    """Return ``config`` with its defaults filled in, or an error if the configuration is invalid (STR-CFG-041).
 
-    ``pedantic`` refuses to correct a value silently (STR-CFG-039); ``others`` are the streams that it may copy from.
+    With ``pedantic``, a value that would be corrected silently is rejected instead (STR-CFG-039). ``others`` holds the
+    configurations of the streams that this stream could mirror or source.
     """
     refused = _check_texts(config) or _check_replicas(config)
     if refused is None and pedantic:
@@ -97,7 +102,7 @@ def _check_start(config: StreamConfig) -> ApiError | None:
 
 
 def _check_renaming(config: StreamConfig, *, pedantic: bool) -> ApiError | None:
-    """Check what messages are stored as, and what they are published as once more."""
+    """Check the stream's subject transform and its republish configuration."""
     refused = None if config.subject_transform is None else check_transform(config.subject_transform)
     if refused is None and config.republish is not None:
         refused = fill_republish(config.republish, config.subjects, pedantic=pedantic)
@@ -105,10 +110,14 @@ def _check_renaming(config: StreamConfig, *, pedantic: bool) -> ApiError | None:
 
 
 def with_update(old: StreamConfig, new: StreamConfig, profile: Profile = DEFAULT) -> StreamConfig | ApiError:
-    """Return what ``new`` (with its defaults) makes of ``old``, or which change is refused (STR-UPD-003)."""
+    """Return the configuration after an update from ``old`` to ``new``, or an error for a forbidden change.
+
+    The defaults of ``new`` must already be filled in (STR-UPD-003).
+    """
     if new.max_consumers != old.max_consumers and not profile.updates_max_consumers:
         return _invalid("stream configuration update can not change MaxConsumers")
-    refused = check_counter(new)  # once more: what a delete marker switched on counts now (STR-CFG-031)
+    # Check the counter options again, because delete markers may have enabled TTLs since the first check (STR-CFG-031).
+    refused = check_counter(new)
     if refused is not None:
         return refused
     if old.storage is not new.storage:
@@ -138,7 +147,7 @@ def _invalid(reason: str) -> ApiError:
 
 
 def _check_texts(config: StreamConfig) -> ApiError | None:
-    """Check name, description and metadata (STR-CFG-001, STR-CFG-002, STR-CFG-036)."""
+    """Check the stream's name, description and metadata (STR-CFG-001, STR-CFG-002, STR-CFG-036)."""
     if not config.name or any(char in config.name for char in NOT_IN_NAME):
         return _invalid(r"stream name is required and can not contain '.', '*', '>', '\', '/'")
     if len(config.name.encode()) > NAME_SIZE_MAX:
@@ -157,7 +166,7 @@ def _check_replicas(config: StreamConfig) -> ApiError | None:
 
 
 def _check_pedantic_limits(config: StreamConfig) -> ApiError | None:
-    """Refuse limits below -1, which would become -1 (STR-CFG-039)."""
+    """Reject limits below -1, which a non-pedantic request would change to -1 (STR-CFG-039)."""
     limits = (
         ("max_msgs", config.max_msgs),
         ("max_msgs_per_subject", config.max_msgs_per_subject),
@@ -172,7 +181,7 @@ def _check_pedantic_limits(config: StreamConfig) -> ApiError | None:
 
 
 def _with_limits(config: StreamConfig, profile: Profile) -> StreamConfig:
-    """Return ``config`` with what needs no check filled in."""
+    """Return a copy of ``config`` with the defaults that need no validation filled in."""
     ours = SERVER_METADATA if profile.versioned_assets else ()
     metadata = {key: value for key, value in config.metadata.items() if key not in ours}
     return replace(
@@ -190,12 +199,12 @@ def _with_limits(config: StreamConfig, profile: Profile) -> StreamConfig:
 
 
 def _copies(config: StreamConfig) -> bool:
-    """Tell whether what is stored comes from other streams."""
+    """Return whether the stream is a mirror or has sources."""
     return config.mirror is not None or bool(config.sources)
 
 
 def _limit(value: int) -> int:
-    """Return a limit of which 0 means none, as does what is negative (STR-CFG-008)."""
+    """Normalize a limit: 0 and all negative values become -1, which means unlimited (STR-CFG-008)."""
     return max(value, -1) or -1
 
 
@@ -208,9 +217,9 @@ def _check_age(config: StreamConfig) -> ApiError | None:
 
 
 def _fill_duplicate_window(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
-    """Put the default window into ``config`` where it has none, and check it (STR-CFG-018)."""
+    """Set the default duplicate window if ``config`` has none, and validate the window (STR-CFG-018)."""
     if config.duplicate_window == 0 and _copies(config) and not (config.sources and profile.window_of_sources):
-        return None  # what was stored once is copied once, whatever its id (STR-DUP-005)
+        return None  # By default, every message of the origin is copied, whatever its message ID (STR-DUP-005).
     if config.duplicate_window == 0:
         config.duplicate_window = DUPLICATE_WINDOW_DEFAULT_NS
         if 0 < config.max_age < DUPLICATE_WINDOW_DEFAULT_NS:
@@ -227,14 +236,14 @@ def _fill_duplicate_window(config: StreamConfig, profile: Profile, *, pedantic: 
 
 
 def _check_rollup(config: StreamConfig) -> ApiError | None:
-    """Check the options that contradict one another (STR-CFG-027)."""
+    """Reject a configuration that allows rollups but denies purges (STR-CFG-027)."""
     if config.deny_purge and config.allow_rollup_hdrs:
         return _invalid("roll-ups require the purge permission")
     return None
 
 
 def _check_discard(config: StreamConfig) -> ApiError | None:
-    """Check what discarding new messages of a full subject needs (STR-CFG-014)."""
+    """Check that the options required by ``discard_new_per_subject`` are set (STR-CFG-014)."""
     if not config.discard_new_per_subject:
         return None
     if config.discard is not Discard.NEW:
@@ -245,7 +254,7 @@ def _check_discard(config: StreamConfig) -> ApiError | None:
 
 
 def _check_subjects(config: StreamConfig) -> ApiError | None:
-    """Check each subject, then whether it overlaps one behind it (STR-CFG-003 to STR-CFG-005)."""
+    """Check that each subject is valid and does not overlap a later subject (STR-CFG-003 to STR-CFG-005)."""
     subjects = [subject.encode() for subject in config.subjects]
     patterns: Interest[int] = Interest()
     for index, subject in enumerate(subjects):
@@ -256,7 +265,7 @@ def _check_subjects(config: StreamConfig) -> ApiError | None:
         refused = _check_subject(subject, config)
         if refused is not None:
             return refused
-        if repeated or len(patterns.patterns_colliding(subject)) > 1:  # it collides with itself, and with another
+        if repeated or len(patterns.patterns_colliding(subject)) > 1:  # Every subject collides with itself.
             refused = _check_overlap(subject, subjects[index + 1 :])
             if refused is not None:
                 return refused
@@ -294,5 +303,5 @@ def _check_placement(config: StreamConfig) -> ApiError | None:
 
 
 def _sealed(config: StreamConfig) -> StreamConfig:
-    """Return ``config`` as sealing forces it to be (STR-UPD-004)."""
+    """Return a copy of ``config`` with the options that sealing a stream forces (STR-UPD-004)."""
     return replace(config, max_age=0, discard=Discard.NEW, deny_delete=True, deny_purge=True, allow_rollup_hdrs=False)

@@ -1,7 +1,8 @@
-"""Messages that another stream stored first: the entry that brings one, and how far each origin was copied.
+"""Log entries for mirrored and sourced messages, and the position up to which each origin has been copied.
 
-An entry names the message of the origin before it.  Where that one was not copied, nothing behind it is, so that what a
-full stream refuses holds up the rest instead of being lost, and what comes twice is stored once (P12).
+Each entry holds the origin sequence of the previously copied message. An entry is applied only if that previous message
+was copied. As a result, a message that a full stream rejects blocks the later messages instead of being lost, and a
+message that arrives twice is stored once (P12).
 """
 
 from __future__ import annotations
@@ -15,15 +16,16 @@ from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq, Subject
 
 MIRROR: Final = ""
-"""The key of the origin of a mirror; a source has that of ``origins.source_key``."""
+"""The key of a mirror's origin. The key of a source comes from ``origins.source_key``."""
 
 
 @final
 class Copied:
-    """The message that has ``seq`` in the origin ``key``, where the one copied before it has ``previous`` (0: none).
+    """A log entry that copies the message with sequence ``seq`` from the origin stream ``key``.
 
-    ``identity`` is that of the origin, which is another one where it was deleted and made anew; empty where it does
-    not tell.
+    ``previous`` is the origin sequence of the previously copied message, or 0 if there is none. ``identity`` identifies
+    the origin stream, and changes if that stream is deleted and created again. ``identity`` is empty if the origin does
+    not report one.
     """
 
     __slots__ = ("identity", "key", "message", "previous", "seq")
@@ -38,7 +40,7 @@ class Copied:
 
 @final
 class PassOver:
-    """The origin of a mirror has nothing up to ``seq`` that is still to come: the mirror goes on behind it."""
+    """A log entry that advances a mirror past ``seq``, because its origin has no more messages up to that sequence."""
 
     __slots__ = ("seq",)
 
@@ -48,14 +50,14 @@ class PassOver:
 
 @final
 class Unexpected:
-    """The message does not follow what was copied last: it is here already, or one before it is not."""
+    """The outcome for a copied message that is out of order: it is a duplicate, or an earlier message is missing."""
 
     __slots__ = ()
 
 
 @final
 class Position:
-    """How far an origin was copied."""
+    """The last sequence that was copied from an origin stream, and the identity of that stream."""
 
     __slots__ = ("identity", "seq")
 
@@ -66,28 +68,28 @@ class Position:
 
 @final
 class Positions:
-    """How far each origin of a stream was copied; one that is a source no more is remembered (STR-UPD-011)."""
+    """The copy position of each origin of a stream. A position is kept after its source is removed (STR-UPD-011)."""
 
     def __init__(self) -> None:
         self._known: dict[str, Position] = {}
 
     def find(self, key: str) -> Position | None:
-        """Return how far the origin ``key`` was copied, None where nothing was."""
+        """Return the copy position of the origin ``key``, or None if no message has been copied from that origin."""
         return self._known.get(key)
 
     def follows(self, entry: Copied) -> bool:
-        """Tell whether ``entry`` is the next one of its origin, or the first one of an origin that was made anew."""
+        """Return whether ``entry`` is the next message of its origin, or the first message of a recreated origin."""
         known = self._known.get(entry.key)
         if known is None or (entry.previous == 0 and entry.identity != known.identity):
             return entry.previous == 0
         return entry.previous == known.seq < entry.seq
 
     def note(self, entry: Copied) -> None:
-        """Note that ``entry`` is done with."""
+        """Advance the position of the entry's origin to ``entry``."""
         self._known[entry.key] = Position(entry.seq, entry.identity)
 
     def recall(self, messages: list[StoredMessage]) -> None:
-        """Learn from messages of a source, given in their order, where they came from (STR-SRC-007)."""
+        """Rebuild the positions from the source headers of ``messages``, which must be in order (STR-SRC-007)."""
         for message in messages:
             origin = read_origin(message.headers()) if message.header_size else None
             if origin is not None:
@@ -95,11 +97,11 @@ class Positions:
                 self._known[key] = Position(seq, identity)
 
     def recall_mirror(self, last_seq: Seq) -> None:
-        """Learn that a mirror is copied up to ``last_seq``."""
+        """Record that a mirror has copied its origin up to ``last_seq``."""
         self._known[MIRROR] = Position(last_seq, b"")
 
     def write(self, writer: Writer) -> None:
-        """Append the canonical encoding."""
+        """Append the canonical encoding of the positions."""
         writer.u64(len(self._known))
         for key in sorted(self._known):
             writer.text(key)
@@ -108,7 +110,7 @@ class Positions:
 
     @classmethod
     def read(cls, reader: Reader) -> Positions:
-        """Return what ``write`` wrote."""
+        """Decode the positions that ``write`` encoded."""
         positions = cls()
         for _ in range(reader.count()):
             key = reader.text()
@@ -130,7 +132,7 @@ def write_copied(writer: Writer, entry: Copied) -> None:
 
 
 def read_copied(reader: Reader) -> Copied:
-    """Return the entry that stands next."""
+    """Decode the next ``Copied`` entry from ``reader``."""
     key, previous, seq, identity = reader.text(), reader.u64(), reader.u64(), reader.blob()
     subject: Subject = reader.blob()
     header_size, body = reader.u64(), reader.blob()

@@ -1,7 +1,8 @@
-"""What a stream makes of a message that another stream stored first (STR-MIR-004, STR-SRC-013).
+"""How a stream stores a message that is copied from another stream (STR-MIR-004, STR-SRC-013).
 
-It was accepted once: no publisher can be told to do otherwise, so that options which are not on are passed over, and
-what cannot be stored now is held up by the copying server.
+The origin stream has already accepted the message, so an error cannot be reported to the publisher. Headers for
+features that this stream has not enabled are therefore ignored. If the message cannot be stored yet, the copying server
+holds it back.
 """
 
 from __future__ import annotations
@@ -17,14 +18,17 @@ from refjs.types.units import Seq
 
 
 def refusal(stream: Stream, entry: Publish, *, mirrored: bool) -> ApiError | None:
-    """Return why a copy cannot be stored now, or None."""
-    full = stream.config.discard is Discard.NEW  # which a rollup may pass
+    """Return the error that currently prevents the stream from storing a copied message, or None."""
+    full = stream.config.discard is Discard.NEW  # A rollup can bypass ``discard: new``.
     rollup = _rollup_of(stream, _conditions_of(entry)) if full else b""
     return _refusal(stream, entry, rollup, mirrored=mirrored)
 
 
 def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool) -> PublishOutcome:
-    """Apply a copied message; a mirror keeps the ``seq`` of its origin, for a source it is 0."""
+    """Apply a copied message.
+
+    For a mirror, ``seq`` is the message's sequence in the origin. For a source, ``seq`` is 0.
+    """
     conditions = _conditions_of(entry)
     rollup, msg_id = _rollup_of(stream, conditions), b"" if conditions is None else conditions.msg_id
     if not seq:
@@ -59,7 +63,7 @@ def _conditions_of(entry: Publish) -> Conditions | None:
 
 
 def _rollup_of(stream: Stream, conditions: Conditions | None) -> bytes:
-    """Return whose place the message takes, where the stream allows it."""
+    """Return the message's rollup scope, or an empty string if it has none or the stream does not allow rollups."""
     config = stream.config
     if conditions is None or not config.allow_rollup_hdrs or config.deny_purge:
         return b""

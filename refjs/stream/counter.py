@@ -1,4 +1,4 @@
-"""Counters: a subject whose messages are sums, changed by increments of any size (STR-CTR, ADR-49)."""
+"""Counters: subjects whose messages hold a running total, changed by increments of any size (STR-CTR, ADR-49)."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from refjs.types.message import StoredMessage
 
 _INTEGER: Final = re.compile(rb"[+-]?[0-9]+")
 _VALUE: Final = re.compile(rb'\s*\{\s*"val"\s*:\s*"([+-]?[0-9]+)"\s*\}\s*')
-_DIGITS_AT_ONCE: Final = 4_000  # fewer than Python converts at once without complaint
+_DIGITS_AT_ONCE: Final = 4_000  # This is below Python's limit on the digits in a string-to-integer conversion.
 
 
 def check_increment(conditions: Conditions, *, is_counter: bool, has_payload: bool) -> ApiError | None:
-    """Tell why ``Nats-Incr`` is refused, or None; asked only where the header is there (STR-CTR-002)."""
+    """Validate a message that has a ``Nats-Incr`` header, and return an error or None (STR-CTR-002)."""
     if _INTEGER.fullmatch(conditions.increment) is None:
         return table.MESSAGE_INCR_INVALID
     if not is_counter:
@@ -31,7 +31,7 @@ def check_increment(conditions: Conditions, *, is_counter: bool, has_payload: bo
 
 
 def add(last: StoredMessage | None, increment: bytes) -> bytes | None:
-    """Return the payload of the subject's next message, or None where that of ``last`` is no sum (STR-CTR-001)."""
+    """Return the payload of the counter's next message, or None if ``last`` holds no counter value (STR-CTR-001)."""
     total = 0
     if last is not None:
         value = value_of(last)
@@ -42,23 +42,23 @@ def add(last: StoredMessage | None, increment: bytes) -> bytes | None:
 
 
 def value_of(message: StoredMessage) -> bytes | None:
-    """Return the sum that ``message`` holds as text, or None where it holds none."""
+    """Return the counter value in ``message`` as decimal text, or None if the message holds no counter value."""
     return value_in(message.payload())
 
 
 def value_in(payload: bytes) -> bytes | None:
-    """Return the sum that ``payload`` writes as text, or None where it writes none."""
+    """Return the counter value in ``payload`` as decimal text, or None if the payload holds no counter value."""
     found = _VALUE.fullmatch(payload)
     return None if found is None else found[1]
 
 
 def is_integer(text: str) -> bool:
-    """Tell whether ``read_integer`` reads ``text``."""
+    """Return whether ``text`` is an integer that ``read_integer`` can parse."""
     return text.isascii() and _INTEGER.fullmatch(text.encode()) is not None
 
 
 def read_integer(text: bytes) -> int:
-    """Return the value of an optional sign and any number of digits."""
+    """Parse an integer that has an optional sign and any number of digits."""
     digits = text.lstrip(b"+-")
     total = 0
     for start in range(0, len(digits), _DIGITS_AT_ONCE):
@@ -68,7 +68,7 @@ def read_integer(text: bytes) -> int:
 
 
 def write_integer(value: int) -> bytes:
-    """Return ``value`` in decimal digits, however many they are."""
+    """Format ``value`` as a decimal integer, with no limit on the number of digits."""
     rest, parts = abs(value), list[bytes]()
     base = 10**_DIGITS_AT_ONCE
     while rest >= base:

@@ -1,7 +1,7 @@
-"""Counters that add up those of other streams (STR-CTR-004).
+"""Counters that aggregate the counters of other streams (STR-CTR-004).
 
-A sum remembers, in the header ``Nats-Counter-Sources``, what each origin last said of each of its subjects; what comes
-from there changes it by the difference.
+The ``Nats-Counter-Sources`` header of an aggregated counter records the last value received for each origin stream and
+subject. A new value from an origin changes the total by its difference from the recorded value.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _Sums: TypeAlias = dict[str, dict[str, str]]
 
 
 def count_copy(last: StoredMessage | None, entry: Publish) -> Publish | ApiError:
-    """Return a copied sum as it changes that of its subject, whose last message is ``last``, or why it is none."""
+    """Return the message that adds a sourced counter value to the local total, or an error if that is not possible.
+
+    ``last`` is the last stored message on the counter's subject.
+    """
     block = entry.body[: entry.header_size]
     if not headers.get(block, _INCREMENT):
         return table.MESSAGE_INCR_MISSING
@@ -48,7 +51,7 @@ def count_copy(last: StoredMessage | None, entry: Publish) -> Publish | ApiError
 
 
 def carry_over(last: StoredMessage | None, block: bytes) -> bytes:
-    """Return the headers of a client's increment with what ``last`` remembers of its origins."""
+    """Return the headers of a client's increment, with the ``Nats-Counter-Sources`` header of ``last`` added."""
     known = None if last is None else headers.get(last.headers(), HEADER)
     return block if known is None else _with(block, known)
 
@@ -60,7 +63,10 @@ def _with(block: bytes, text: bytes) -> bytes:
 
 
 def _read(block: bytes) -> _Sums:
-    """Return what a header block remembers; a client may have written anything."""
+    """Parse the ``Nats-Counter-Sources`` header.
+
+    Invalid values are ignored, because a client may have set the header.
+    """
     text = headers.get(block, HEADER)
     try:
         found: object = json.loads(text) if text else {}

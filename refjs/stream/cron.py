@@ -1,8 +1,10 @@
-"""Patterns of repetition with six fields: second, minute, hour, day, month, weekday (STR-SCH-001).
+"""Cron patterns with six fields: second, minute, hour, day, month and weekday (STR-SCH-001).
 
-A field is a list of numbers, ranges, and either with a step; months and weekdays have names.  Where both the day and
-the weekday are restricted, either suffices.  Clocks are those of a time zone: what they skip in spring does not come,
-what they show twice in autumn comes twice.
+A field is a list of numbers and ranges, each with an optional step. Months and weekdays can also be given by name. If
+both the day and the weekday are restricted, a date needs to match only one of the two fields.
+
+Patterns match the local time of a time zone. A local time that is skipped when daylight saving time begins never
+matches. A local time that is repeated when daylight saving time ends matches twice.
 """
 
 from __future__ import annotations
@@ -14,13 +16,13 @@ from refjs.types.time_text import civil_from_days
 from refjs.types.units import SECOND, Nanos
 
 Offset: TypeAlias = Callable[[Nanos], int]
-"""By how many seconds clocks are ahead of UTC at a time."""
+"""A function that returns a time zone's offset from UTC, in seconds, at a given time."""
 
 _DAY: Final = 86_400
 _YEARS: Final = 5
 _FIELDS: Final = 6
 _WEEK: Final = 7
-_THURSDAY: Final = 4  # the first day of 1970
+_THURSDAY: Final = 4  # 1 January 1970 was a Thursday.
 _MONTHS: Final = ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
 _WEEKDAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat")
 _PREDEFINED: Final = {
@@ -35,13 +37,13 @@ _PREDEFINED: Final = {
 
 
 def utc(_time: Nanos) -> int:
-    """Return the offset of UTC."""
+    """Return the offset of the UTC time zone, which is always 0."""
     return 0
 
 
 @final
 class Cron:
-    """A pattern; the numbers of each field ascend."""
+    """A parsed cron pattern. The values of each field are in ascending order."""
 
     __slots__ = ("_any_day", "_any_weekday", "_days", "_hours", "_minutes", "_months", "_seconds", "_weekdays")
 
@@ -51,7 +53,7 @@ class Cron:
         self._any_weekday = any_weekday
 
     def next_after(self, time: Nanos, offset: Offset) -> Nanos | None:
-        """Return the first time after ``time`` that matches, None where none does within five years."""
+        """Return the first matching time after ``time``, or None if there is no match within five years."""
         at = time // SECOND + 1
         end = at + _YEARS * 366 * _DAY
         while at < end:
@@ -65,7 +67,7 @@ class Cron:
         return None
 
     def _next_local(self, at: int, end: int) -> int | None:
-        """Return the first second by the clock from ``at`` on that matches, before ``end``."""
+        """Return the first matching local time in ``[at, end)``, in seconds, or None."""
         day = at // _DAY
         within = at % _DAY
         while day * _DAY < end:
@@ -79,7 +81,7 @@ class Cron:
         return None
 
     def _next_within(self, at: int) -> int | None:
-        """Return the first second of a day from ``at`` on whose hour, minute and second match."""
+        """Return the first time of day, in seconds, at or after ``at`` whose hour, minute and second match."""
         for hour in self._hours:
             if (hour + 1) * 3600 <= at:
                 continue
@@ -93,7 +95,10 @@ class Cron:
         return None
 
     def _next_day(self, at: int) -> int:
-        """Return when the first day from that of ``at`` on begins that matches; five years on where none does."""
+        """Return the start of the first matching day on or after the day of ``at``.
+
+        If no day matches within five years, return the time five years after ``at``.
+        """
         first = at // _DAY
         for day in range(first, first + _YEARS * 366):
             if self._is_day(day):
@@ -112,7 +117,7 @@ class Cron:
 
 
 def _change_within(at: int, ahead: int, offset: Offset) -> int:
-    """Return when clocks change within a day from ``at`` on, or the end of that day."""
+    """Return the time at which the UTC offset changes within 24 hours of ``at``, or else the end of those 24 hours."""
     low, high = at, at + _DAY
     if offset(high * SECOND) == ahead:
         return high
@@ -126,7 +131,7 @@ def _change_within(at: int, ahead: int, offset: Offset) -> int:
 
 
 def parse_cron(text: str) -> Cron | None:
-    """Return the pattern that ``text`` states, None where it states none."""
+    """Parse ``text`` as a cron pattern, or return None if the pattern is invalid."""
     words = _PREDEFINED.get(text, text).split()
     if len(words) != _FIELDS:
         return None
@@ -150,7 +155,7 @@ def parse_cron(text: str) -> Cron | None:
 
 
 def _parse_part(text: str, low: int, high: int, names: tuple[str, ...]) -> tuple[list[int], bool] | None:
-    """Return the numbers of one element of a list, and whether it lets all through."""
+    """Return the values of one list element in a cron field, and whether the element is a plain wildcard."""
     span, slash, step_text = text.partition("/")
     first_text, dash, last_text = span.partition("-")
     step = _number(step_text) if slash else 1

@@ -1,7 +1,8 @@
-"""The duplicate window: which message IDs were stored recently, and where (STR-DUP).
+"""The duplicate window: the IDs of recently stored messages, with their sequences (STR-DUP).
 
-The window is measured from the stored time of the first message; a duplicate does not extend it.  Time arrives only
-as the stamps of entries, which never fall, and as the times of a backup's messages, which may.
+The window for an ID starts at the timestamp of the first message with that ID, and a duplicate does not extend the
+window. This module reads no clock. Times come from the timestamps of log entries, which never decrease, and from the
+messages of a backup, whose timestamps can decrease.
 """
 
 from __future__ import annotations
@@ -18,24 +19,27 @@ _NEVER: Final[tuple[Nanos, Seq]] = (0, 0)
 
 @final
 class DuplicateWindow:
-    """Message IDs younger than ``window`` ns."""
+    """The message IDs that were stored less than ``window`` nanoseconds ago."""
 
     def __init__(self, window: Nanos) -> None:
         self.window = window
         self._known: KnownIds = {}
         self.ages: deque[bytes] = deque()
-        """The IDs, oldest first, unless the times of a backup fell: then until ``_put_in_order``."""
+        """The message IDs, oldest first. Restoring a backup can leave the IDs unsorted until ``_put_in_order`` runs."""
         self._newest: Nanos = 0
         self._is_ordered = True
         self._encoded = EncodedIds()
 
     def find(self, msg_id: bytes, now: Nanos) -> Seq:
-        """Return where ``msg_id`` was stored inside the window that ends at ``now``, or 0; nothing changes."""
+        """Return the sequence stored with ``msg_id`` in the window that ends at ``now``, or 0.
+
+        The window does not change.
+        """
         timestamp, seq = self._known.get(msg_id, _NEVER)
         return seq if now - timestamp < self.window else 0
 
     def remember(self, msg_id: bytes, seq: Seq, now: Nanos) -> None:
-        """Note that ``msg_id`` was stored at ``seq``, whatever was known of it."""
+        """Record that ``msg_id`` was stored at ``seq``, replacing any earlier record of that ID."""
         if msg_id in self._known:
             self.ages.remove(msg_id)
             self._encoded.invalidate()
@@ -47,13 +51,13 @@ class DuplicateWindow:
         self.ages.append(msg_id)
 
     def forget(self, now: Nanos) -> None:
-        """Drop the IDs whose window has passed at ``now``."""
+        """Drop the IDs whose window has expired at ``now``."""
         self._put_in_order()
         while self.ages and now - self._known[self.ages[0]][0] >= self.window:
             del self._known[self.ages.popleft()]
 
     def _put_in_order(self) -> None:
-        """Sort the IDs by their times: an old one behind a younger one would be forgotten too late."""
+        """Sort the IDs by timestamp, because an old ID that is queued after a newer ID would expire too late."""
         if not self._is_ordered:
             self.ages = deque(sorted(self.ages, key=self._timestamp_of))
             self._encoded.invalidate()
@@ -70,7 +74,7 @@ class DuplicateWindow:
 
     @classmethod
     def read(cls, reader: Reader) -> DuplicateWindow:
-        """Return the window that ``write`` wrote."""
+        """Decode the duplicate window that ``write`` encoded."""
         window = cls(reader.i64())
         for _ in range(reader.count()):
             timestamp, msg_id, seq = reader.i64(), reader.blob(), reader.u64()
@@ -78,7 +82,7 @@ class DuplicateWindow:
         return window
 
     def check_invariants(self) -> None:
-        """Assert every invariant."""
+        """Assert the invariants of the duplicate window."""
         assert len(self.ages) == len(self._known)
         timestamps = [self._known[msg_id][0] for msg_id in self.ages]
         assert timestamps == sorted(timestamps) or not self._is_ordered

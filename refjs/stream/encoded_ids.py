@@ -1,7 +1,8 @@
 """A cache of the duplicate window's encoding.
 
-Every checkpoint writes the whole window, which can hold a million message IDs.  Most of them are unchanged since the
-previous checkpoint, so their encoding is kept in blocks.  The cache never affects the bytes that are written.
+Every checkpoint writes the whole duplicate window, which can hold a million message IDs. Most of the IDs are unchanged
+since the previous checkpoint, so their encoding is cached in blocks. The cache never affects the bytes that are
+written.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ KnownIds: TypeAlias = dict[bytes, tuple[Nanos, Seq]]
 """The timestamp and sequence of the message that was stored with each ID."""
 
 _BLOCK: Final = 1000
-"""The number of IDs in a full block.  At most this many are encoded again because older IDs have expired."""
+"""The number of IDs in a full block. When older IDs expire, at most one block has to be encoded again."""
 
 
 @final
@@ -51,7 +52,10 @@ class EncodedIds:
         self._blocks: deque[_Block] = deque()
 
     def invalidate(self) -> None:
-        """Drop the cache.  The owner must call this after it changes the queue in any other way."""
+        """Drop the cache.
+
+        The owner must call this after any change to the queue other than appending or expiring IDs.
+        """
         self._blocks.clear()
 
     def write(self, writer: Writer, queue: deque[bytes], known: KnownIds) -> None:

@@ -1,7 +1,7 @@
-"""The entries of a stream: everything durable that can happen to it, and what became of it, as closed unions.
+"""The log entries that change a stream's durable state, and the outcomes of applying them, as closed unions.
 
-An entry carries its time as a stamp chosen by the proposer, so that applying it is a function of state and entry
-alone, on whichever replica and however late (docs/decisions/0002).
+Each entry carries a timestamp chosen by the server that proposed it. The result of applying an entry therefore depends
+only on the stream's state and the entry, on any replica and at any time (docs/decisions/0002).
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from refjs.types.units import Nanos, Seq, Subject
 
 @final
 class Publish:
-    """A message offered to the stream; whether it is stored is decided when the entry is applied.
+    """A message published to the stream. Whether the message is stored is decided when the entry is applied.
 
-    ``location`` is where its log keeps the entry, as ``StoredMessage.location`` has it, and no part of what the entry
-    says.
+    ``location`` is the position of the entry in its log, in the same form as ``StoredMessage.location``. The location
+    is not part of the entry's encoding.
     """
 
     __slots__ = ("body", "header_size", "location", "subject", "timestamp")
@@ -33,7 +33,7 @@ class Publish:
 
 
 def made_from(entry: Publish, header_size: int, body: bytes) -> Publish:
-    """Return ``entry`` with another body."""
+    """Return a copy of ``entry`` with a different body."""
     made = Publish(entry.subject, header_size, body, entry.timestamp)
     made.location = -abs(entry.location)
     return made
@@ -41,7 +41,7 @@ def made_from(entry: Publish, header_size: int, body: bytes) -> Publish:
 
 @final
 class Expire:
-    """Time has reached ``timestamp``: what is older than ``max_age`` goes (STR-LIM-010)."""
+    """Advance the stream's time to ``timestamp``, and remove the messages that have expired (STR-LIM-010)."""
 
     __slots__ = ("timestamp",)
 
@@ -51,9 +51,9 @@ class Expire:
 
 @final
 class Purge:
-    """Remove the messages that match ``subject`` (empty: any) and are below ``seq`` (0: no bound).
+    """Remove the messages that match ``subject`` and have a sequence below ``seq``, except for the newest ``keep``.
 
-    The newest ``keep`` of those messages stay.
+    An empty ``subject`` matches every message. A ``seq`` of 0 means that there is no upper bound.
     """
 
     __slots__ = ("keep", "seq", "subject", "timestamp")
@@ -67,9 +67,10 @@ class Purge:
 
 @final
 class PurgeRange:
-    """One step of an incremental purge: remove the messages in ``[start, end)`` that match ``subject`` (empty: any).
+    """One step of an incremental purge: remove the messages in ``[start, end)`` that match ``subject``.
 
-    The step does not move consumers forward.  The ``Purge`` that follows the last step does that.
+    An empty ``subject`` matches every message. Consumers are not moved forward until the ``Purge`` entry that follows
+    the last step.
     """
 
     __slots__ = ("end", "start", "subject", "timestamp")
@@ -83,7 +84,7 @@ class PurgeRange:
 
 @final
 class DeleteMessage:
-    """Remove the message at ``seq``; where it ``erases``, from every disk, too (STR-MDEL-001)."""
+    """Remove the message at ``seq``. If ``erases`` is true, also overwrite the message on every disk (STR-MDEL-001)."""
 
     __slots__ = ("erases", "seq", "timestamp")
 
@@ -95,9 +96,10 @@ class DeleteMessage:
 
 @final
 class Fire:
-    """Let the schedule at ``seq`` have its message stored; ``following`` says when it fires next (STR-SCH-005).
+    """Fire the schedule at ``seq``, which stores the scheduled message (STR-SCH-005).
 
-    ``target`` is where the message goes; empty: where the schedule says, which no transform changes.
+    ``following`` is the time at which the schedule fires next. ``target`` is the subject of the new message. If
+    ``target`` is empty, no subject transform applies and the schedule's own target is used.
     """
 
     __slots__ = ("following", "seq", "target", "timestamp")
@@ -150,7 +152,10 @@ class TrimPerSubject:
 
 @final
 class Configure:
-    """Put ``config`` (canonical, ``types.plain``) in force, pruning what it no longer admits (STR-UPD-007)."""
+    """Apply a new stream configuration, and remove the messages that exceed its limits (STR-UPD-007).
+
+    ``config`` is in the canonical encoding of ``types.plain``.
+    """
 
     __slots__ = ("config", "timestamp")
 
@@ -230,7 +235,7 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
             writer.i64(entry.timestamp)
         case TrimRange():
             writer.u64(_TRIM_RANGE)
-            writer.u64(entry.end - 1)  # Both trims store the last sequence of their range.
+            writer.u64(entry.end - 1)  # Both kinds of trim entry store the last sequence of their range.
             writer.i64(entry.timestamp)
             writer.u64(entry.start)
         case TrimPerSubject():
@@ -245,7 +250,10 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
 
 @final
 class PublishEncoder:
-    """Encodes publishes as ``write_stream_entry`` does, behind ``prefix``; what many in a row share is encoded once."""
+    """A fast encoder for publishes, which produces ``prefix`` followed by the same bytes as ``write_stream_entry``.
+
+    A subject or timestamp that consecutive publishes share is encoded only once.
+    """
 
     __slots__ = ("_begin", "_end", "_prefix", "_subject", "_timestamp")
 
@@ -270,7 +278,7 @@ class PublishEncoder:
 
 
 def read_stream_entry(reader: Reader) -> StreamEntry:
-    """Return the entry that stands next; raise ``CorruptData`` where none does."""
+    """Decode the next stream entry from ``reader``. Raise ``CorruptData`` if the bytes are not a valid entry."""
     kind = reader.u64()
     if kind == _PUBLISH:
         return Publish(reader.blob(), reader.u64(), reader.blob(), reader.i64())
@@ -306,9 +314,10 @@ def _read_removal(reader: Reader, kind: int) -> Removal:
 
 @final
 class Stored:
-    """The message was stored; ``rolled_up``, ``sub`` or ``all``, says whose place it took (STR-ROL-001).
+    """The outcome of a publish whose message was stored.
 
-    ``previous`` is where the subject's last message stood until then, 0 where there was none.
+    ``rolled_up`` is ``sub`` or ``all`` if the message was a rollup that replaced earlier messages (STR-ROL-001).
+    ``previous`` is the sequence of the subject's previous message, or 0 if the subject had none.
     """
 
     __slots__ = ("message", "previous", "rolled_up")
@@ -321,9 +330,9 @@ class Stored:
 
 @final
 class Skipped:
-    """No consumer was interested: the message took ``seq`` and was not kept (STR-SEQ-002).
+    """The outcome of a publish that no consumer was interested in: it used up ``seq`` but was not stored (STR-SEQ-002).
 
-    It ``empties`` the stream where it was to take the place of all (STR-ROL-005).
+    ``empties`` is true if the message was a rollup of the whole stream, which leaves the stream empty (STR-ROL-005).
     """
 
     __slots__ = ("empties", "seq")
@@ -335,7 +344,7 @@ class Skipped:
 
 @final
 class Duplicate:
-    """A message with the same ID was stored at ``seq`` inside the window (STR-DUP-001)."""
+    """The outcome of a publish whose ID was already stored at ``seq`` within the duplicate window (STR-DUP-001)."""
 
     __slots__ = ("seq",)
 
@@ -345,7 +354,7 @@ class Duplicate:
 
 @final
 class Refused:
-    """Nothing changed; ``error`` says why."""
+    """The outcome of an entry that was rejected with ``error`` and did not change the stream."""
 
     __slots__ = ("error",)
 
@@ -355,7 +364,10 @@ class Refused:
 
 @final
 class Removed:
-    """``count`` messages were removed; ``markers`` took the places of those that grew too old (STR-SDM-001)."""
+    """The outcome of an entry that removed ``count`` messages.
+
+    ``markers`` holds the subject delete markers that replaced expired messages (STR-SDM-001).
+    """
 
     __slots__ = ("count", "markers")
 

@@ -1,7 +1,7 @@
-"""When messages grow too old: by the stream's ``max_age`` and by a TTL of their own (STR-LIM-010, STR-TTL).
+"""Message expiry, by the stream's ``max_age`` and by per-message TTLs (STR-LIM-010, STR-TTL).
 
-Messages reach ``max_age`` in the order of their sequences, so one place in the stream tells how far age was looked at;
-those that live for ever (``Nats-TTL: never``) are passed over there.
+Messages reach ``max_age`` in sequence order, so a single cursor is enough to find the next message that expires. The
+cursor skips messages that never expire (``Nats-TTL: never``).
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ _TTL_MAX: Final[Nanos] = (1 << 63) - 1
 
 
 def parse_ttl(value: bytes | None) -> Nanos:
-    """Return the TTL that the header ``Nats-TTL`` states in ns, cut to whole seconds; or one of the marks above."""
+    """Return the TTL in a ``Nats-TTL`` header value, in nanoseconds, rounded down to whole seconds.
+
+    Return ``NO_TTL`` for a missing or empty value, ``FOREVER`` for ``never``, and ``INVALID`` for an invalid value.
+    """
     if not value:
         return NO_TTL
     if value.lower() == b"never":
@@ -38,18 +41,18 @@ def parse_ttl(value: bytes | None) -> Nanos:
 
 @final
 class Expiry:
-    """The ages of the messages of one stream; ``honours_ttl`` as the configuration says."""
+    """Tracks when the messages of one stream expire. ``honours_ttl`` is true if the stream allows per-message TTLs."""
 
     def __init__(self, store: MessageStore, *, honours_ttl: bool) -> None:
         self.honours_ttl = honours_ttl
         self._store = store
         self.aged: Seq = 0
-        """Before it no message is left that ages."""
+        """No message below this sequence can expire through ``max_age``."""
         self._own: list[tuple[Nanos, Seq]] = []
         self._forever: dict[Seq, None] = {}
 
     def add(self, message: StoredMessage) -> None:
-        """Note the TTL of a message that was just stored."""
+        """Record the TTL of a message that was just stored."""
         if not self.honours_ttl or message.header_size == 0:
             return
         ttl = parse_ttl(get(message.headers(), b"Nats-TTL"))
@@ -59,22 +62,22 @@ class Expiry:
             heappush(self._own, (min(message.ts + ttl, I64_MAX), message.seq))
 
     def allow(self) -> None:
-        """Honour TTLs from now on, also those of what is stored already (STR-TTL-007)."""
+        """Enable per-message TTLs, including the TTLs of messages that are already stored (STR-TTL-007)."""
         if not self.honours_ttl:
             self.honours_ttl = True
             for message in self._store.messages():
                 self.add(message)
 
     def forget(self, seq: Seq) -> None:
-        """Note that the message at ``seq`` is gone."""
+        """Record that the message at ``seq`` was removed."""
         self._forever.pop(seq, None)
 
     def clear(self) -> None:
-        """Note that all messages are gone."""
+        """Record that all messages were removed."""
         self._own, self._forever = [], {}
 
     def write(self, writer: Writer) -> None:
-        """Append what the messages' headers say of their ages, so that they need not be read again."""
+        """Append the per-message expiry times, so that a restart does not have to read the message headers again."""
         own = [(when, seq) for when, seq in sorted(self._own) if seq in self._store]
         writer.u64(len(own))
         for when, seq in own:
@@ -83,12 +86,15 @@ class Expiry:
         writer.u64s(sorted(self._forever))
 
     def read(self, reader: Reader) -> None:
-        """Take up what ``write`` wrote."""
+        """Load the expiry times that ``write`` encoded."""
         self._own = [(reader.i64(), reader.u64()) for _ in range(reader.count())]
         self._forever = dict.fromkeys(reader.u64s())
 
     def next_too_old(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
-        """Return a message whose time is over at ``now``; to be removed before this is asked again."""
+        """Return a message that has expired at ``now``, or None.
+
+        The caller must remove that message before the next call.
+        """
         while self._own and self._own[0][0] <= now:
             _, seq = heappop(self._own)
             message = self._store.get(seq)
@@ -98,7 +104,7 @@ class Expiry:
         return first if first is not None and now - first.ts >= max_age else None
 
     def next_deadline(self, max_age: Nanos) -> Nanos | None:
-        """Return when the next message grows too old."""
+        """Return the time at which the next message expires, or None."""
         while self._own and self._store.get(self._own[0][1]) is None:
             heappop(self._own)
         first = self._first_that_ages() if max_age else None

@@ -1,7 +1,8 @@
-"""The rules for what releases since 2.11 added to streams: markers, counters, schedules, transforms, republishing.
+"""Configuration rules for delete markers, counters, schedules, the persist mode, subject transforms and republishing.
 
-Each function here looks at a configuration whose simple defaults are filled in; those that force an option correct the
-configuration in place, or refuse to where the request is pedantic (STR-CFG-039).
+Most of these features were added in nats-server 2.11 or later. Each function expects a configuration whose simple
+defaults are filled in. If a feature requires another option, the function sets that option in place, or returns an
+error if the request is pedantic (STR-CFG-039).
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _EVERYTHING: Final = ">"
 
 
 def required_api_level(config: StreamConfig) -> int:
-    """Return the API level that a stream's options ask of a server (STR-CFG-038)."""
+    """Return the API level that a server needs to support the stream's options (STR-CFG-038)."""
     if config.allow_batched:
         return 4
     newer = config.allow_msg_counter or config.allow_atomic or config.allow_msg_schedules
@@ -43,7 +44,7 @@ def required_api_level(config: StreamConfig) -> int:
 
 
 def check_functions(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
-    """Check delete markers, schedules and the persist mode, in their order (STR-CFG-030, STR-CFG-034, STR-CFG-035)."""
+    """Check delete markers, schedules and the persist mode, in that order (STR-CFG-030, STR-CFG-034, STR-CFG-035)."""
     return (
         _fill_delete_marker(config, profile, pedantic=pedantic)
         or _fill_schedules(config, pedantic=pedantic)
@@ -56,7 +57,7 @@ def _invalid(reason: str) -> ApiError:
 
 
 def check_counter(config: StreamConfig) -> ApiError | None:
-    """Check what a stream of counters cannot be (STR-CFG-031)."""
+    """Reject the options that are incompatible with a counter stream (STR-CFG-031)."""
     if not config.allow_msg_counter:
         return None
     if config.discard is Discard.NEW:
@@ -71,7 +72,7 @@ def check_counter(config: StreamConfig) -> ApiError | None:
 
 
 def _fill_delete_marker(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
-    """Let markers expire and roll up: both is what they are made of (STR-CFG-030)."""
+    """Validate the delete marker TTL, and enable the TTLs and rollups that delete markers need (STR-CFG-030)."""
     ttl = config.subject_delete_marker_ttl
     if ttl < 0:
         return _invalid("subject delete marker TTL must not be negative")
@@ -86,7 +87,7 @@ def _fill_delete_marker(config: StreamConfig, profile: Profile, *, pedantic: boo
 
 
 def _fill_schedules(config: StreamConfig, *, pedantic: bool) -> ApiError | None:
-    """Let schedules roll up: there is one a subject (STR-CFG-034)."""
+    """Enable rollups if schedules are allowed, because each subject holds only one schedule (STR-CFG-034)."""
     if not config.allow_msg_schedules:
         return None
     if config.discard is Discard.NEW:
@@ -116,7 +117,7 @@ def _check_persist_mode(config: StreamConfig) -> ApiError | None:
 
 
 def check_transform(transform: SubjectTransform) -> ApiError | None:
-    """Check the transform of a stream (STR-CFG-023)."""
+    """Check the subject transform of a stream (STR-CFG-023)."""
     if transform.src and not is_valid_config_subject(transform.src.encode()):
         return STREAM_TRANSFORM_INVALID_SOURCE.filled(f"invalid subject {transform.src}")
     fault = transform_fault(transform)
@@ -124,7 +125,7 @@ def check_transform(transform: SubjectTransform) -> ApiError | None:
 
 
 def transform_fault(transform: SubjectTransform) -> str:
-    """Return what is wrong with a transform whose source is a valid pattern, empty where nothing is."""
+    """Return the error text for a transform whose source is a valid pattern, or an empty string if it is valid."""
     if not transform.dest:
         return ""
     parsed = parse_transform((transform.src or _EVERYTHING).encode(), transform.dest.encode())
@@ -132,7 +133,7 @@ def transform_fault(transform: SubjectTransform) -> str:
 
 
 def fill_republish(republish: Republish, subjects: list[str], *, pedantic: bool) -> ApiError | None:
-    """Put the default source into ``republish`` where it has none, and check it (STR-CFG-024)."""
+    """Set the default source if ``republish`` has none, and validate the republish configuration (STR-CFG-024)."""
     if not republish.src:
         if pedantic:
             return PEDANTIC.filled("republish source can not be empty")
@@ -149,7 +150,7 @@ def fill_republish(republish: Republish, subjects: list[str], *, pedantic: bool)
 
 
 def check_update(old: StreamConfig, new: StreamConfig) -> ApiError | None:
-    """Tell which of the newer functions an update may not change so (STR-CFG-031, 034, 035)."""
+    """Reject forbidden changes to counters, schedules and the persist mode (STR-CFG-031, STR-CFG-034, STR-CFG-035)."""
     if old.allow_msg_counter is not new.allow_msg_counter:
         return _invalid("stream configuration update can not change message counter setting")
     if old.allow_msg_schedules and not new.allow_msg_schedules:

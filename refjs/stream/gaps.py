@@ -11,7 +11,7 @@ from typing import Final, final
 from refjs.types.units import Seq
 
 LONG_GAP: Final = 1024
-"""Only gaps longer than this are recorded."""
+"""Only gaps of more than this many sequences are recorded."""
 _PRUNE_MIN: Final = 64
 
 
@@ -28,7 +28,7 @@ class SequenceGaps:
         return len(self._from)
 
     def add(self, start: Seq, end: Seq, first_stored: Seq) -> None:
-        """Record the gap ``[start, end)``.  Gaps before ``first_stored`` are dropped from time to time."""
+        """Record the gap ``[start, end)``. Gaps before ``first_stored`` are pruned periodically."""
         if len(self._from) >= self._prune_at:
             gone = bisect_right(self._to, first_stored)
             self._from, self._to = self._from[gone:], self._to[gone:]

@@ -1,14 +1,14 @@
 """Incremental work on a message store: scanning many messages in short steps.
 
-A server handles one event at a time, so a scan of a million messages would block every client.  Such work is split
-into steps, and other events run between the steps (docs/decisions/0030).  The store can therefore change during the
-work.  It reports each removal to the objects in ``stream.incremental_state``, so that the results stay exact.
+A server handles one event at a time, so a scan of a million messages would block every client. Long scans are split
+into steps, and other events run between the steps (docs/decisions/0030). The store can therefore change during a scan.
+The store reports each removal to the objects in ``stream.incremental_state``, so that the results stay exact.
 
 - ``count_step`` counts the messages that match a consumer's filters.
-- ``MissingSeqs`` lists the deleted sequences for a stream info.
+- ``MissingSeqs`` lists the deleted sequences for a STREAM.INFO response.
 - ``end_of_step`` chooses the range for one step of a large removal.
 
-Nothing here is part of the stream's state, and no rule of JetStream depends on it.  The steps are scheduled by
+Incremental work is not part of the stream's state, and no rule of JetStream depends on it. The steps are scheduled by
 ``jetstream.streams.incremental`` on a leader and through ``replica.incremental`` on a follower.
 """
 
@@ -24,7 +24,7 @@ from refjs.stream.store import MessageStore
 from refjs.types.units import Seq, Subject
 
 _TALLIES_MAX: Final = 8
-"""A store keeps at most this many tallies.  A tally is left over if its consumer is never created."""
+"""The maximum number of tallies that a store keeps. A tally is never used if its consumer is never created."""
 _COUNTED_PAGES: Final = 8
 """The number of index pages that one step of a tally covers."""
 _MISSING_MAX: Final = 1_000_000
@@ -35,7 +35,7 @@ def end_of_step(store: MessageStore, start: Seq, count: int) -> Seq:
     if store.num_deleted == 0:
         return start + count
     message = store.next_from(start)
-    if message is not None and store.pages is not None and message.seq < store.pages.end:  # Read only one page.
+    if message is not None and store.pages is not None and message.seq < store.pages.end:  # Read only one index page.
         return min((message.seq // ROWS + 1) * ROWS, message.seq + count)
     while message is not None and count > 1:
         message = store.next_from(message.seq + 1)
@@ -47,7 +47,7 @@ def end_of_step(store: MessageStore, start: Seq, count: int) -> Seq:
 
 
 def count_step(store: MessageStore, tally: Tally) -> bool:
-    """Advance ``tally`` by a few pages, and return whether more remain."""
+    """Advance ``tally`` by a few index pages, and return whether more pages remain."""
     first, pages = store.next_from(tally.next), store.pages
     start = tally.end if first is None else min(first.seq, tally.end)
     end = min((start // ROWS + _COUNTED_PAGES) * ROWS, tally.end)
@@ -62,12 +62,12 @@ def count_step(store: MessageStore, tally: Tally) -> bool:
 
 
 def keep_tally(store: MessageStore, tally: Tally) -> None:
-    """Make the store report removals to ``tally`` until ``take_tally`` returns it."""
+    """Register ``tally`` with the store, which reports removals to it until ``take_tally`` returns the tally."""
     store.tallies = [*store.tallies[1 - _TALLIES_MAX :], tally]
 
 
 def take_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally | None:
-    """Remove and return the store's tally for ``patterns`` from ``seq`` on, if it has one."""
+    """Remove and return the store's tally for ``patterns`` that starts at ``seq``, or None if there is none."""
     for tally in store.tallies:
         if tally.seq == seq and tally.patterns == patterns:
             store.tallies = [other for other in store.tallies if other is not tally]
@@ -82,7 +82,8 @@ def take_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally 
 class MissingSeqs:
     """The interior sequences that held no message when this object was created, in ascending order (STR-INF-003).
 
-    An empty store has none.  The list is cut off after about a million, because a mirror can lack any number.
+    An empty store has no missing sequences. The list is truncated after about a million sequences, because the gaps in
+    a mirror can be arbitrarily large.
     """
 
     def __init__(self, store: MessageStore) -> None:
@@ -91,7 +92,10 @@ class MissingSeqs:
         self._parts: Iterator[list[Seq]] = _find(store, removals, store.num_deleted)
 
     def parts(self) -> Iterator[list[Seq]]:
-        """Yield the sequences of about one page at a time.  A part may be empty.  The caller must take every part."""
+        """Yield the missing sequences in lists that each cover about one index page.
+
+        A list may be empty. The caller must exhaust the iterator.
+        """
         while (part := next(self._parts, None)) is not None:
             yield part
 
@@ -120,7 +124,10 @@ def _find(store: MessageStore, removals: Removals, left: int) -> Iterator[list[S
 
 
 def _next_stored(store: MessageStore, removals: Removals) -> list[Seq]:
-    """Return the sequences that the next page held when the scan began.  The last page also yields the scan's end."""
+    """Return the sequences that the next index page held when the scan began.
+
+    The result for the last page also includes the end sequence of the scan.
+    """
     number, end = removals.next // ROWS, removals.end
     stored, removed = stored_in(store, number), removals.pages.pop(number, None)
     if removed is not None:

@@ -1,6 +1,7 @@
 """The records that a message store keeps for incremental work in progress.
 
-The store updates them when it removes messages.  ``stream.incremental`` explains the idea and performs the scans.
+The store updates these records when it removes messages. ``stream.incremental`` explains the design and performs the
+scans.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class Tally:
     __slots__ = ("count", "end", "next", "numbers", "patterns", "seq", "subjects")
 
     def __init__(self, patterns: list[Subject], seq: Seq, end: Seq, subjects: dict[Subject, int]) -> None:
-        """Start at zero.  ``subjects`` maps each stored subject that matches to the number of its chain."""
+        """Start the count at zero. ``subjects`` maps each matching stored subject to the number of its chain."""
         self.patterns = patterns
         self.seq = seq
         self.next = seq
@@ -46,7 +47,7 @@ class Tally:
 class Removals:
     """The messages in ``[next, end)`` that were removed after a ``MissingSeqs`` scan began, by page number.
 
-    The scan has already passed everything before ``next``.  The store calls ``finish`` before it drops all messages.
+    The scan has already covered the sequences below ``next``. The store calls ``finish`` before it drops all messages.
     """
 
     __slots__ = ("end", "finish", "next", "pages")
@@ -65,29 +66,32 @@ class Removals:
 
 @final
 class Discarded(Generic[T]):
-    """Purged messages that still occupy memory.  Freeing a million of them at once would take a tenth of a second."""
+    """Purged messages that still occupy memory. Freeing a million messages at once would take a tenth of a second."""
 
     def __init__(self) -> None:
         self._messages: list[dict[Seq, StoredMessage]] = []
         self._subjects: list[SubjectTree[T]] = []
 
     def clear(self) -> None:
-        """Free everything at once."""
+        """Free all discarded messages and subjects at once."""
         self._messages, self._subjects = [], []
 
     def is_empty(self) -> bool:
-        """Return whether nothing is left to free."""
+        """Return whether all discarded messages and subjects have been freed."""
         return not self._messages and not self._subjects
 
     def add(self, messages: dict[Seq, StoredMessage], subjects: SubjectTree[T]) -> None:
-        """Take the last reference to each collection.  A small collection is freed immediately."""
+        """Take ownership of both collections, to free them incrementally. A small collection is freed immediately."""
         if len(messages) > _FREED_AT_ONCE:
             self._messages.append(messages)
         if len(subjects) * _SUBJECT_COST > _FREED_AT_ONCE:
             self._subjects.append(subjects)
 
     def free(self, count: int) -> None:
-        """Free about ``count`` messages, or subjects of the same cost.  An emptied dict takes a step of its own."""
+        """Free about ``count`` messages, or an equivalent number of subjects.
+
+        Freeing an emptied dict is a separate step.
+        """
         if self._messages and self._messages[-1]:
             messages = self._messages[-1]
             for _ in range(min(count, len(messages))):

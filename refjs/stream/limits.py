@@ -1,8 +1,9 @@
 """The limits that a stream update enforces, and the order in which it enforces them (STR-UPD-007).
 
-The order matters.  Applying ``max_msgs`` before ``max_msgs_per_subject`` can leave fewer messages than the reverse.
-``Stream`` follows ``ENFORCEMENT_ORDER`` when it applies a new configuration.  A leader that removes the excess in steps
-beforehand (``jetstream.streams.incremental``) follows the same list, so both leave the same messages.
+The order of the limits affects the result. Applying ``max_msgs`` before ``max_msgs_per_subject`` can leave fewer
+messages than the reverse order. ``Stream`` follows ``ENFORCEMENT_ORDER`` when it applies a new configuration. A leader
+that first removes the excess messages incrementally (``jetstream.streams.incremental``) follows the same order, so both
+methods leave the same messages.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ class Limit(Enum):
 
 
 ENFORCEMENT_ORDER: Final = (Limit.SIZE, Limit.PER_SUBJECT, Limit.AGE)
-"""The order that nats-server uses."""
+"""The order in which nats-server enforces the limits."""
 
 
 def is_enforced(limit: Limit, old: StreamConfig, new: StreamConfig) -> bool:
@@ -31,7 +32,7 @@ def is_enforced(limit: Limit, old: StreamConfig, new: StreamConfig) -> bool:
     match limit:
         case Limit.SIZE:
             return new.discard is not Discard.NEW
-        case Limit.PER_SUBJECT:  # A limit that is no lower than before already holds.
+        case Limit.PER_SUBJECT:  # If the limit was not lowered, every subject is already within it.
             return new.max_msgs_per_subject > 0 and not 0 < old.max_msgs_per_subject <= new.max_msgs_per_subject
         case Limit.AGE:
             return True

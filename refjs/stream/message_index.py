@@ -1,9 +1,11 @@
-"""The index of messages that are on disk: rows of a fixed size, in pages that are themselves on disk when not in use.
+"""The index of the messages on disk: fixed-size rows, grouped into pages that are also kept on disk when not in use.
 
-A row says of one sequence where its body is, how large it is, when it was stored, on which subject (as the number of
-its chain) and which messages of that subject come before and after it.  A page holds the rows of ``ROWS`` sequences in
-one array of bytes; a few pages stay in memory, the others are written to the body store and read again when asked for.
-Each is written twice, for the messages of a thousand rows would be out of reach with one of them.
+A row describes one message. The row holds the location and size of the body, the timestamp, the subject (as the number
+of its chain), and the sequences of the previous and next messages on that subject.
+
+A page holds the rows of ``ROWS`` sequences in one byte array. A few pages stay in memory. All other pages are written
+to the body store and read back on demand. Each page is written twice, because losing the only copy would make about a
+thousand messages unreachable.
 """
 
 from __future__ import annotations
@@ -22,22 +24,22 @@ from refjs.types.units import Nanos, Seq
 ROWS: Final = 1024
 _LOADED_MAX: Final = 64
 _FIELDS: Final = 7
-"""How many numbers say where a page is."""
-_ROW: Final = Struct("<IIIqQQQ")  # chain (0: no message), header size, size, time, place, older, newer
+"""The number of integers that describe one page in the saved index."""
+_ROW: Final = Struct("<IIIqQQQ")  # chain (0 if no message), header size, size, timestamp, location, older, newer
 _CHAIN: Final = Struct("<I")
 _LINK: Final = Struct("<Q")
 _ROW_SIZE: Final = _ROW.size
 _ROW_NUMBERS: Final = _ROW_SIZE // _CHAIN.size
 _LOCATION_AT: Final = 20
 _LOCATION_END: Final = 6
-"""The number in a row that is the upper half of its place."""
+"""The index of the 32-bit word in a row that holds the upper half of the body's location."""
 _OLDER_AT: Final = 28
 _NEWER_AT: Final = 36
 
 
 @final
 class IndexRow:
-    """What the index knows of a message."""
+    """The index data for one message."""
 
     __slots__ = ("chain", "header_size", "location", "newer", "older", "size", "ts")
 
@@ -47,7 +49,7 @@ class IndexRow:
 
 @final
 class _Page:
-    """Rows of neighbouring sequences; ``rows`` is empty while only the body store has them."""
+    """The index rows of consecutive sequences. ``rows`` is empty while the page is not loaded into memory."""
 
     __slots__ = ("count", "highest", "is_changed", "is_loaded", "location", "lowest", "rows", "size", "twin")
 
@@ -58,16 +60,16 @@ class _Page:
         self.count = 0
         self.location = 0
         self.twin = 0
-        """Where the second copy is."""
+        """The location of the page's second copy in the body store."""
         self.size = 0
         self.lowest = 0
-        """The bodies of this page are in the segments from this number on."""
+        """The lowest segment number that can hold a message body of this page."""
         self.highest = 0
 
 
 @final
 class MessageIndex:
-    """Rows by sequence; every method that reads a page may raise ``LostBodyError``."""
+    """The index rows, by sequence. Every method that reads a page may raise ``LostBodyError``."""
 
     def __init__(self, body_store: BodyStore) -> None:
         self._body_store = body_store
@@ -75,9 +77,9 @@ class MessageIndex:
         self._loaded: dict[int, _Page] = {}
         self.count = 0
         self.end: Seq = 0
-        """All rows are of sequences below this one."""
+        """Every row in the index has a sequence below this value."""
         self.has_moved = False
-        """Whether some body is not where it was first."""
+        """Whether compaction has moved any message body from its original location."""
 
     def __contains__(self, seq: Seq) -> bool:
         page = self._pages.get(seq // ROWS)
@@ -88,7 +90,7 @@ class MessageIndex:
         return at < len(rows) and _chain_at(rows, at) != 0
 
     def get(self, seq: Seq) -> IndexRow | None:
-        """Return the row of ``seq``."""
+        """Return the row of ``seq``, or None if there is none."""
         page = self._pages.get(seq // ROWS)
         if page is None:
             return None
@@ -99,7 +101,10 @@ class MessageIndex:
         return IndexRow(_ROW.unpack_from(rows, at))
 
     def add_all(self, messages: list[StoredMessage], chains: list[int]) -> None:
-        """Add the rows of ``messages``, which must lie behind all others, each with the number of its chain."""
+        """Add rows for ``messages``, whose sequences must be higher than all existing rows.
+
+        ``chains`` holds the chain number of each message.
+        """
         page, rows, above, last = _Page(), bytearray(), 0, -1
         for message, chain in zip(messages, chains, strict=True):
             seq, location = message.seq, message.location
@@ -122,7 +127,7 @@ class MessageIndex:
         self.count += len(messages)
 
     def _begin_page(self, number: int) -> _Page:
-        """Return a page to which rows are added, a new one where it is not there yet."""
+        """Return the page ``number`` for adding rows, and create the page if it does not exist."""
         page = self._pages.get(number)
         if page is None:
             page = self._pages[number] = _Page()
@@ -131,7 +136,7 @@ class MessageIndex:
         return page
 
     def remove(self, seq: Seq) -> None:
-        """Remove the row of ``seq``, which must be there; a page without rows goes."""
+        """Remove the row of ``seq``, which must exist. A page is deleted when its last row is removed."""
         number = seq // ROWS
         page = self._pages[number]
         page.count -= 1
@@ -145,11 +150,11 @@ class MessageIndex:
         self._release(page)
 
     def clear(self) -> None:
-        """Remove all rows; the caller releases all that is in the body store."""
+        """Remove all rows. The caller must release the space in the body store."""
         self._pages, self._loaded, self.count = {}, {}, 0
 
     def link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
-        """Change who comes before or after ``seq`` on its subject."""
+        """Set the sequence of the previous or next message on the same subject as ``seq``."""
         if older is not None:
             self._write(seq, _OLDER_AT, older)
         if newer is not None:
@@ -174,20 +179,20 @@ class MessageIndex:
         return 0
 
     def _page_after(self, number: int) -> int:
-        """Return the number of the first page behind ``number``, or where it would be."""
+        """Return the number of the first page after ``number``, or a number beyond the last page if there is none."""
         if number + 1 in self._pages:
             return number + 1
         return next((other for other in self._pages if other > number), number + 1 + self.end // ROWS)
 
     def count_between(self, start: Seq, end: Seq, chains: set[int]) -> int:
-        """Return how many rows from ``start`` up to ``end`` belong to ``chains``."""
+        """Return the number of rows in ``[start, end)`` that belong to ``chains``."""
         count = 0
         for first, numbers in self.chains_from(start, end):
             count += sum(map(chains.__contains__, numbers[: end - first]))
         return count
 
     def count_all_from(self, seq: Seq) -> int:
-        """Return how many rows there are from ``seq`` on; only the page that it is in is read for that."""
+        """Return the number of rows at or after ``seq``. Only the page that contains ``seq`` is read."""
         first = seq // ROWS
         count = sum([page.count for number, page in self._pages.items() if number > first])
         page = self._pages.get(first)
@@ -196,9 +201,10 @@ class MessageIndex:
         )
 
     def chains_from(self, seq: Seq, end: Seq = 0) -> Iterator[tuple[Seq, list[int]]]:
-        """Yield the chains of all sequences from ``seq`` on, a page at a time behind its first one; 0 for no row.
+        """Yield the chain numbers of the sequences at or after ``seq``, one page at a time.
 
-        Pages at ``end`` (0: that of all) or behind it are left out.
+        Each item holds a first sequence and the chain numbers from that sequence to the end of the page. A chain number
+        of 0 means that the sequence has no row. Pages that start at or after ``end`` are omitted, unless ``end`` is 0.
         """
         end = end or self.end
         for number in [each for each in self._pages if (each + 1) * ROWS > seq and each * ROWS < end]:
@@ -206,7 +212,7 @@ class MessageIndex:
             yield first, _chains_in(self._rows(number, self._pages[number]), first % ROWS)
 
     def stored_in(self, number: int) -> list[Seq]:
-        """Return the sequences that have a row in a page; one without holes is not read for it."""
+        """Return the sequences that have a row in page ``number``. A full page does not have to be read."""
         page, start = self._pages.get(number), number * ROWS
         if page is None:
             return []
@@ -215,38 +221,39 @@ class MessageIndex:
         return [seq for seq, chain in enumerate(_chains_in(self._rows(number, page), 0), start) if chain]
 
     def chains_between(self, start: Seq, end: Seq) -> Iterator[tuple[Seq, int]]:
-        """Yield the sequences from ``start`` up to ``end`` that have a row, each with its chain."""
+        """Yield each sequence in ``[start, end)`` that has a row, with its chain number."""
         for first, numbers in self.chains_from(start, end):
             for seq, chain in enumerate(numbers[: end - first], first):
                 if chain:
                     yield seq, chain
 
     def locations(self) -> list[tuple[int, int]]:
-        """Return where the bodies and the pages are in the body store, each with its size."""
+        """Return the location and size of every message body and index page in the body store."""
         bodies = [
             (row.location, row.size) for _, row in self.all()
-        ]  # first: pages may be written while others are read
+        ]  # List the bodies first, because loading one page can write another page to a new location.
         pages = [(location, page.size) for page in self._pages.values() for location in (page.location, page.twin)]
         return [each for each in bodies + pages if each[0]]
 
     def around(self, segment: int, start: Seq = 0) -> list[int]:
-        """Return the pages from that of ``start`` on which may have bodies in ``segment``."""
+        """Return the numbers of the pages that may have bodies in ``segment``, from the page of ``start`` onwards."""
         first = start // ROWS
         return [
             number for number, page in self._pages.items() if page.lowest <= segment <= page.highest and number >= first
         ]
 
     def inside(self, segment: int, number: int) -> list[Seq]:
-        """Return the sequences of a page whose bodies are in ``segment``."""
+        """Return the sequences in page ``number`` whose bodies are in ``segment``."""
         rows = self._rows(number, self._pages[number])
         locations, shift = _location_ends_in(rows), SEGMENT_SHIFT - 32
-        if not any(each >> shift == segment for each in dict.fromkeys(locations)):  # most have none
+        # Most pages have no body in the segment.
+        if not any(each >> shift == segment for each in dict.fromkeys(locations)):
             return []
         chains = _chains_in(rows, 0)
         return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
 
     def all(self) -> Iterator[tuple[Seq, IndexRow]]:
-        """Yield all rows; ``link`` may be called meanwhile."""
+        """Yield all rows with their sequences. ``link`` may be called during the iteration."""
         for number, page in list(self._pages.items()):
             yield from self._rows_of(number, page)
 
@@ -255,14 +262,14 @@ class MessageIndex:
         return [(seq, IndexRow(values)) for seq, values in rows if values[0]]
 
     def move(self, seq: Seq, location: int) -> None:
-        """Note that the body of ``seq`` is at ``location`` now."""
+        """Record that the body of ``seq`` has moved to ``location``."""
         self.has_moved = True
         self._write(seq, _LOCATION_AT, location)
         page = self._pages[seq // ROWS]
         page.highest = max(page.highest, location >> SEGMENT_SHIFT)
 
     def drop_lost(self) -> list[Seq]:
-        """Forget the pages of which the body store has lost both copies; return the first sequence of each."""
+        """Drop the pages of which both copies are lost, and return the first sequence of each dropped page."""
         lost: list[int] = []
         for number, page in self._pages.items():
             try:
@@ -274,9 +281,9 @@ class MessageIndex:
         return [number * ROWS for number in lost]
 
     def forget_segment(self, segment: int, most: int) -> bool:
-        """Take back from the body store, to be written anew, the pages that are in ``segment`` themselves.
+        """Load the index pages that are stored in ``segment``, and mark them to be written again elsewhere.
 
-        No more than ``most``; return whether there were no more.
+        One call handles at most ``most`` pages. Return whether all pages in the segment have been handled.
         """
         for number, page in self._pages.items():
             if segment in (page.location >> SEGMENT_SHIFT, page.twin >> SEGMENT_SHIFT) and not page.is_changed:
@@ -300,21 +307,21 @@ class MessageIndex:
         return page.rows
 
     def _keep(self, number: int, page: _Page) -> None:
-        """Keep ``page`` in memory, and let the one go that was read longest ago."""
+        """Keep ``page`` in memory. If too many pages are loaded, evict the page that was loaded first."""
         self._loaded[number] = page
         if len(self._loaded) > _LOADED_MAX:
             oldest = next(iter(self._loaded))
             self._save(self._loaded.pop(oldest))
 
     def _save(self, page: _Page) -> None:
-        """Write a page where it has changed, and let its rows out of memory."""
+        """Write a page if it has changed, and free the memory of its rows."""
         if page.is_changed:
             self._put([page])
         page.is_loaded = False
         page.rows = bytearray()
 
     def _put(self, pages: list[_Page]) -> None:
-        """Write pages, and then their copies: what damages a stretch of the disk is to spare one of the two."""
+        """Write all first copies and then all second copies, so that one damaged disk range is unlikely to hit both."""
         for page in pages:
             self._release(page)
             page.size, page.location = len(page.rows), self._body_store.put(bytes(page.rows))
@@ -325,7 +332,7 @@ class MessageIndex:
         try:
             return self._body_store.read(page.location)
         except LostBodyError:
-            page.is_changed = True  # so that there are two copies again
+            page.is_changed = True  # Rewrite the page later, so that it has two copies again.
             return self._body_store.read(page.twin)
 
     def _release(self, page: _Page) -> None:
@@ -334,7 +341,7 @@ class MessageIndex:
             self._body_store.release(page.twin, page.size)
 
     def save(self, most: int) -> bool:
-        """Write as many changed pages at ``most`` to the body store; tell whether some are left."""
+        """If more than ``most`` pages have changed, write ``most`` of them. Return whether any pages were written."""
         changed = [page for page in self._loaded.values() if page.is_changed]
         if len(changed) <= most:
             return False
@@ -342,7 +349,7 @@ class MessageIndex:
         return True
 
     def write(self, writer: Writer) -> None:
-        """Write what has changed to the body store, and append where every page is."""
+        """Write the changed pages to the body store, and append the location of every page to ``writer``."""
         self._put([page for page in self._loaded.values() if page.is_changed])
         writer.u64(self.end)
         pages = list(self._pages.values())
@@ -356,7 +363,7 @@ class MessageIndex:
         writer.column([page.highest for page in pages])
 
     def read(self, reader: Reader, *, has_columns: bool) -> None:
-        """Take up what ``write`` wrote; the pages themselves are read when they are asked for."""
+        """Load the page locations that ``write`` encoded. The pages themselves are read on demand."""
         self.end = reader.u64()
         count = reader.count()
         columns = [reader.column(count) for _ in range(_FIELDS)] if has_columns else []
@@ -369,7 +376,10 @@ class MessageIndex:
 
 
 def _chains_in(rows: bytearray, first: int) -> list[int]:
-    """Return the chains of all rows from the ``first`` on, 0 where there is no message; far faster than one by one."""
+    """Return the chain numbers of the rows from ``first`` onwards, with 0 for each row that has no message.
+
+    Slicing an array is much faster than unpacking the rows one by one.
+    """
     numbers = array("I", rows)[first * _ROW_NUMBERS :: _ROW_NUMBERS]
     if byteorder == "big":
         numbers.byteswap()
@@ -377,7 +387,7 @@ def _chains_in(rows: bytearray, first: int) -> list[int]:
 
 
 def _location_ends_in(rows: bytearray) -> list[int]:
-    """Return the upper halves of the places where the bodies of all rows are, or were."""
+    """Return the upper 32 bits of the body location in every row, including the rows of removed messages."""
     locations = array("I", rows)[_LOCATION_END::_ROW_NUMBERS]
     if byteorder == "big":
         locations.byteswap()

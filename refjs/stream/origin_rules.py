@@ -1,6 +1,7 @@
-"""The rules for mirrors and sources in a configuration (STR-MIR-002, STR-MIR-013, STR-SRC-002).
+"""Configuration rules for mirrors and sources (STR-MIR-002, STR-MIR-013, STR-SRC-002).
 
-Where the origin is another stream of the account, what both say must fit; ``others`` are the configurations known.
+If the origin is another stream in the same account, the two configurations must be compatible. The ``others`` argument
+holds the known configurations of the account's streams.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _CYCLE: Final = table.STREAM_INVALID_CONFIG.filled("detected cycle")
 
 
 def check_mirror(config: StreamConfig, others: Others, *, pedantic: bool) -> ApiError | None:
-    """Tell why ``config`` cannot be a mirror of what it names, or None; ``mirror_direct`` follows the origin."""
+    """Return an error if the mirror configuration is invalid, or None. ``mirror_direct`` is set to match the origin."""
     mirror = config.mirror
     if mirror is None:
         return None
@@ -40,7 +41,7 @@ def check_mirror(config: StreamConfig, others: Others, *, pedantic: bool) -> Api
 
 
 def _check_options(config: StreamConfig) -> ApiError | None:
-    """Name the first option that no mirror has."""
+    """Return the error for the first option that is not allowed on a mirror, or None."""
     conflicts = (
         (config.first_seq > 0, table.MIRROR_WITH_FIRST_SEQ),
         (bool(config.subjects), table.MIRROR_WITH_SUBJECTS),
@@ -69,7 +70,7 @@ def _check_mirror_filters(config: StreamConfig, mirror: StreamSource) -> ApiErro
 
 
 def _fit(config: StreamConfig, origin: StreamConfig, *, pedantic: bool) -> ApiError | None:
-    """Check a mirror against its origin, and answer direct gets where the origin does (STR-CFG-025)."""
+    """Check a mirror against its origin, and enable direct gets if the origin allows them (STR-CFG-025)."""
     if 0 < config.max_msg_size < origin.max_msg_size:
         return table.MIRROR_MAX_MESSAGE_SIZE_TOO_BIG
     if origin.allow_direct and not config.mirror_direct and pedantic:
@@ -79,7 +80,7 @@ def _fit(config: StreamConfig, origin: StreamConfig, *, pedantic: bool) -> ApiEr
 
 
 def check_sources(config: StreamConfig, others: Others) -> ApiError | None:
-    """Tell why ``config`` cannot have the sources it names, or None."""
+    """Return an error if any source in ``config`` is invalid, or None."""
     if config.sources and config.allow_msg_schedules:
         return table.SOURCE_WITH_MSG_SCHEDULES
     seen: set[str] = set()
@@ -111,7 +112,7 @@ def _check_source(source: StreamSource) -> ApiError | None:
 
 
 def _check_repeated(key: str, source: StreamSource, seen: set[str], consumers: set[str]) -> ApiError | None:
-    """Tell whether another source is the same but for where it begins, or has the same consumer."""
+    """Return an error if an earlier source differs only in its start position, or uses the same consumer."""
     if key in seen:
         return table.SOURCE_DUPLICATE_DETECTED
     seen.add(key)
@@ -134,7 +135,10 @@ def _check_size(config: StreamConfig, source: StreamSource, others: Others) -> A
 
 
 def check_filters(config: StreamConfig) -> ApiError | None:
-    """Tell which filter is no subject: nats-server finds it when it makes the stream, after all else."""
+    """Return an error if the filter of a mirror or source is not a valid subject, or None.
+
+    nats-server detects an invalid filter while it creates the stream, after all other checks.
+    """
     mirror = config.mirror
     if mirror is not None and not _is_filter(mirror.filter_subject):
         return table.STREAM_CREATE.filled(f"subject filter '{mirror.filter_subject}' for the mirror invalid subject")
@@ -158,7 +162,11 @@ def _is_literal_subject(subject: str) -> bool:
 
 
 def _is_consumer(source: StreamSource, consumer: SourceConsumer) -> bool:
-    """Tell whether a consumer made for the copying is well named; it alone says where to begin, and what is wanted."""
+    """Return whether the durable consumer of a mirror or source is configured correctly.
+
+    The consumer needs a valid name and deliver subject. The source must not have a filter or a start position, because
+    the consumer determines both.
+    """
     if _is_no_name(consumer.name) or not _is_literal_subject(consumer.deliver_subject):
         return False
     return not (source.filter_subject or source.opt_start_seq or source.opt_start_time is not None)
@@ -174,14 +182,14 @@ def _overlap(transforms: list[SubjectTransform]) -> bool:
 
 
 def _check_deliver(external: ExternalStream) -> ApiError | None:
-    """Check where the messages of an origin elsewhere arrive (STR-MIR-013)."""
+    """Check the delivery prefix of an external origin stream (STR-MIR-013)."""
     if external.deliver and not _is_literal_subject(external.deliver):
         return table.STREAM_INVALID_EXTERNAL_DELIVERY_SUBJ.filled(external.deliver)
     return None
 
 
 def _check_api(external: ExternalStream) -> ApiError | None:
-    """Check how an origin elsewhere is asked (STR-MIR-013)."""
+    """Check the API prefix of an external origin stream (STR-MIR-013)."""
     if external.api and not _is_literal_subject(external.api):
         reason = f'stream external api prefix "{external.api}" must be a valid subject without wildcards'
         return table.STREAM_INVALID_CONFIG.filled(reason)
@@ -189,11 +197,11 @@ def _check_api(external: ExternalStream) -> ApiError | None:
 
 
 def check_cycle(config: StreamConfig, others: Others) -> ApiError | None:
-    """Tell whether what ``config`` stores could come back to it, as far as its account knows (STR-SRC-009).
+    """Return an error if the stream's mirror or sources form a cycle within the account (STR-SRC-009).
 
-    Origins are looked at in the order in which they are named, nearest first, and one that names a stream looked at
-    before it closes a cycle, also where it only is a second way to the same stream.  Where a source has a filter, and
-    no subject of the stream that reads it has anything in common with the filter, it closes none.
+    The origins are visited breadth first, in the order in which they are configured. A reference to a stream that was
+    already visited counts as a cycle, even if the reference is only a second path to the same stream. A source with a
+    filter does not count as a cycle if the filter overlaps no subject of the stream that has the source.
     """
     waiting, seen, followed = deque([config]), set[str](), set[str]()
     while waiting:

@@ -1,4 +1,4 @@
-"""Where copied messages come from: how an origin is named, and the header that says it (STR-SRC-003, STR-SRC-004)."""
+"""The keys that identify the sources of a stream, and the ``Nats-Stream-Source`` header (STR-SRC-003, STR-SRC-004)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _BETWEEN: Final = "\f"
 _ANY: Final = ">"
 _PARTS_MIN: Final = 4
 _IDENTITY: Final = 5
-"""Which part of the header is the identity, where there is one."""
+"""The index of the optional identity field in the ``Nats-Stream-Source`` header."""
 _DROPPED: Final = (
     b"Nats-Expected-Stream",
     b"Nats-Expected-Last-Sequence",
@@ -26,11 +26,11 @@ _DROPPED: Final = (
     b"Nats-Batch-Sequence",
     b"Nats-Batch-Commit",
 )
-"""What was meant for the origin alone (STR-MIR-004)."""
+"""The headers that apply only to the origin stream and are removed from a copied message (STR-MIR-004)."""
 
 
 def source_key(source: StreamSource) -> str:
-    """Return what tells a source from others: its stream, where that is, its filters and what they become."""
+    """Return the unique key of a source, built from its stream name, API prefix, consumer, filters and transforms."""
     api = "" if source.external is None else source.external.api
     name = f"{source.name}:{short_hash(api)}" if api else source.name
     if source.consumer is not None:
@@ -43,14 +43,14 @@ def source_key(source: StreamSource) -> str:
 
 
 def filters_of(source: StreamSource) -> list[str]:
-    """Return the patterns that are copied; none means all."""
+    """Return the subject filters of a source. An empty list means that all subjects are copied."""
     if source.subject_transforms:
         return [transform.src for transform in source.subject_transforms if transform.src]
     return [source.filter_subject] if source.filter_subject else []
 
 
 def as_copied(header_size: int, body: bytes) -> tuple[int, bytes]:
-    """Return a message without the headers that were meant for its origin."""
+    """Return the header size and body of a message, without the headers that apply only to the origin stream."""
     if header_size == 0 or body.find(b"\r\nNats-", 0, header_size) < 0:
         return header_size, body
     block = headers.without(body[:header_size], _DROPPED)
@@ -60,9 +60,9 @@ def as_copied(header_size: int, body: bytes) -> tuple[int, bytes]:
 def as_sourced(
     key: str, seq: Seq, subject: Subject, identity: bytes, header_size: int, body: bytes
 ) -> tuple[int, bytes]:
-    """Return a message as a source stores it: with the header that says where it was stored first (STR-SRC-003).
+    """Return the header size and body of a sourced message, with ``Nats-Stream-Source`` added (STR-SRC-003).
 
-    An empty ``subject`` or ``identity`` is left out.
+    An empty ``subject`` or ``identity`` is omitted from the header.
     """
     name, _, taken = key.encode().partition(b" ")
     value = b" ".join([name, b"%d" % seq, taken, *([subject] if subject else []), *([identity] if identity else [])])
@@ -73,7 +73,7 @@ def as_sourced(
 
 
 def read_origin(block: bytes) -> tuple[str, Seq, bytes] | None:
-    """Return the key of a message's source, its sequence there and the origin's identity; None where it has none."""
+    """Return the source key, origin sequence and origin identity from ``Nats-Stream-Source``, or None."""
     parts = (headers.get(block, SOURCE_HEADER) or b"").decode(errors="replace").split(" ")
     seq = read_u64(parts[1].encode()) if len(parts) >= _PARTS_MIN else None
     if seq is None:

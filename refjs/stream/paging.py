@@ -1,7 +1,7 @@
 """Paging: moving a store's older messages from memory to disk, and saving and loading the index that finds them.
 
-Spilling a message puts its body in the body store and adds a row to ``MessageStore.pages``.  It does not change the
-stream's state (docs/decisions/0020).  A store without a body store keeps all of its messages in memory.
+Spilling a message puts its body in the body store and adds a row to ``MessageStore.pages``. Spilling does not change
+the stream's state (docs/decisions/0020). A store without a body store keeps all of its messages in memory.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from refjs.types.message import StoredMessage
 from refjs.types.units import Seq, Subject
 
 _KEPT: Final = 3072
-"""The number of messages that stay cached after ``make_room``.  It is large so that each spill is short."""
+"""The number of messages that stay cached after ``make_room``. A large value keeps each spill to disk short."""
 _SPILLED_PER_STEP: Final = 1024
 """The number of messages that one call of ``save_index`` spills."""
 
@@ -51,7 +51,7 @@ def spill_to_disk(store: MessageStore, keep: int = 0) -> None:
 
 
 def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
-    """Make sure that each body is in the body store.  A body that is already there with its log entry is reused."""
+    """Ensure that each body is in the body store. A body that was already written as part of a log entry is reused."""
     unwritten: list[StoredMessage] = []
     for message in messages:
         if message.size == 0:
@@ -68,9 +68,9 @@ def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
 
 
 def save_index(store: MessageStore, most: int) -> bool:
-    """Do one step of the disk writes of ``write_index`` in advance, and return whether more steps are worthwhile.
+    """Do some of the disk writes of ``write_index`` in advance, and return whether another call is worthwhile.
 
-    A step either spills some messages or writes at most ``most`` changed index pages.
+    One call either spills some messages to disk or writes at most ``most`` changed index pages.
     """
     if store.pages is not None and len(store.cached) > _SPILLED_PER_STEP:
         spill_to_disk(store, len(store.cached) - _SPILLED_PER_STEP)

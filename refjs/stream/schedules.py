@@ -1,7 +1,8 @@
-"""Messages that say when others are stored: once, again and again, or by a clock (STR-SCH).
+"""Message schedules, which publish a message once, at an interval, or according to a cron pattern (STR-SCH).
 
-A schedule is a stored message with the header ``Nats-Schedule``; there is one a subject.  When it is due the leader
-proposes to let it fire, and says in the entry when it fires next: only that needs the time zones of the world.
+A schedule is a stored message with a ``Nats-Schedule`` header, and each subject holds at most one schedule. When a
+schedule is due, the leader proposes a ``Fire`` entry that includes the next firing time. Only the leader therefore
+needs the time zone database.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from refjs.types.units import SECOND, Nanos, Seq, Subject
 from refjs.wire.headers import build, get, has, parse, with_headers
 
 ONCE: Final = b"purge"
-"""What stands in the place of the next time where there is none."""
+"""The value of ``Nats-Schedule-Next`` for a schedule that will not fire again."""
 
 _PATTERN: Final = b"Nats-Schedule"
 _TARGET: Final = b"Nats-Schedule-Target"
@@ -41,7 +42,7 @@ _LEFT_OUT_WHOLE: Final = (b"Nats-Msg-Id", b"Nats-TTL", _ROLLS_UP)
 
 @final
 class Pattern:
-    """When a schedule fires: ``at`` a time, ``every`` so many ns, or by the clock."""
+    """The timing of a schedule: once ``at`` a given time, ``every`` so many nanoseconds, or by a ``cron`` pattern."""
 
     __slots__ = ("at", "cron", "every")
 
@@ -51,25 +52,25 @@ class Pattern:
         self.cron = cron
 
     def first_after(self, stored: Nanos, offset: Offset) -> Nanos | None:
-        """Return when a schedule that was ``stored`` then fires first."""
+        """Return the first firing time of a schedule that was stored at the time ``stored``."""
         if self.at is not None:
             return self.at
         return _whole(stored) + self.every if self.cron is None else self.cron.next_after(stored, offset)
 
     def next_after(self, fired: Nanos, offset: Offset) -> Nanos | None:
-        """Return when it fires after it did; None: never again.  What was missed meanwhile is not made up for."""
+        """Return the next firing time after ``fired``, or None if there is none. Missed firings are skipped."""
         if self.at is not None:
             return None
         return _whole(fired) + self.every if self.cron is None else self.cron.next_after(_whole(fired), offset)
 
 
 def _whole(time: Nanos) -> Nanos:
-    """Return the second next to ``time``."""
+    """Round ``time`` to the nearest second."""
     return (time + SECOND // 2) // SECOND * SECOND
 
 
 def parse_pattern(text: str, *, zoned: bool) -> Pattern | None:
-    """Return what ``Nats-Schedule`` states, or None; only clocks have a zone."""
+    """Parse a ``Nats-Schedule`` value, or return None if it is invalid. Only a cron pattern may have a time zone."""
     word, _, rest = text.partition(" ")
     if word == "@at" and not zoned:
         try:
@@ -84,31 +85,32 @@ def parse_pattern(text: str, *, zoned: bool) -> Pattern | None:
 
 
 def pattern_of(block: bytes) -> Pattern | None:
-    """Return when the message with these headers lets another one be stored; None where it is no schedule."""
+    """Return the schedule pattern in a header block, or None if the block has no valid pattern."""
     text = get(block, _PATTERN)
     return parse_pattern(text.decode("utf-8", "replace"), zoned=has(block, ZONE)) if text else None
 
 
 def target_of(schedule: StoredMessage) -> Subject:
-    """Return where a schedule has its messages stored."""
+    """Return the subject on which a schedule publishes its messages."""
     return get(schedule.headers(), _TARGET) or b""
 
 
 def zone_of(block: bytes) -> str:
-    """Return the time zone that a schedule names; empty for UTC."""
+    """Return the name of a schedule's time zone, or an empty string for UTC."""
     return (get(block, ZONE) or b"").decode("utf-8", "replace")
 
 
-# -- what is asked of a publish ---------------------------------------------------------------------------------------
+# -- checking a publish --------------------------------------------------------------------------------------------
 
 
 def check(config: StreamConfig, store: MessageStore, entry: Publish) -> ApiError | None:
-    """Return why the headers of ``entry`` that concern schedules are refused, in nats-server's order (STR-SCH-002).
+    """Return an error if the schedule headers of ``entry`` are invalid, checked in nats-server's order (STR-SCH-002).
 
-    Whether the world has the time zone is the leader's to ask, before it proposes.
+    The leader checks that the time zone exists before it proposes the entry.
     """
     block = entry.body[: entry.header_size]
-    if get(block, _PATTERN) or get(block, ZONE) == b"":  # which is unknown, or none
+    # The time zone header is empty if the zone is unknown or was left blank.
+    if get(block, _PATTERN) or get(block, ZONE) == b"":
         if not config.allow_msg_schedules:
             return table.MESSAGE_SCHEDULES_DISABLED
         error = _check_schedule(config, entry, block)
@@ -147,7 +149,7 @@ def _check_schedule(config: StreamConfig, entry: Publish, block: bytes) -> ApiEr
 
 
 def _check_subjects(config: StreamConfig, schedule: Subject, target: Subject, source: Subject) -> ApiError | None:
-    """Tell whether the schedule, its target and its source, where it has one, are three subjects of the stream."""
+    """Return an error unless the schedule, its target and its optional source are distinct subjects of the stream."""
     if target == schedule or not is_valid_literal(target):
         return table.MESSAGE_SCHEDULES_TARGET_INVALID
     if source and (source in (schedule, target) or not is_valid_literal(source)):
@@ -158,35 +160,35 @@ def _check_subjects(config: StreamConfig, schedule: Subject, target: Subject, so
 
 
 def _is_captured(config: StreamConfig, subject: Subject) -> bool:
-    """Tell whether ``subject`` is one that the stream stores."""
+    """Return whether ``subject`` matches one of the stream's subjects."""
     return is_valid_config_subject(subject) and any(matches(each.encode(), subject) for each in config.subjects)
 
 
 def _names_another(subject: Subject, block: bytes) -> bool:
-    """Tell whether a client ends the schedule of another subject as it should (STR-SCH-008)."""
+    """Return whether the headers are a valid request to cancel the schedule of another subject (STR-SCH-008)."""
     scheduler = get(block, _SCHEDULER) or b""
     return get(block, _NEXT) == ONCE and scheduler != subject and is_publishable(scheduler)
 
 
 def _is_schedule(store: MessageStore, scheduler: Subject) -> bool:
-    """Tell whether the last message on a subject is a schedule, if there is any, and it can be read."""
+    """Return whether the last message on a subject is a schedule. A missing or unreadable message also counts."""
     chain = store.subjects.get(scheduler)
     return chain is None or chain.newest.find_loss() is not None or bool(get(chain.newest.headers(), _PATTERN))
 
 
 def rolled_up(entry: Publish, conditions: Conditions) -> Publish:
-    """Return a schedule as it is stored: it takes the place of all else on its subject (STR-SCH-004)."""
+    """Add a rollup header to a schedule, so that it replaces all other messages on its subject (STR-SCH-004)."""
     block = entry.body[: entry.header_size]
     if not get(block, _PATTERN):
         return entry
-    if not has(block, _ROLLS_UP):  # an empty one stands before ours, and hides it
+    if not has(block, _ROLLS_UP):  # An existing empty rollup header comes first and overrides the added header.
         conditions.rollup = b"sub"
     block = with_headers(block, [(_ROLLS_UP, b"sub")])
     return Publish(entry.subject, len(block), block + entry.body[entry.header_size :], entry.timestamp)
 
 
 def ended_by(block: bytes) -> Subject:
-    """Return the subject whose schedule a stored message ends; empty where it ends none."""
+    """Return the subject whose schedule a stored message cancels, or an empty string if it cancels no schedule."""
     return get(block, _SCHEDULER) or b"" if get(block, _NEXT) == ONCE else b""
 
 
@@ -194,7 +196,7 @@ def ended_by(block: bytes) -> Subject:
 
 
 def next_text(time: Nanos | None, offset: int) -> bytes:
-    """Return how a message says when its schedule fires next, by clocks that are ``offset`` seconds ahead of UTC."""
+    """Format the ``Nats-Schedule-Next`` value for ``time``, in a time zone that is ``offset`` seconds ahead of UTC."""
     if time is None:
         return ONCE
     if offset == 0:
@@ -212,12 +214,12 @@ def _origin_of(store: MessageStore, schedule: StoredMessage) -> StoredMessage:
 
 
 def find_loss(store: MessageStore, schedule: StoredMessage) -> LostMessage | None:
-    """Return what the disk has lost of a schedule, or of the message that it would publish."""
+    """Return the error if the disk has lost a schedule or the message that the schedule would publish, or None."""
     return schedule.find_loss() or _origin_of(store, schedule).find_loss()
 
 
 def fired(store: MessageStore, schedule: StoredMessage, entry: Fire) -> Publish:
-    """Return the message that ``schedule`` lets be stored."""
+    """Build the message that ``schedule`` publishes when it fires."""
     block, origin = schedule.headers(), _origin_of(store, schedule)
     pairs = [pair for pair in parse(origin.headers()) if not _is_left_out(pair[0])]
     pairs += [(_SCHEDULER, schedule.subject), (_NEXT, entry.following)]
@@ -236,15 +238,15 @@ def _is_left_out(name: bytes) -> bool:
 
 @final
 class Schedules:
-    """The schedules of a stream, by sequence, and when each fired last; 0: not yet."""
+    """The last firing time of each schedule in a stream, by sequence. The time is 0 until the schedule first fires."""
 
     def __init__(self) -> None:
         self.fired: dict[Seq, Nanos] = {}
         self._by_subject: dict[Subject, Seq] | None = None
-        """Made when it is first needed."""
+        """The sequence of each subject's schedule. This map is built on first use."""
 
     def add(self, message: StoredMessage, store: MessageStore) -> None:
-        """Note a message that was just stored: a schedule, or the end of that on its subject (STR-SCH-009)."""
+        """Record a new message, which can create, replace or cancel the schedule on its subject (STR-SCH-009)."""
         block = message.headers() if message.header_size else b""
         is_schedule = bool(get(block, _PATTERN))
         if is_schedule or (self.fired and not get(block, _NEXT)):
@@ -257,19 +259,19 @@ class Schedules:
                 self._by_subject[message.subject] = message.seq
 
     def forget(self, message: StoredMessage) -> None:
-        """Note that a message was removed."""
+        """Forget the schedule in a removed message, if the message was a schedule."""
         if self.fired.pop(message.seq, None) is not None and self._by_subject is not None:
             self._by_subject.pop(message.subject, None)
 
     def write(self, writer: Writer) -> None:
-        """Append the canonical encoding."""
+        """Append the canonical encoding of the schedules."""
         writer.u64(len(self.fired))
         for seq, timestamp in sorted(self.fired.items()):
             writer.u64(seq)
             writer.i64(timestamp)
 
     def read(self, reader: Reader) -> None:
-        """Become what ``write`` wrote."""
+        """Load the schedules that ``write`` encoded."""
         for _ in range(reader.count()):
             seq = reader.u64()
             self.fired[seq] = reader.i64()

@@ -1,4 +1,4 @@
-"""What is looked for among the messages of a stream: by subject, by time, by sequence (STR-MGET, STR-DIR)."""
+"""Finding and counting the messages of a stream by subject, time or sequence (STR-MGET, STR-DIR)."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq, Subject
 
 _NEAR: Final = 32
-"""How many messages are looked at one by one: behind them a look at many at a time costs less."""
+"""The number of messages that a search checks one by one before it switches to a bulk scan."""
 _MANY: Final = 1 << 15
-"""As many messages are counted at once."""
+"""The largest number of messages that is counted in one step rather than incrementally."""
 
 
 def next_matching(store: MessageStore, patterns: list[Subject], seq: Seq) -> StoredMessage | None:
-    """Return the first message at or after ``seq`` whose subject matches one of ``patterns`` (none: any)."""
+    """Return the first message at or after ``seq`` that matches one of ``patterns``. An empty list matches all."""
     if not patterns:
         return store.next_from(seq)
     if len(patterns) == 1 and not has_wildcards(patterns[0]):
@@ -31,7 +31,7 @@ def next_matching(store: MessageStore, patterns: list[Subject], seq: Seq) -> Sto
 
     if seq > store.first_seq:
         return _next_wanted(store, is_wanted, seq)
-    first = store.first()  # as a rule it is that one, and there may be a million subjects
+    first = store.first()  # The first message usually matches, which avoids a search of up to a million subjects.
     if first is None or is_wanted(first.subject):
         return first
     oldest = min([chain.oldest_seq for chain in _chains(store, patterns)], default=0)
@@ -39,7 +39,7 @@ def next_matching(store: MessageStore, patterns: list[Subject], seq: Seq) -> Sto
 
 
 def _next_wanted(store: MessageStore, is_wanted: Callable[[Subject], bool], seq: Seq) -> StoredMessage | None:
-    """Return the first message at or after ``seq`` whose subject is wanted: mostly a near one."""
+    """Return the first message at or after ``seq`` whose subject satisfies ``is_wanted``. A match is usually nearby."""
     message = store.next_from(seq)
     for _ in range(_NEAR):
         if message is None or is_wanted(message.subject):
@@ -49,7 +49,7 @@ def _next_wanted(store: MessageStore, is_wanted: Callable[[Subject], bool], seq:
 
 
 def common_beginning(pattern: Subject) -> bytes:
-    """Return what every subject begins with that matches ``pattern``: most others are told by it at once."""
+    """Return the literal prefix of ``pattern``, which quickly rules out most subjects that do not match."""
     ends = [at for at in (pattern.find(b"*"), pattern.find(b">")) if at >= 0]
     return pattern[: min(ends)] if ends else pattern
 
@@ -61,13 +61,13 @@ def _next_of_subject(store: MessageStore, subject: Subject, seq: Seq) -> StoredM
     if chain.oldest_seq >= seq:
         return chain.oldest
     before = store.get(seq - 1)
-    if before is not None and before.subject == subject:  # as for a consumer that goes on
+    if before is not None and before.subject == subject:  # This is the usual case for a consumer that reads in order.
         return store.newer_than(before)
     return _next_wanted(store, lambda each: each == subject, seq)
 
 
 def last_matching(store: MessageStore, pattern: Subject) -> StoredMessage | None:
-    """Return the newest message whose subject matches (STR-MGET-004)."""
+    """Return the newest message whose subject matches ``pattern`` (STR-MGET-004)."""
     if pattern == b">":
         return store.get(store.last_seq)
     newest = 0
@@ -79,7 +79,7 @@ def last_matching(store: MessageStore, pattern: Subject) -> StoredMessage | None
 def select(
     store: MessageStore, seq: Seq, last_of: Subject, next_of: Subject, since: Nanos | None
 ) -> StoredMessage | None:
-    """Return the message that a read selects: by subject, by time, else by sequence (STR-MGET, STR-DIR)."""
+    """Return the message that a get request selects by subject, by time or by sequence (STR-MGET, STR-DIR)."""
     if last_of:
         return last_matching(store, last_of)
     if next_of:
@@ -88,12 +88,18 @@ def select(
 
 
 def last_per_subject(store: MessageStore, patterns: list[Subject]) -> list[Seq]:
-    """Return where the newest message is of every subject that matches one of ``patterns`` (none: any), ascending."""
+    """Return the sequence of the newest message on each subject that matches one of ``patterns``, in ascending order.
+
+    An empty list of patterns matches every subject.
+    """
     return sorted([chain.newest_seq for chain in _chains(store, patterns or [b">"])])
 
 
 def _chains(store: MessageStore, patterns: list[Subject]) -> list[SubjectChain]:
-    """Return the subjects that match one of ``patterns``, each once; one with an empty token matches none."""
+    """Return the chains of the subjects that match one of ``patterns``, without duplicates.
+
+    A subject with an empty token matches no pattern.
+    """
     values = store.subjects.values
     found = [subject for each in patterns for subject in store.subjects.subjects_matching(each)]
     if len(patterns) > 1:
@@ -102,7 +108,7 @@ def _chains(store: MessageStore, patterns: list[Subject]) -> list[SubjectChain]:
 
 
 def seq_at(store: MessageStore, ts: Nanos) -> Seq:
-    """Return the sequence of the first message stored at or after ``ts``; last + 1 where there is none."""
+    """Return the sequence of the first message stored at or after ``ts``, or ``last_seq + 1`` if there is none."""
     low, high = store.first_seq, store.last_seq + 1
     while low < high:
         middle = (low + high) // 2
@@ -116,9 +122,9 @@ def seq_at(store: MessageStore, ts: Nanos) -> Seq:
 
 
 def count_from(store: MessageStore, patterns: list[Subject], seq: Seq, *, use_tally: bool = True) -> int:
-    """Return how many messages at or after ``seq`` match one of ``patterns`` (none: any).
+    """Return the number of messages at or after ``seq`` that match one of ``patterns``. An empty list matches all.
 
-    If ``begin_tally`` has prepared this count, the call uses up that tally, unless ``use_tally`` is false.
+    If ``begin_tally`` has prepared this count, the call consumes that tally, unless ``use_tally`` is false.
     """
     if not patterns or any(store.subjects.is_covered_by(pattern) for pattern in patterns):
         return store.count_from(seq)
@@ -131,7 +137,7 @@ def count_from(store: MessageStore, patterns: list[Subject], seq: Seq, *, use_ta
 
 
 def is_much_to_count(store: MessageStore, patterns: list[Subject], seq: Seq) -> bool:
-    """Tell whether ``count_from`` may have to look at very many messages."""
+    """Return whether ``count_from`` may have to scan a very large number of messages."""
     if not patterns or ANY_REST in patterns or not store.first_seq < seq < store.last_seq - _MANY:
         return False
     return not any(store.subjects.is_covered_by(pattern) for pattern in patterns)
@@ -143,7 +149,7 @@ def new_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
 
 
 def begin_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
-    """Return a new tally that the store keeps exact.  A later ``count_from`` counts only what the tally has not."""
+    """Return a new tally that the store keeps up to date. A later ``count_from`` resumes from the tally's position."""
     tally = new_tally(store, patterns, seq)
     keep_tally(store, tally)
     return tally

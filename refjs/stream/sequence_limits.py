@@ -1,4 +1,4 @@
-"""How far sequences may be moved, so that they never end: they have 64 bits, on disk and in what others are told."""
+"""Limits on how far a stream's sequence may jump, so that it never overflows its 64 bits on disk or on the wire."""
 
 from __future__ import annotations
 
@@ -7,10 +7,13 @@ from typing import Final
 from refjs.types.units import Seq
 
 LAST_START: Final[Seq] = 1 << 63
-"""Up to here a configuration or a purge may say where a stream goes on."""
+"""The highest sequence to which a configuration or a purge may advance a stream."""
 
 LAST_COPIED: Final[Seq] = LAST_START + (1 << 62)
-"""Up to here sequences are taken over from an origin or a backup: of streams that began at ``LAST_START``, too."""
+"""The highest sequence accepted from an origin or a backup.
+
+The limit allows for streams that began at ``LAST_START``.
+"""
 
 START_TOO_FAR: Final = f"a first sequence above {LAST_START} is not supported by refjs"
 COPIED_TOO_FAR: Final = f"a sequence above {LAST_COPIED} is not supported by refjs"

@@ -1,4 +1,4 @@
-"""A stream's state as canonical bytes: for digests, for forks, and to bring a replica up to date."""
+"""The canonical encoding of a stream's state, used for digests, for forks, and to bring a replica up to date."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def write_stream(writer: Writer, stream: Stream) -> None:
 
 
 def write_outline(writer: Writer, stream: Stream) -> None:
-    """Append what ``write_stream`` does, but of each body only its size: none need be read from disk."""
+    """Append the same data as ``write_stream``, with only the size of each body, so that no body is read from disk."""
     _write_frame(writer, stream)
     numbers, subjects = list[int](), list[Subject]()
     for message in stream.store.messages():
@@ -44,13 +44,13 @@ def write_message(writer: Writer, message: StoredMessage) -> None:
 
 
 def read_message(reader: Reader) -> StoredMessage:
-    """Return the message that ``write_message`` wrote."""
+    """Decode a message that ``write_message`` encoded."""
     seq, ts, subject, header_size = reader.u64(), reader.i64(), reader.blob(), reader.u64()
     return StoredMessage(seq, ts, subject, header_size, reader.blob())
 
 
 def read_stream(reader: Reader, profile: Profile, body_store: BodyStore | None = None) -> Stream:
-    """Return the stream that ``write_stream`` wrote, with its messages on ``body_store``."""
+    """Decode a stream that ``write_stream`` encoded, and keep its messages in ``body_store``."""
     stream = _read_head(reader, profile, body_store)
     first_seq, last_seq = reader.u64(), reader.u64()
     stamped, last_ts = reader.flag(), reader.i64()
@@ -68,9 +68,10 @@ def read_stream(reader: Reader, profile: Profile, body_store: BodyStore | None =
 
 
 def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
-    """Return the stream that ``write_stream`` wrote, as far as its bytes are there, and the first sequence lost.
+    """Decode as much as possible of a truncated ``write_stream`` encoding.
 
-    Raises ``CorruptData`` where they end before the messages.
+    Return the stream and the first lost sequence. Raise ``CorruptData`` if the data ends before the list of messages
+    begins.
     """
     head = _read_head(reader, profile, None)
     first_seq, last_seq, _, _, count = reader.u64(), reader.u64(), reader.flag(), reader.i64(), reader.u64()
@@ -79,7 +80,7 @@ def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
         while len(messages) < count:
             messages.append(read_message(reader))
     except CorruptData:
-        pass  # here the bytes end
+        pass  # The data was truncated at this message.
     stream = Stream(head.config, head.created, profile)
     restore_messages(stream, messages, last_seq, head.timestamp)
     stream.timestamp, stream.window, stream.last_msg_id = head.timestamp, head.window, head.last_msg_id
@@ -89,14 +90,14 @@ def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
 
 
 def write_stream_index(writer: Writer, stream: Stream) -> None:
-    """Append ``stream`` without its messages, and where they are in its body store."""
+    """Append the state of ``stream`` with the body store locations of its messages instead of their contents."""
     _write_head(writer, stream)
     paging.write_index(stream.store, writer)
     stream.expiry.write(writer)
 
 
 def read_stream_index(reader: Reader, profile: Profile, body_store: BodyStore, *, has_columns: bool) -> Stream:
-    """Return the stream that ``write_stream_index`` wrote."""
+    """Decode a stream that ``write_stream_index`` encoded."""
     stream = _read_head(reader, profile, body_store)
     paging.read_index(stream.store, reader, has_columns=has_columns)
     stream.expiry.read(reader)
@@ -104,7 +105,10 @@ def read_stream_index(reader: Reader, profile: Profile, body_store: BodyStore, *
 
 
 def copy_stream(stream: Stream, body_store: BodyStore) -> tuple[Stream, list[str]]:
-    """Return a copy with its messages in another body store, made with few in memory, and what was lost on the way."""
+    """Copy a stream to another body store, holding only a few messages in memory at a time.
+
+    Return the copy and an error text for each message that could not be read.
+    """
     writer = Writer()
     _write_head(writer, stream)
     copy, lost = _read_head(Reader(writer.done()), stream.profile, body_store), list[str]()
@@ -128,7 +132,7 @@ def copy_stream(stream: Stream, body_store: BodyStore) -> tuple[Stream, list[str
 
 
 def _write_head(writer: Writer, stream: Stream) -> None:
-    """Append everything but the messages."""
+    """Append the stream's state, except for its message store."""
     writer.blob(encode_config(stream.config))
     writer.i64(stream.created)
     writer.i64(stream.timestamp)
@@ -138,7 +142,7 @@ def _write_head(writer: Writer, stream: Stream) -> None:
 
 
 def _write_frame(writer: Writer, stream: Stream) -> None:
-    """Append what ``write_stream`` does, but for the messages: of them only where they begin and end, and how many."""
+    """Append the part of the encoding that precedes the messages, including their sequence range and count."""
     _write_head(writer, stream)
     store = stream.store
     writer.u64(store.first_seq)
@@ -166,9 +170,10 @@ def fork(stream: Stream) -> Stream:
 
 
 def restore_messages(stream: Stream, messages: list[StoredMessage], last_seq: Seq, timestamp: Nanos) -> None:
-    """Store ``messages`` behind those that are there, and go on behind ``last_seq``; no limit is asked.
+    """Append ``messages`` to the stream without enforcing limits, and continue the sequence after ``last_seq``.
 
-    IDs are known again as after a restart: those of stored messages within the window that ends at ``timestamp``.
+    The duplicate window is rebuilt as it is after a restart, from the IDs of the stored messages in the window that
+    ends at ``timestamp``.
     """
     store, window = stream.store, stream.window
     for message in messages:

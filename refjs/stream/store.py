@@ -1,10 +1,10 @@
 """The messages of a stream, by sequence and by subject.
 
-The store knows nothing about limits, retention or time.  An operation on one message costs the same whether the store
+The store does not implement limits, retention or expiry. An operation on one message costs the same whether the store
 holds ten messages or a million.
 
-A new message is cached in memory.  If the stream has a body store, older messages are on disk, and ``pages`` has an
-index row for each of them (docs/decisions/0020).  Whether a message is cached is not part of the stream's state: it
+A new message is cached in memory. If the stream has a body store, older messages are on disk, and ``pages`` has an
+index row for each of them (docs/decisions/0020). Whether a message is cached is not part of the stream's state, and
 does not affect digests, responses or outcomes.
 
 Three modules work on the store's attributes directly: ``stream.paging`` moves messages to disk and saves the index,
@@ -29,7 +29,7 @@ from refjs.types.units import Nanos, Seq, Subject
 CACHED_MAX: Final = 4096
 """The number of cached messages above which a store with a body store spills to disk."""
 CACHED_BYTES_MAX: Final = 4 << 20
-"""The same threshold for ``MessageStore.cached_bytes``."""
+"""The value of ``MessageStore.cached_bytes`` above which a store with a body store spills to disk."""
 
 _MEMORY_OVERHEAD: Final = 16
 _FILE_OVERHEAD: Final = 30
@@ -37,12 +37,12 @@ _FILE_HEADER_OVERHEAD: Final = 4
 
 
 def stored_size(storage: StorageKind, subject: Subject, header_size: int, body: bytes) -> int:
-    """Return how many bytes a message counts against limits (STR-INF-007)."""
+    """Return the number of bytes that a message counts towards the stream's limits (STR-INF-007)."""
     return size_of(storage, subject, header_size, len(body))
 
 
 def size_of(storage: StorageKind, subject: Subject, header_size: int, size: int) -> int:
-    """Return how many bytes a message with a body of ``size`` bytes counts against limits (STR-INF-007)."""
+    """Return the number of bytes that a message with a body of ``size`` bytes counts towards limits (STR-INF-007)."""
     if storage is StorageKind.MEMORY:
         return _MEMORY_OVERHEAD + len(subject) + size
     return _FILE_OVERHEAD + len(subject) + size + (_FILE_HEADER_OVERHEAD if header_size else 0)
@@ -50,7 +50,10 @@ def size_of(storage: StorageKind, subject: Subject, header_size: int, size: int)
 
 @final
 class SubjectChain:
-    """The messages of one subject, oldest to newest; ``number`` stands for the subject in the index on disk."""
+    """The messages of one subject, linked from oldest to newest.
+
+    ``number`` identifies the subject in the on-disk index.
+    """
 
     __slots__ = ("_store", "count", "newest_seq", "number", "oldest_seq", "subject")
 
@@ -64,18 +67,18 @@ class SubjectChain:
 
     @property
     def oldest(self) -> StoredMessage:
-        """The oldest message."""
+        """The oldest message on the subject."""
         return self._store.must_get(self.oldest_seq)
 
     @property
     def newest(self) -> StoredMessage:
-        """The newest message."""
+        """The newest message on the subject."""
         return self._store.must_get(self.newest_seq)
 
 
 @final
 class MessageStore(Home):
-    """Messages by sequence and by subject; sequences are dense and never reused (STR-SEQ-001)."""
+    """A stream's messages, by sequence and by subject. Sequences are consecutive and never reused (STR-SEQ-001)."""
 
     def __init__(self, storage: StorageKind, first_seq: Seq = 0, body_store: BodyStore | None = None) -> None:
         self.storage = storage
@@ -87,10 +90,10 @@ class MessageStore(Home):
         self.bytes = 0
         self.subjects: SubjectTree[SubjectChain] = SubjectTree()
         self.chains: list[SubjectChain | None] = [None]
-        """The subjects by number.  In the on-disk index, number 0 means that a row has no message."""
+        """The subject chains, by number. In the on-disk index, number 0 means that a row has no message."""
         self.free_numbers: list[int] = []
         self.cached: dict[Seq, StoredMessage] = {}
-        """The messages in memory, oldest first.  All of them are newer than the messages in ``pages``."""
+        """The messages in memory, oldest first. Every cached message is newer than the messages in ``pages``."""
         self.newest: StoredMessage | None = None
         """The last message that was added, if it is cached.  The next message often has the same subject."""
         self.gaps = SequenceGaps()
@@ -108,13 +111,13 @@ class MessageStore(Home):
         # Incremental work: see ``stream.incremental``.
         self.discarded: Discarded[SubjectChain] = Discarded()
         self.tallies: list[Tally] = []
-        """The counts that are in progress, or finished but not yet used."""
+        """The incremental message counts that are in progress, or finished but not yet used."""
         self.removals: list[Removals] = []
         """One record for each ``MissingSeqs`` scan in progress."""
 
     @property
     def num_deleted(self) -> int:
-        """How many sequences between the first and the last message have none."""
+        """The number of sequences between the first and the last sequence that have no message."""
         return self.last_seq - self.first_seq + 1 - len(self) if len(self) else 0
 
     def __len__(self) -> int:
@@ -123,17 +126,17 @@ class MessageStore(Home):
     def __contains__(self, seq: Seq) -> bool:
         return seq in self.cached or (self.pages is not None and seq in self.pages)
 
-    # -- changing -----------------------------------------------------------------------------------------------
+    # -- updates -------------------------------------------------------------------------------------------------
 
     def append(self, subject: Subject, header_size: int, body: bytes, ts: Nanos, location: int = 0) -> StoredMessage:
-        """Store a message at the next sequence and return it; ``location`` is that of its body, if it is on disk."""
+        """Store a message at the next sequence and return it. ``location`` is set if the body is already on disk."""
         message = StoredMessage(self.last_seq + 1, ts, subject, header_size, body)
         message.location = location
         self.add(message)
         return message
 
     def add(self, message: StoredMessage) -> None:
-        """Store a message at the sequence that it has, behind all others."""
+        """Store a message under its own sequence, which must be higher than the store's last sequence."""
         seq = message.seq
         assert seq > self.last_seq
         if not self.cached and len(self) == 0:
@@ -170,7 +173,7 @@ class MessageStore(Home):
         self.subjects.set(subject, chain)
 
     def _link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
-        """Change who comes before or after ``seq`` on its subject."""
+        """Set the sequence of the previous or next message on the same subject as ``seq``."""
         message = self.cached.get(seq)
         if message is None:
             assert self.pages is not None, "a message that is not cached must be in the on-disk index"
@@ -182,7 +185,7 @@ class MessageStore(Home):
             message.newer_seq = newer
 
     def skip(self, ts: Nanos) -> Seq:
-        """Consume a sequence without storing anything (STR-SEQ-002); return it."""
+        """Use up the next sequence without storing a message, and return that sequence (STR-SEQ-002)."""
         self.last_seq += 1
         self.last_ts = ts
         if len(self) == 0:
@@ -190,7 +193,10 @@ class MessageStore(Home):
         return self.last_seq
 
     def pass_over(self, seq: Seq) -> None:
-        """Let the next message be the one at ``seq``, which is beyond the last: gaps of an origin stay gaps."""
+        """Skip ahead so that the next message gets the sequence ``seq``.
+
+        Skipping preserves the gaps of an origin stream.
+        """
         if seq - self.last_seq > LONG_GAP and len(self):
             self.gaps.add(self.last_seq + 1, seq, self.first_seq)
         self.last_seq = seq - 1
@@ -198,7 +204,11 @@ class MessageStore(Home):
             self.first_seq = seq
 
     def remove(self, message: StoredMessage, *, more: bool = False) -> None:
-        """Remove a stored message; the first sequence moves on, but where ``more`` go and ``find_first`` follows."""
+        """Remove a stored message, and advance the first sequence if necessary.
+
+        If ``more`` is true, the first sequence is not advanced, and the caller must call ``find_first`` after the last
+        removal.
+        """
         seq = message.seq
         cached = self.cached.pop(seq, None)
         if cached is not None:
@@ -245,15 +255,15 @@ class MessageStore(Home):
             self.body_store.release(location, size)
 
     def find_first(self) -> None:
-        """Let the first sequence be that of the oldest message."""
+        """Set the store's first sequence and timestamp from its oldest message."""
         first = self.next_from(self.first_seq)
         self.first_seq = self.last_seq + 1 if first is None else first.seq
         self.first_ts = None if first is None else first.ts
 
     def clear(self, next_seq: Seq = 0) -> int:
-        """Remove all messages; ``next_seq`` beyond the last moves the sequence on (STR-PRG-005).
+        """Remove all messages in constant time, and return the number of messages removed.
 
-        Return how many there were; the cost does not depend on it.
+        If ``next_seq`` is beyond the last sequence, the next message gets the sequence ``next_seq`` (STR-PRG-005).
         """
         self.finish_removals()
         count, self.tallies = len(self), []
@@ -272,7 +282,7 @@ class MessageStore(Home):
         self.chains, self.free_numbers = [None], []
 
     def free_memory(self) -> None:
-        """Keep nothing in memory: nothing is asked any more, and garbage is collected seldom."""
+        """Release the messages of a store that is no longer used, because the garbage collector runs only rarely."""
         self.is_gone = True
         self._discard()
 
@@ -281,10 +291,10 @@ class MessageStore(Home):
         for removals in self.removals:
             removals.finish()
 
-    # -- looking ------------------------------------------------------------------------------------------------
+    # -- queries -------------------------------------------------------------------------------------------------
 
     def get(self, seq: Seq) -> StoredMessage | None:
-        """Return the message at ``seq``."""
+        """Return the message at ``seq``, or None if there is none."""
         message = self.cached.get(seq)
         if message is None and self.pages is not None and self.pages.count:
             row = self.pages.get(seq)
@@ -292,7 +302,7 @@ class MessageStore(Home):
         return message
 
     def _revive(self, seq: Seq, row: IndexRow) -> StoredMessage:
-        """Build the message for an index row.  Its body is read from disk on first access."""
+        """Build the message for an index row. The message body is read from disk on first access."""
         chain = self.chains[row.chain]
         assert chain is not None, "a subject chain exists as long as it has messages"
         message = StoredMessage(seq, row.ts, chain.subject, row.header_size, self if row.size else b"")
@@ -313,7 +323,7 @@ class MessageStore(Home):
             raise LostMessage(message.seq, str(error)) from error
 
     def must_get(self, seq: Seq) -> StoredMessage:
-        """Return the message at ``seq``, which is there."""
+        """Return the message at ``seq``, which must exist."""
         message = self.get(seq)
         assert message is not None, f"message {seq} is not stored"
         return message
@@ -329,7 +339,10 @@ class MessageStore(Home):
         return self.get(seq) if seq else None
 
     def _neighbour(self, message: StoredMessage, *, newer: bool) -> Seq:
-        """Return the sequence before or behind a message now; 0 where there is none, or it is gone itself."""
+        """Return the sequence of the previous or next message on the same subject.
+
+        Return 0 if there is no such message, or if ``message`` has been removed.
+        """
         cached = self.cached.get(message.seq)
         if cached is not None:
             return cached.newer_seq if newer else cached.older_seq
@@ -343,7 +356,7 @@ class MessageStore(Home):
         return self.get(self.first_seq)
 
     def locations(self) -> list[tuple[int, int]]:
-        """Return all that is in use of the body store: where it is, and its size."""
+        """Return the location and size of everything that the store keeps in its body store."""
         return [] if self.pages is None else self.pages.locations()
 
     def messages(self) -> Iterator[StoredMessage]:
@@ -370,7 +383,10 @@ class MessageStore(Home):
         return None
 
     def next_wanted(self, seq: Seq, is_wanted: Callable[[Subject], bool]) -> StoredMessage | None:
-        """Return the first message at or after ``seq`` whose subject is wanted; each subject is asked about once."""
+        """Return the first message at or after ``seq`` whose subject satisfies ``is_wanted``.
+
+        The result of ``is_wanted`` is cached for each subject during the scan.
+        """
         if self.pages is not None and seq < self.pages.end:
             known, wanted = {0}, set[int]()
             for first, numbers in self.pages.chains_from(seq):
@@ -393,7 +409,7 @@ class MessageStore(Home):
         return None
 
     def between(self, start: Seq, end: Seq, is_wanted: Callable[[Subject], bool]) -> list[StoredMessage]:
-        """Return the messages from ``start`` up to ``end`` whose subject is wanted."""
+        """Return the messages in ``[start, end)`` whose subject satisfies ``is_wanted``."""
         found: list[StoredMessage] = []
         if self.pages is not None and start < self.pages.end:
             for seq, number in self.pages.chains_between(start, min(end, self.pages.end)):
@@ -409,7 +425,7 @@ class MessageStore(Home):
         return found
 
     def chains_of(self, start: Seq, end: Seq) -> list[SubjectChain]:
-        """Return the subject of each message from ``start`` up to ``end``, in their order."""
+        """Return the subject chain of each message in ``[start, end)``, in sequence order."""
         found: list[SubjectChain] = []
         if self.pages is not None and start < self.pages.end:
             numbers = self.pages.chains_between(start, min(end, self.pages.end))
@@ -422,7 +438,10 @@ class MessageStore(Home):
         return found
 
     def count_from(self, seq: Seq, chains: list[SubjectChain] | None = None) -> int:
-        """Return how many messages at or after ``seq`` there are, of all or of ``chains``, which none is twice in."""
+        """Return the number of messages at or after ``seq``.
+
+        If ``chains`` is given, only the messages in those chains are counted. ``chains`` must not contain duplicates.
+        """
         if seq > self.last_seq or seq <= self.first_seq:
             everything = len(self) if chains is None else sum([chain.count for chain in chains])
             return 0 if seq > self.last_seq else everything
@@ -440,12 +459,13 @@ class MessageStore(Home):
         return count + self._count_parted(seq, parted)
 
     def _count_parted(self, seq: Seq, chains: list[SubjectChain]) -> int:
-        """Return how many messages of ``chains``, some of which are before ``seq``, are not."""
+        """Count the messages at or after ``seq`` in ``chains``, which also have messages before ``seq``."""
         pages, cached, count = self.pages, self.cached, 0
         if pages is not None and pages.count and seq < pages.end and chains:
             count = pages.count_between(seq, pages.end, {chain.number for chain in chains})
             seq = pages.end
-        if sum([chain.count for chain in chains]) > 2 * (self.last_seq - seq):  # to follow each subject costs more
+        # A scan is cheaper than walking each chain.
+        if sum([chain.count for chain in chains]) > 2 * (self.last_seq - seq):
             subjects = {chain.subject for chain in chains}
             last = [cached.get(each) for each in range(seq, self.last_seq + 1)]
             return count + sum([each is not None and each.subject in subjects for each in last])
@@ -454,7 +474,7 @@ class MessageStore(Home):
         return count
 
     def _count_back(self, seq: Seq, chain: SubjectChain) -> int:
-        """Return how many cached messages of ``chain`` are at or after ``seq``, from the end that is closer."""
+        """Count the cached messages of ``chain`` at or after ``seq``, walking from the nearer end of the chain."""
         count, cached = 0, self.cached
         if self.pages is None and seq - chain.oldest_seq < chain.newest_seq - seq:
             message = cached.get(chain.oldest_seq)
@@ -469,7 +489,7 @@ class MessageStore(Home):
         return count
 
     def check_invariants(self) -> None:
-        """Assert every invariant."""
+        """Assert the invariants of the message store."""
         messages = list(self.messages())
         assert len(messages) == len(self)
         assert [m.seq for m in messages] == sorted(m.seq for m in messages)

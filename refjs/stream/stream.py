@@ -1,9 +1,11 @@
-"""A stream: a fold over its entries (docs/decisions/0002).
+"""The stream state machine, whose state is the result of applying log entries in order (docs/decisions/0002).
 
-``check`` answers, without changing anything, what would become of a publish; ``apply`` makes it so.  The leader may
-ask ``check`` early to refuse without using the log, but the answer that counts is the one given when the entry is
-applied: entries proposed meanwhile may have changed it.  Knows nothing of consumers: whether a consumer wants a message
-is told by ``wanted``, and what goes is reported through ``take_removed``.
+``check`` predicts the outcome of a publish without changing the stream, and ``apply`` performs the change. The leader
+may call ``check`` early, to reject a publish without writing to the log. Only the outcome of ``apply`` is final,
+because entries that were proposed in the meantime can change the result.
+
+A stream has no reference to its consumers. The caller passes ``wanted`` to indicate whether any consumer is interested
+in a message, and calls ``take_removed`` to find out which messages were removed.
 """
 
 from __future__ import annotations
@@ -66,10 +68,10 @@ class Stream:
     def __init__(
         self, config: StreamConfig, created: Nanos, profile: Profile, body_store: BodyStore | None = None
     ) -> None:
-        """Make an empty stream; what does not have to be in memory goes on the ``body_store``, if there is one."""
+        """Create an empty stream. If ``body_store`` is given, older messages are moved there from memory."""
         self.config = config
         self.takes_any = _takes_any(config)
-        """Whether no message without headers is refused, whatever there is already."""
+        """Whether the stream accepts every message without headers, regardless of the messages already stored."""
         self.created = created
         self.profile = profile
         self.store = MessageStore(config.storage, config.first_seq, body_store)
@@ -79,24 +81,27 @@ class Stream:
         self.last_msg_id = b""
         self.timestamp: Nanos = created
         self.removed: list[StoredMessage] = []
-        """What went since ``take_removed`` was called."""
+        """The messages that were removed since the last call of ``take_removed``."""
 
     # -- publishing ---------------------------------------------------------------------------------------------
 
     def check(self, entry: Publish) -> PublishOutcome | None:
-        """Return why ``entry`` would not be stored now if it was wanted, or None (order: STR-PUB-007)."""
+        """Return the outcome that would prevent ``entry`` from being stored now, or None.
+
+        The checks assume that a consumer is interested in the message, and run in the order of STR-PUB-007.
+        """
         conditions = _conditions_of(entry)
         return self._check_offer(entry, conditions) or self._check_store(entry, conditions)
 
     def _check_offer(self, entry: Publish, conditions: Conditions | None) -> PublishOutcome | None:
-        """Tell what is asked of every publish, whether a consumer wants the message or not."""
+        """Run the checks that apply to every publish, whether or not a consumer is interested in the message."""
         refused = self.check_size(entry) or self.check_increment(entry, conditions)
         if refused is not None or conditions is None:
             return refused
         return self._check_conditions(entry, conditions) or self.check_missing_increment(conditions)
 
     def check_size(self, entry: Publish) -> Refused | None:
-        """Tell whether the stream takes messages at all, and such long ones."""
+        """Reject the message if the stream is sealed, or if the message or its headers are too large."""
         if self.config.sealed:
             return Refused(table.STREAM_SEALED)
         if 0 <= self.config.max_msg_size < len(entry.body):
@@ -106,7 +111,10 @@ class Stream:
         return None
 
     def check_increment(self, entry: Publish, conditions: Conditions | None) -> Refused | None:
-        """Tell whether the increment, where there is one, may be added; without headers it must not be needed."""
+        """Validate the message's counter increment, if any.
+
+        A counter stream rejects a message without ``Nats-*`` headers.
+        """
         if conditions is not None and conditions.increment and self.profile.counters:
             has_payload = entry.header_size < len(entry.body)
             error = counter.check_increment(
@@ -116,13 +124,13 @@ class Stream:
         return self.check_missing_increment(None) if conditions is None else None
 
     def check_missing_increment(self, conditions: Conditions | None) -> Refused | None:
-        """Tell whether an increment is needed and not there."""
+        """Reject a message that has no increment if the stream is a counter stream."""
         if self.config.allow_msg_counter and (conditions is None or not conditions.increment):
             return Refused(table.MESSAGE_INCR_MISSING)
         return None
 
     def _check_store(self, entry: Publish, conditions: Conditions | None) -> Refused | None:
-        """Tell what is asked of a message only where it is to be kept; what was added to it counts in its size."""
+        """Run the checks that apply only if the message will be stored. The size includes data added by the server."""
         if conditions is not None and 0 <= self.config.max_msg_size < len(entry.body):
             return Refused(table.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
         if conditions is not None and conditions.ttl == INVALID and self.profile.per_message_ttl:
@@ -153,7 +161,7 @@ class Stream:
         return self.check_rollup(wanted)
 
     def check_sequences(self, entry: Publish, wanted: Conditions) -> Refused | None:
-        """Tell whether the last sequences, of a subject and of all, are those that were expected (STR-EXP)."""
+        """Check the expected last sequence of the subject and of the stream (STR-EXP)."""
         if wanted.expected_last_subject_seq != ABSENT:
             last = self._last_seq_of(wanted.expected_subject or entry.subject)
             if last != wanted.expected_last_subject_seq:
@@ -165,7 +173,7 @@ class Stream:
         return None
 
     def check_rollup(self, wanted: Conditions) -> Refused | None:
-        """Tell whether the message may take the place of those before it (STR-ROL-002)."""
+        """Reject a rollup if the stream does not allow rollups or the header value is invalid (STR-ROL-002)."""
         if not wanted.rollup:
             return None
         if not self.config.allow_rollup_hdrs or self.config.deny_purge:
@@ -176,11 +184,11 @@ class Stream:
         return None
 
     def passes_full_subject(self, conditions: Conditions | None) -> bool:
-        """Tell whether a rollup lets the message in where its subject is full (STR-LIM-007)."""
+        """Return whether the message is a rollup that is accepted even if its subject is at the limit (STR-LIM-007)."""
         return self.profile.rollup_passes_discard_new and conditions is not None and conditions.rollup != b""
 
     def check_room(self, entry: Publish, *, rolls_up: bool, in_batch: bool = False) -> Refused | None:
-        """Return why there is no room for ``entry``, or None; with discard old there always is."""
+        """Return an error if ``entry`` would exceed a limit, or None. A ``discard: old`` stream always has room."""
         if self.config.discard is not Discard.NEW:
             return None
         return find_limit_error(self.config, self.store, entry, rolls_up=rolls_up, in_batch=in_batch)
@@ -195,7 +203,7 @@ class Stream:
     # -- applying -----------------------------------------------------------------------------------------------
 
     def apply(self, entry: StreamEntry) -> Outcome:
-        """Apply a committed entry; the outcome is a function of the state and the entry alone."""
+        """Apply a committed entry. The outcome depends only on the stream's state and the entry."""
         match entry:
             case Publish():
                 return self.publish(entry, wanted=True)
@@ -221,9 +229,11 @@ class Stream:
                 assert_never(entry)
 
     def publish(self, entry: Publish, *, wanted: bool, checked: bool = False) -> PublishOutcome:
-        """Apply a publish; ``wanted`` False under interest retention consumes the sequence and keeps nothing.
+        """Apply a publish.
 
-        What was ``checked`` with its batch is not judged again.
+        Under interest retention, ``wanted`` is false if no consumer is interested. The message then uses up a sequence
+        but is not stored. If ``checked`` is true, the message was validated as part of its batch and is not checked
+        again.
         """
         self.timestamp = max(self.timestamp, entry.timestamp)
         if self.window.ages:
@@ -244,14 +254,17 @@ class Stream:
         return self._keep(entry_stored, conditions) if refused is None else refused
 
     def skip(self, timestamp: Nanos, rollup: bytes) -> Skipped:
-        """Give a message that no consumer wants its sequence; the stream that it was to replace goes (STR-ROL-005)."""
+        """Use up a sequence for a message that no consumer is interested in.
+
+        If the message is a rollup of the whole stream, all stored messages are still removed (STR-ROL-005).
+        """
         seq = self.store.skip(timestamp)
         for message in list(self.store.messages()) if rollup == b"all" else ():
             self._remove(message)
         return Skipped(seq, empties=rollup == b"all")
 
     def _keep(self, entry: Publish, conditions: Conditions | None) -> Stored:
-        """Store a message that nothing speaks against, and remove what it takes the place of."""
+        """Store a message that has passed all checks, and remove the messages that it replaces."""
         message = self.store.append(entry.subject, entry.header_size, entry.body, entry.timestamp, entry.location)
         previous = message.older_seq
         self._remember(conditions, message.seq, entry.timestamp)
@@ -262,7 +275,7 @@ class Stream:
         return Stored(message, rollup, previous)
 
     def enforce_limits(self, message: StoredMessage, rollup: bytes) -> None:
-        """Let go what a message that was just stored pushes out, as ``publish`` does."""
+        """Remove the messages that a newly stored message displaces through limits or a rollup, as ``publish`` does."""
         if message.header_size:
             self.expiry.add(message)
         if self.config.allow_msg_schedules:
@@ -274,17 +287,20 @@ class Stream:
             self._roll_up(message, rollup)
 
     def last_of(self, subject: Subject) -> StoredMessage | None:
-        """Return the last message of ``subject``."""
+        """Return the last message on ``subject``, or None."""
         chain = self.store.subjects.get(subject)
         return None if chain is None else chain.newest
 
     def _end_schedule(self, subject: Subject) -> None:
-        """Remove the schedule on ``subject``; empty: none ends (STR-SCH-006, STR-SCH-008)."""
+        """Remove the schedule on ``subject``. Do nothing if ``subject`` is empty (STR-SCH-006, STR-SCH-008)."""
         for message in self._matching(subject) if subject else ():
             self._remove(message)
 
     def fire(self, entry: Fire, *, wanted: bool) -> PublishOutcome | Removed:
-        """Store what the schedule at ``entry.seq`` says, unless it is gone; ``wanted`` as for ``publish``."""
+        """Publish the message of the schedule at ``entry.seq``, unless the schedule has been removed.
+
+        ``wanted`` has the same meaning as in ``publish``.
+        """
         self.timestamp = max(self.timestamp, entry.timestamp)
         schedule = self.store.get(entry.seq) if entry.seq in self.schedules.fired else None
         if schedule is None:
@@ -298,7 +314,11 @@ class Stream:
         return Skipped(self.store.skip(entry.timestamp))
 
     def _as_stored(self, entry: Publish, conditions: Conditions) -> Publish | Refused:
-        """Return ``entry`` as it is stored: with a counter's sum for payload, with a TTL as long as a marker's."""
+        """Return ``entry`` in the form in which it is stored.
+
+        A counter increment gets the new total as its payload. A schedule gets a rollup header. A message TTL that is
+        shorter than the delete marker TTL is raised to the marker TTL.
+        """
         if conditions.increment and self.profile.counters:
             return self._counted(entry, conditions.increment)
         if conditions.scheduled and self.config.allow_msg_schedules and not conditions.rollup:
@@ -322,7 +342,7 @@ class Stream:
             self.window.remember(self.last_msg_id, seq, timestamp)
 
     def _roll_up(self, message: StoredMessage, scope: bytes) -> None:
-        """Remove what ``message`` takes the place of; where its subject has wildcards, that is what this matches."""
+        """Remove the messages that the rollup ``message`` replaces. Wildcards in its subject act as a pattern."""
         if scope == b"sub" and has_wildcards(message.subject):
             for matched in self._matching(message.subject):
                 if matched is not message:
@@ -335,20 +355,23 @@ class Stream:
             older = following
 
     def _enforce_subject_limit(self, subject: Subject) -> None:
-        """Let the oldest of ``subject`` go until its limit holds, whichever side yields elsewhere (STR-LIM-003)."""
+        """Remove the oldest messages on ``subject`` until its limit holds, under any discard policy (STR-LIM-003)."""
         limit, chain = self.config.max_msgs_per_subject, self.store.subjects.get(subject)
         while chain is not None and 0 < limit < chain.count:
             self._remove(chain.oldest)
 
     def _enforce_subject_limits(self) -> None:
-        """Look at every subject, where the limit is a new one; there may be a million, and hardly one too full."""
+        """Enforce a new per-subject limit on every subject.
+
+        Of up to a million subjects, usually few exceed the limit.
+        """
         limit, subjects = self.config.max_msgs_per_subject, self.store.subjects
         if max([chain.count for chain in subjects.values.values()], default=0) > limit:
             for subject in [subject for subject, chain in subjects.items_matching(b">") if chain.count > limit]:
                 self._enforce_subject_limit(subject)
 
     def _enforce_stream_limits(self) -> None:
-        """Let the oldest go until the stream's limits hold, unless it is the new that yields (STR-LIM-001, 002)."""
+        """Under ``discard: old``, remove the oldest messages until the limits hold (STR-LIM-001, STR-LIM-002)."""
         config, store = self.config, self.store
         if config.discard is Discard.NEW:
             return
@@ -371,7 +394,7 @@ class Stream:
         return Removed(count, markers)
 
     def _mark(self, gone: StoredMessage, timestamp: Nanos, markers: list[Stored]) -> None:
-        """Leave a marker in the place of the last message of a subject that grew too old (STR-SDM-001)."""
+        """Store a delete marker if the expired message was the last message on its subject (STR-SDM-001)."""
         if gone.subject in self.store.subjects or gone.find_loss() is not None or _ends_a_subject(gone.headers()):
             return
         ttl = format_duration(self.config.subject_delete_marker_ttl).encode()
@@ -426,7 +449,10 @@ class Stream:
         return Removed(count)
 
     def _remove_all(self, messages: list[StoredMessage]) -> Removed:
-        """Remove ``messages``, oldest first; which message is the first one is asked once, behind the last."""
+        """Remove ``messages``, which must be sorted oldest first.
+
+        The first sequence is updated only once, at the end.
+        """
         is_first_among = bool(messages) and messages[0].seq == self.store.first_seq
         for message in messages:
             self._remove(message, more=True)
@@ -435,7 +461,7 @@ class Stream:
         return Removed(len(messages))
 
     def _between(self, start: Seq, end: Seq, pattern: Subject) -> list[StoredMessage]:
-        """Return the messages from ``start`` up to ``end`` whose subject matches ``pattern`` (empty: any)."""
+        """Return the messages in ``[start, end)`` whose subject matches ``pattern``. An empty pattern matches all."""
         if pattern in _EVERY_SUBJECT:
             return self.store.between(start, end, lambda _subject: True)
         beginning = common_beginning(pattern)
@@ -444,12 +470,15 @@ class Stream:
         )
 
     def is_emptied_by(self, entry: Purge) -> bool:
-        """Tell whether a purge removes everything, unless it is refused."""
+        """Return whether the purge removes every message, provided that the purge is not rejected."""
         is_whole = entry.subject in _EVERY_SUBJECT and not entry.keep
         return is_whole and (entry.seq == 0 or entry.seq > max(self.store.last_seq, 1))
 
     def _matching(self, pattern: Subject, end: Seq = 0) -> list[StoredMessage]:
-        """Return the messages before ``end`` (0: all) whose subject matches ``pattern`` (empty: any), oldest first."""
+        """Return the messages below the sequence ``end`` whose subject matches ``pattern``, oldest first.
+
+        An ``end`` of 0 means that there is no upper bound. An empty pattern matches every subject.
+        """
         end = end or self.store.last_seq + 1
         if not pattern:
             return [message for message in self.store.messages() if message.seq < end]
@@ -475,7 +504,7 @@ class Stream:
         return Removed(1)
 
     def _why_missing(self, seq: Seq) -> ApiError:
-        """Return what the two kinds of storage say of a sequence without a message (STR-MDEL-002)."""
+        """Return the error for deleting a missing message, which depends on the storage type (STR-MDEL-002)."""
         if self.config.storage is StorageKind.FILE and seq > self.store.last_seq:
             return table.STREAM_MSG_DELETE_FAILED.filled("stream store EOF")
         if self.config.storage is StorageKind.FILE and (seq == 0 or seq < self.store.first_seq):
@@ -483,7 +512,7 @@ class Stream:
         return table.SEQUENCE_NOT_FOUND.filled(seq)
 
     def _configure(self, entry: Configure) -> Outcome:
-        """Put a new configuration in force, and remove the messages that exceed its limits (STR-UPD-007)."""
+        """Apply a new configuration, and remove the messages that exceed its limits (STR-UPD-007)."""
         before, old = len(self.store), self.config
         self.window.forget(entry.timestamp)
         self.config = decode_stream_config(entry.config)
@@ -508,13 +537,13 @@ class Stream:
                 assert_never(limit)
 
     def remove(self, seq: Seq) -> None:
-        """Remove the message at ``seq``, where there is one: every consumer that wanted it has it (STR-RET)."""
+        """Remove the message at ``seq`` if it exists, for example after its last acknowledgement (STR-RET)."""
         message = self.store.get(seq)
         if message is not None:
             self._remove(message)
 
     def empty(self) -> None:
-        """Remove everything, for there is no consumer left: it costs the same however much there is."""
+        """Remove all messages in constant time, after the last consumer of an interest stream is deleted."""
         self.store.clear()
         self.expiry.clear()
         self.schedules = Schedules()
@@ -527,29 +556,32 @@ class Stream:
         self.removed.append(message)
 
     def lose(self, last_seq: Seq) -> None:
-        """Go on behind ``last_seq``: what was stored up to there is lost, and its sequences are not given again."""
+        """Continue after ``last_seq``.
+
+        The messages up to that sequence are lost, and their sequences are not reused.
+        """
         if self.store.last_seq < last_seq:
             self.store.pass_over(last_seq)
             self.store.skip(self.timestamp)
 
     def free_memory(self) -> None:
-        """Keep no message in memory, nor what is known of any: nothing is asked any more."""
+        """Release the messages and the duplicate window of a stream that is no longer used."""
         self.store.free_memory()
         self.window = DuplicateWindow(self.window.window)
 
     def take_removed(self) -> list[StoredMessage]:
-        """Return, once, what was removed since the last call, so that consumers can forget it."""
+        """Return and clear the list of messages removed since the last call, so that consumers can be updated."""
         removed, self.removed = self.removed, []
         return removed
 
-    # -- looking ------------------------------------------------------------------------------------------------
+    # -- queries -------------------------------------------------------------------------------------------------
 
     def next_deadline(self) -> Nanos | None:
-        """Return when the next message grows too old and ``Expire`` is due."""
+        """Return the time at which the next message expires and an ``Expire`` entry is due, or None."""
         return self.expiry.next_deadline(self.config.max_age)
 
     def state(self) -> StreamState:
-        """Return what the stream holds (STR-INF-002); the caller adds what it was asked for."""
+        """Return the stream's state for STREAM.INFO (STR-INF-002). The caller adds any optional details."""
         store = self.store
         return StreamState(
             messages=len(store),
@@ -563,11 +595,11 @@ class Stream:
         )
 
     def subject_counts(self, pattern: Subject) -> dict[Subject, int]:
-        """Return how many messages each stored subject that matches ``pattern`` has (STR-INF-004)."""
+        """Return the number of messages on each stored subject that matches ``pattern`` (STR-INF-004)."""
         return {subject: chain.count for subject, chain in self.store.subjects.items_matching(pattern)}
 
     def check_invariants(self) -> None:
-        """Assert every invariant, that of the limits among them (P8)."""
+        """Assert the invariants of the stream, including that its limits hold (P8)."""
         config, store = self.config, self.store
         store.check_invariants()
         self.window.check_invariants()
@@ -579,7 +611,7 @@ class Stream:
 
 
 def _takes_any(config: StreamConfig) -> bool:
-    """Tell whether ``config`` lets in whatever has no headers."""
+    """Return whether a stream with ``config`` accepts every message that has no headers."""
     is_bound = config.sealed or config.allow_msg_counter or config.max_msg_size >= 0
     return not is_bound and config.discard is not Discard.NEW
 
@@ -589,7 +621,7 @@ def _conditions_of(entry: Publish) -> Conditions | None:
 
 
 def _ends_a_subject(block: bytes) -> bool:
-    """Tell whether a message with these headers says itself that its subject is gone (STR-SDM-003)."""
+    """Return whether the headers belong to a delete marker or a key-value purge marker (STR-SDM-003)."""
     return has(block, b"Nats-Marker-Reason") or get(block, b"KV-Operation") == b"PURGE"
 
 
@@ -606,9 +638,10 @@ def _by_seq(message: StoredMessage) -> Seq:
 def find_limit_error(
     config: StreamConfig, store: MessageStore, entry: Publish, *, rolls_up: bool, in_batch: bool
 ) -> Refused | None:
-    """Tell why ``entry`` does not fit in, or None; at a subject's own limit its oldest yields.
+    """Return an error if ``entry`` would exceed a limit of a ``discard: new`` stream, or None.
 
-    In a batch the limit of the subject is the last to be looked at (STR-BAT-014).
+    If the subject is at its own limit, the subject's oldest message can be removed to make room. In a batch, the
+    per-subject limit is checked last (STR-BAT-014).
     """
     chain = store.subjects.get(entry.subject) if config.max_msgs_per_subject > 0 else None
     full = chain is not None and chain.count >= config.max_msgs_per_subject
