@@ -36,7 +36,7 @@ def test_servers_answer_as_the_corpus_has_it(servers: int) -> None:
 
 def test_another_answer_is_objected_to() -> None:
     """A server that knows no duplicates leaves the text where it should have told of one."""
-    fault = next(each for each in mutants_of("refjs.stream.duplicate_window") if each.before == "now - stamp")
+    fault = next(each for each in mutants_of("refjs.stream.duplicate_window") if each.before == "now - timestamp")
     with applied(fault):
         played = talked(1, Converse(5_000, "x1", ("STR-DUP-001/1",)))
 
