@@ -67,4 +67,4 @@ def rebuild(data: bytes, entries: list[bytes], profile: Profile) -> tuple[Replic
         except CorruptData:
             break
     replica.terminated.clear()
-    return replica, f"messages {lost} to {last} and its consumers are lost"
+    return replica, f"messages {lost} to {last} and the stream's consumers are lost"

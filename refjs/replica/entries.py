@@ -326,5 +326,5 @@ def _read_removal(reader: Reader, kind: int) -> DeleteConsumer | ReleaseForConsu
 def _read_publish(reader: Reader) -> Publish:
     entry = read_stream_entry(reader)
     if not isinstance(entry, Publish):
-        raise CorruptData("a batch holds messages only")
+        raise CorruptData("a batch contains an entry that is not a publish")
     return entry

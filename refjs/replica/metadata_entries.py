@@ -313,7 +313,7 @@ def read_assignments(data: bytes) -> list[AssignStream]:
     while not reader.at_end():
         entry = codec.decode(reader.blob())
         if not isinstance(entry, AssignStream):
-            raise CorruptData("a snapshot of the metadata holds assignments")
+            raise CorruptData("a metadata snapshot contains an entry that is not a stream assignment")
         assignments.append(entry)
     return assignments
 
@@ -375,13 +375,13 @@ def _read_entry(reader: Reader) -> MetaEntry:
         return RemoveStream(reader.text(), reader.text())
     if kind == _REMOVE_GROUP:
         return RemoveStream(reader.text(), reader.text(), reader.text())
-    raise CorruptData(f"unknown kind of meta entry: {kind}")
+    raise CorruptData(f"unknown kind of metadata entry: {kind}")
 
 
 def _read_in_term(reader: Reader) -> AssignStream:
     term, entry = reader.u64(), _read_entry(reader)
     if not isinstance(entry, AssignStream):
-        raise CorruptData("only an assignment has a term")
+        raise CorruptData("a metadata entry has a term but is not a stream assignment")
     entry.term = term
     return entry
 

@@ -43,7 +43,7 @@ class BatchStored:
         self.messages = [outcome for outcome in outcomes if isinstance(outcome, Stored)]
         self.replaced = any(map(replaces_others, outcomes))
         last = outcomes[-1]
-        assert isinstance(last, Stored | Skipped), "a batch that was checked is stored"
+        assert isinstance(last, Stored | Skipped), "every message of a validated batch must be stored or skipped"
         self.last_seq = last.message.seq if isinstance(last, Stored) else last.seq
 
 

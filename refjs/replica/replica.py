@@ -547,7 +547,7 @@ class Replica:
         reader = Reader(data)
         version = reader.u64()
         if not 1 <= version <= _INDEX_VERSION:
-            raise CorruptData(f"an index of version {version}, known: {_INDEX_VERSION}")
+            raise CorruptData(f"unsupported index version {version} (the newest supported is {_INDEX_VERSION})")
         revision, restoring = reader.u64(), reader.flag()
         stream = read_stream_index(reader, profile, body_store, has_columns=version > 1)
         return cls._of(revision, stream, reader, restoring=restoring)

@@ -54,7 +54,7 @@ class StreamBodies(BodyStore):
         if isinstance(entry, Copied):
             return entry.message.body
         if not isinstance(entry, Publish):
-            raise LostBodyError(f"entry {index} is no message")
+            raise LostBodyError(f"entry {index} is not a message")
         return entry.body
 
     def claim(self, location: int, size: int) -> None:

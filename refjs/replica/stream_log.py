@@ -111,12 +111,10 @@ class StreamLog(Log[GroupEntry]):
         if self.lines:  # The replay reported damage.
             recount(self.replica)
         if found.torn_bytes:
-            text = f"{found.torn_bytes} bytes at the end of its log were never synced and are cut off"
+            text = f"truncated {found.torn_bytes} bytes at the end of its log, which were never synced"
             self._log_line(Level.WARN, text)
         elif found.unwritten:
-            self._log_line(
-                Level.WARN, f"{', '.join(found.unwritten)} is empty: what was written there was never synced"
-            )
+            self._log_line(Level.WARN, f"{', '.join(found.unwritten)} is empty because its data was never synced")
         if lost:
             self._log_line(Level.ERROR, lost)
         if self._leave_out_missing() or found.holes or lost:
@@ -150,7 +148,9 @@ class StreamLog(Log[GroupEntry]):
             self._segments.next_index = index + 1
         self.replica.terminated.clear()
         if damage is not None:
-            self._log_line(Level.ERROR, f"{damage}; messages from {self.replica.stream.store.last_seq + 1} on are lost")
+            self._log_line(
+                Level.ERROR, f"{damage}; all messages from {self.replica.stream.store.last_seq + 1} are lost"
+            )
         self.checkpoint()
 
     def take_over(self, former: StreamLog) -> bool:
@@ -173,12 +173,12 @@ class StreamLog(Log[GroupEntry]):
                 self._skip_to(last, holes.get(expected))
             # This can happen if a counter increment was accepted originally but rejected during the replay.
             elif self.replica.revision and last > self.replica.stream.store.last_seq:
-                self._skip_to(last, None, "an entry of its log needs a message that is lost")
+                self._skip_to(last, None, "a log entry depends on a lost message")
             expected = index + 1
             try:
                 entry = self._codec.decode(data[MARK.size :])
             except CorruptData as error:
-                self._log_line(Level.ERROR, f"entry {index} cannot be read and is left out: {error}")
+                self._log_line(Level.ERROR, f"entry {index} cannot be read and was skipped: {error}")
                 continue
             self._set_locations(entry, location)
             self.replica.apply(entry)
@@ -192,14 +192,16 @@ class StreamLog(Log[GroupEntry]):
             self._skip_to(self.replica.stream.store.last_seq + most, tail)
         for hole in found.holes:
             if 0 < hole.last < hole.first:
-                self._log_line(Level.ERROR, f"{_where(hole)}; what the stream holds is complete but for messages there")
+                self._log_line(Level.ERROR, f"{_where(hole)}; only messages stored in that range are affected")
 
-    def _skip_to(self, last: Seq, hole: Hole | None, why: str = "entries of its log are missing") -> None:
+    def _skip_to(self, last: Seq, hole: Hole | None, why: str = "log entries are missing") -> None:
         """Continue after a hole in the log, and report the sequences in the hole as lost."""
         first = self.replica.stream.store.last_seq + 1
         self.replica.stream.lose(last)
         where = why if hole is None else _where(hole)
-        what = f"messages {first} to {last} are lost" if first <= last else "no message is lost, but what befell some"
+        what = (
+            f"messages {first} to {last} are lost" if first <= last else "only changes other than new messages are lost"
+        )
         self._log_line(Level.ERROR, f"{where}; {what}")
 
     def _log_line(self, level: Level, text: str) -> None:

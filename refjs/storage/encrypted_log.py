@@ -51,8 +51,8 @@ class EncryptedFile:
         if not any(self._is_there(key) for key in known):
             others = set(self._disk.list(self._stem)) - {self._name(key) for key in known}
             if any(file == self._name("") or file.startswith(f"{self._stem}~") for file in others):
-                problem = "the configured key is another one" if self._keys.current else "its key is not configured"
-                raise WrongKey(f"what is stored is encrypted, and {problem}")
+                problem = "the configured key does not match" if self._keys.current else "its key is not configured"
+                raise WrongKey(f"the stored data is encrypted, and {problem}")
 
     def open_with_current_key(self) -> tuple[str, Cipher | None]:
         """Return the log's file name and cipher, after re-encrypting the log if it was written with a former key.

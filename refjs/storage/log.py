@@ -155,7 +155,7 @@ class DurableLog(Log[E]):
             try:
                 entries.append((index, codec.decode(data)))
             except CorruptData as error:
-                log.damage = Damage(name, 0, index, f"a record is no entry: {error}")
+                log.damage = Damage(name, 0, index, f"a record is not a valid entry: {error}")
                 break
         return log, entries
 

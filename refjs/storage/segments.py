@@ -170,7 +170,7 @@ class Segments:
             data = self._disk.read(self.name(number))
             begin, problem = self._read_checkpoint(number, data, found)
             if not problem and self._outlives_former(number):
-                problem = f"what it needs of {self.name(number - 1)} was never synced"
+                problem = f"the checkpoint refers to data in {self.name(number - 1)} that was never synced"
                 self.usage, self.next_index, found.checkpoint, found.first_index = SegmentUsage(), 1, b"", 1
             if problem and written_size(data) <= begin:  # The checkpoint was never completely written.
                 found.torn_bytes += len(data)
@@ -247,17 +247,17 @@ class Segments:
                 left = len(self._disk.read(name))
             except Unreadable:  # The error is reported when a message in this segment is requested.
                 continue
-            short.append((number, f"{name} has {left} of its {size} bytes" if left else f"{name} is gone or empty"))
+            short.append((number, f"{name} has {left} of its {size} bytes" if left else f"{name} is missing or empty"))
         return short
 
     def _read_checkpoint(self, number: int, data: bytes, found: Opened) -> tuple[int, str]:
         """Load the checkpoint of a segment. Return the offset of its first record and any problem found."""
         if not _has_header(data):
-            return _HEADER_SIZE, "the header does not check"
+            return _HEADER_SIZE, "the header fails its checksum"
         magic, version, is_sealed, itself, first_index, length, checksum = _HEADER.unpack_from(data)
         begin = _HEADER_SIZE + length
         if magic != _MAGIC or itself != number:
-            return begin, "it is no segment of this log"
+            return begin, "the file is not a segment of this log"
         if version > VERSION:
             raise WrongKey(f"{self.name(number)} was written by a later version (format {version}, known: {VERSION})")
         if bool(is_sealed) != (self._cipher is not None):
@@ -266,12 +266,12 @@ class Segments:
             return begin, ""
         checkpoint = data[_HEADER_SIZE:begin]
         if len(checkpoint) != length or crc32(checkpoint) != checksum:
-            return begin, "the preface does not check"
+            return begin, "the checkpoint fails its checksum"
         reader = Reader(self._open_sealed(checkpoint, number, 0))
         try:
             self.usage.read(reader)
         except CorruptData as error:
-            return begin, f"the preface cannot be read: {error}"
+            return begin, f"the checkpoint cannot be read: {error}"
         found.checkpoint = reader.rest()
         found.first_index = self.next_index = first_index
         return begin, ""
@@ -288,7 +288,7 @@ class Segments:
                 # The end marker itself may be damaged, so skip the whole record if its size is known.
                 after = at + 1 if record.size < 0 else at + record.size + OVERHEAD
                 end = next_record(data, after, written)
-                problem = record.problem or "a record stands where it does not belong"
+                problem = record.problem or "a record is out of order"
                 found.holes.append(
                     Hole(name, at, end, self.next_index, self._index_at(data, end, written) - 1, problem)
                 )
@@ -454,7 +454,7 @@ class Segments:
         The record must be in an older segment, because the newest segment is replayed at the next startup.
         """
         number, at = location >> SEGMENT_SHIFT, location & _OFFSET
-        assert number < self.number, "a log that is still to be read cannot lose an entry"
+        assert number < self.number, "a record in the newest segment cannot be erased, because a restart replays it"
         size = length(self._disk.read_part(self.name(number), at, FRAME_SIZE))
         if size > 0:
             self._disk.overwrite(self.name(number), at, pack(0, bytes(size)))

@@ -44,6 +44,7 @@ from refjs.storage.records import (
 VERSION: Final = 2
 _UNGUARDED: Final = 1
 _BAD_CHECKPOINT: Final = "the preface does not check"
+"""This text calls the checkpoint a "preface".  The text is fixed, because simulated histories record it."""
 _MAGIC: Final = b"rjwl"
 _HEADER: Final = Struct("<4sIQQI")  # magic, version, first index, checkpoint length, checkpoint checksum
 _CHECK: Final = Struct("<I")
@@ -211,7 +212,7 @@ class Wal:
             # Setting ``damage`` makes ``reset`` preserve the damaged file.
             self.damage = Damage(self.name, 0, head.first_index, _BAD_CHECKPOINT)
             self.reset(first_index, checkpoint, records)
-        repaired = f"{self.name}: the preface was damaged and could be made anew"
+        repaired = f"{self.name}: the damaged checkpoint was rebuilt from the previous log file"
         return Recovery(
             first_index, checkpoint, records, after.damage, after.torn_bytes, missing=False, repaired=repaired
         )
@@ -241,7 +242,7 @@ class Wal:
         if crc32(repaired) != head.checksum:
             return None
         self._disk.overwrite(self.name, head.begin, repaired)
-        self._repaired = f"{self.name}: the preface was damaged and could be restored"
+        self._repaired = f"{self.name}: the damaged checkpoint was repaired from parity data"
         return repaired
 
     def read_checkpoint(self) -> bytes:
@@ -313,7 +314,7 @@ class Wal:
 
     def gather(self, index: int, data: bytes) -> None:
         """Buffer one record, which the next ``flush`` writes to disk."""
-        assert self.damage is None, "a damaged log takes no records"
+        assert self.damage is None, "records cannot be appended to a damaged log"
         assert index == self.next_index, f"{self.name}: record {index} cannot follow {self.next_index - 1}"
         if self._size == 0:
             self.reset(*self._beginning)

@@ -159,7 +159,7 @@ def _read_chains(reader: Reader) -> Iterator[_Chain]:
     count = reader.count()
     ends, subjects = list(accumulate(reader.column(count), initial=0)), reader.blob()
     if ends[-1] != len(subjects):
-        raise CorruptData(f"subjects of {ends[-1]} bytes are announced, and have {len(subjects)}")
+        raise CorruptData(f"the index declares {ends[-1]} bytes of subjects but holds {len(subjects)}")
     names = [subjects[begin:end] for begin, end in pairwise(ends)]
     columns = [reader.column(count) for _ in range(4)]
     return zip(names, *columns, strict=True)

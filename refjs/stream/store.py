@@ -216,7 +216,7 @@ class MessageStore(Home):
         else:
             assert self.pages is not None, "a message that is not cached must be in the on-disk index"
             row = self.pages.get(seq)
-            assert row is not None, "only what is stored can be removed"
+            assert row is not None, "only a stored message can be removed"
             self.pages.remove(seq)
             self._release(row.location, row.size)
             self._unlink(message.subject, row.older, row.newer)

@@ -90,7 +90,7 @@ def test_a_preface_outlives_the_loss_of_a_part(size: int, records: list[bytes], 
     disk.overwrite(NAME, at, bytes(byte ^ 0x55 for byte in whole[at:end]))
     found = recovered(disk)
     assert (found.checkpoint, found.records, found.damage) == (checkpoint, records, None)
-    assert ("could be restored" in found.repaired) == (end > begin)
+    assert ("repaired from parity data" in found.repaired) == (end > begin)
     assert disk.read(NAME)[begin:] == whole[begin:]
 
 

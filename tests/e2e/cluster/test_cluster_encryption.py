@@ -40,7 +40,7 @@ def test_no_disk_of_a_cluster_tells_anything() -> None:
             *flags, "--routes", cluster.routes, config="jetstream { key: other }", store_dir=server.store_dir
         )
         with (
-            pytest.raises(ServerNotReadyError, match=r"Can't start JetStream: .* the configured key is another one"),
+            pytest.raises(ServerNotReadyError, match=r"Can't start JetStream: .* the configured key does not match"),
             other,
         ):
             pass

@@ -93,7 +93,7 @@ def test_older_files_are_told_that_miss_their_end() -> None:
             again.open()
             disk.truncate(again.name(number), left)
             (found,) = again.shortened()
-            said = f"has {left} of its {size} bytes" if left else "is gone or empty"
+            said = f"has {left} of its {size} bytes" if left else "is missing or empty"
             assert found == (number, f"{again.name(number)} {said}")
             assert again.name(number) in again.check()
             disk.broken = again.name(3 - number)

@@ -131,7 +131,7 @@ def test_messages_that_are_missing_are_told_of_at_the_start(last: bytes, lost: s
     disk.replace(name, data[:cut])
     server.restart()
 
-    what = f"has {cut} of its {len(data)} bytes" if cut else "is gone or empty"
+    what = f"has {cut} of its {len(data)} bytes" if cut else "is missing or empty"
     assert _errors(server) == [f"JetStream stream '$G > S': {name} {what}; {lost}"]
     state = request(server, b"$JS.API.STREAM.INFO.S")["state"]
     assert isinstance(state, dict)

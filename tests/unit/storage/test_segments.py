@@ -235,7 +235,7 @@ def test_a_file_under_the_name_of_another_brings_nothing_twice() -> None:
     _, found, entries = reopened(disk)
     assert (found.checkpoint, entries, len(found.entries)) == (b"after 3", between(4, 5), 2)
     assert {hole.file for hole in found.holes} == {"s/00000003.seg"}
-    assert found.holes[0].reason == "it is no segment of this log"
+    assert found.holes[0].reason == "the file is not a segment of this log"
 
 
 @pytest.mark.parametrize("is_there", [False, True])

@@ -110,7 +110,7 @@ def test_a_single_replica_whose_state_is_damaged_loses_nothing(storage: str) -> 
     for seq in range(1, STORED + 1):
         assert b64decode(client.api("STREAM.MSG.GET.S", {"seq": seq})["message"]["data"]) == body(seq)
     warnings = [line.text for name, line in net.lines if name == keeper and line.level is Level.WARN]
-    assert any(text.endswith("the preface was damaged and could be restored") for text in warnings)
+    assert any(text.endswith("the damaged checkpoint was repaired from parity data") for text in warnings)
     net.check()
 
 
@@ -126,7 +126,7 @@ def test_what_is_left_of_a_badly_damaged_state_is_served() -> None:
     net.start(keeper)
     assert net.run_until(lambda: net.leader("/S-") == keeper)
     (text,) = [line.text for who, line in net.lines if who == keeper and "resumes from the readable part" in line.text]
-    found = re.search(r"messages (\d+) to (\d+) and its consumers are lost", text)
+    found = re.search(r"messages (\d+) to (\d+) and the stream's consumers are lost", text)
     assert found is not None
     first, last = int(found[1]), int(found[2])
     assert 1 < first < last < 200
@@ -162,7 +162,7 @@ def test_a_lost_state_of_a_file_stream_is_made_anew(replicas: int) -> None:
         assert b64decode(client.api("STREAM.MSG.GET.S", {"seq": seq})["message"]["data"]) == body(seq)
     assert len(set(net.digests("S"))) == 1
     warnings = [line.text for who, line in net.lines if who == keeper and line.level is Level.WARN]
-    assert any(text.endswith("the preface was damaged and could be made anew") for text in warnings)
+    assert any(text.endswith("the damaged checkpoint was rebuilt from the previous log file") for text in warnings)
     net.check()
 
 

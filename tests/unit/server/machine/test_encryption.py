@@ -89,13 +89,13 @@ def test_a_changed_key_encrypts_anew(before: Keyring, after: Keyring, then: Keyr
 @pytest.mark.req("CFG-JS-005")
 @pytest.mark.parametrize(
     ("wrong", "says"),
-    [(keys("wrong"), "the configured key is another one"), (NoKeys(), "its key is not configured")],
+    [(keys("wrong"), "the configured key does not match"), (NoKeys(), "its key is not configured")],
 )
 def test_a_wrong_key_is_refused_and_touches_nothing(wrong: Keyring, says: str) -> None:
     """A server with another key, or none, does not start on the store, and leaves every byte as it was."""
     disk = filled(keys("right"))
     before = contents(disk)
-    with pytest.raises(WrongKey, match=f"what is stored is encrypted, and {says}"):
+    with pytest.raises(WrongKey, match=f"the stored data is encrypted, and {says}"):
         VirtualServer(disk=disk, keys=wrong)
     assert contents(disk) == before
     assert found(disk, keys("right")) == (3, 1)
