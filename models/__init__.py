@@ -1,1 +1,1 @@
-"""Abstract models, the exhaustive explorer and the invariants."""
+"""The model checker, with its models and their invariants."""

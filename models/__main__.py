@@ -1,4 +1,4 @@
-"""``python -m models`` is ``refjs models``."""
+"""Entry point that makes ``python -m models`` equivalent to ``refjs models``."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from refjs.models.command import add_parser, run
 
 
 def main(words: list[str]) -> int:
-    """Run the command with ``words``; return its exit code."""
+    """Run the command with the arguments in ``words``, and return its exit code."""
     parser = argparse.ArgumentParser(prog="python -m")
     add_parser(parser.add_subparsers(required=True))
     return run(parser.parse_args(["models", *words]))

@@ -1,4 +1,4 @@
-"""All that ``refjs models`` explores: groups, and what stands on them, each scope by the model that it is of."""
+"""Every scope that ``refjs models`` explores, and the mapping from each scope to its model."""
 
 from __future__ import annotations
 
@@ -45,17 +45,17 @@ MUTANTS: Final[tuple[tuple[EveryScope, str], ...]] = (
     *replicas_small.MUTANTS,
     *((mutant, "C5") for mutant in pull_small.MUTANTS),
 )
-"""Where a rule is broken on purpose, and the property that then fails."""
+"""The scopes with an injected bug, each paired with the ID of the property that the bug violates."""
 PROPERTIES: Final = {
     name: meaning
     for model in (pull_small, replicas_small, consumer_small, stream_small, membership_small, raft_recovery, raft_small)
     for name, meaning in model.PROPERTY_IDS.items()
 }
-"""What holds in every state, by its name in the catalogue."""
+"""A description of each checked property, keyed by its ID in the property catalogue."""
 
 
 def explored(scope: EveryScope, *, states_max: int, on_progress: Callable[[Progress], None] = ignore) -> Exploration:
-    """Visit the states of ``scope``, about ``states_max`` of them at most."""
+    """Explore ``scope``, and stop after about ``states_max`` states."""
     match scope:
         case Scope():
             return explore(RaftModel(scope), states_max=states_max, on_progress=on_progress)
@@ -72,7 +72,7 @@ def explored(scope: EveryScope, *, states_max: int, on_progress: Callable[[Progr
 
 
 def title(scope: EveryScope) -> str:
-    """Return the name of ``scope``, behind what it is of where that is not Raft."""
+    """Return the name of ``scope``, prefixed with the name of its model unless the model is Raft."""
     match scope:
         case Scope():
             return scope.name

@@ -27,10 +27,10 @@ from refjs.models.raft_small import RaftModel, Scope
 from refjs.models.saved_levels import SavedLevels
 from refjs.models.specification import spin_report
 
-SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (it has no public name)
+SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (argparse has no public alias)
 
 STATES_MAX: Final = 20_000_000
-"""This many states need about 2 GB of memory."""
+"""The default limit on the number of states per scope, which needs about 2 GB of memory."""
 PROGRESS_SECONDS: Final = 10.0
 """The interval between progress lines on stderr."""
 _INTERRUPTED: Final = 130
@@ -80,7 +80,7 @@ class ScopeProgress:
             self.log(f"{progress.states:,} states found{pace}, {progress.waiting:,} queued, depth {progress.depth}")
 
     def log(self, text: str) -> None:
-        """Print a line about the scope."""
+        """Print a progress line that starts with the name of the scope."""
         print(f"{self._scope}: {text}", file=sys.stderr, flush=True)
 
 
@@ -132,7 +132,7 @@ def _explore_with_checkpoints(scope: Scope, states_max: int, kept: Path, progres
 
 
 def text(row: Row) -> str:
-    """Return a row of the table."""
+    """Format one result as a row of the table."""
     figures = f"{row.states:>10,} {row.transitions:>12,} {row.depth:>5} {row.milliseconds / 1000:>7.1f}"
     rate = row.states * 1000 // max(1, row.milliseconds)
     if not row.violation and not row.complete:
@@ -140,11 +140,11 @@ def text(row: Row) -> str:
     else:
         verdict = f"breaks {row.violation.property_id}" if row.violation else "holds"
         verdict += "" if row.as_expected else "  NOT AS EXPECTED"
-    return f"{row.scope:<62} {figures} {rate:>9,}  {verdict}"
+    return f"{row.scope:<66} {figures} {rate:>9,}  {verdict}"
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add ``models`` to the command line."""
+    """Add the ``models`` subcommand to the command-line parser."""
     parser = subparsers.add_parser(
         "models",
         help="run the model checker",
@@ -204,7 +204,7 @@ def _positive(word: str) -> int:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Explore every scope and every mutant; return the exit code."""
+    """Explore every scope and every mutant, and return the exit code."""
     if arguments.models_command == "spin":
         if arguments.keep or arguments.plans or arguments.states != STATES_MAX:
             print("refjs models spin: --keep, --plans and --states cannot be used with spin", file=sys.stderr)
@@ -229,7 +229,7 @@ def run(arguments: argparse.Namespace) -> int:
 def _explore_all(arguments: argparse.Namespace) -> int:
     shown: bool = not arguments.json
     if shown:
-        print(f"{'scope':<62} {'states':>10} {'transitions':>12} {'depth':>5} {'seconds':>7} {'states/s':>9}")
+        print(f"{'scope':<66} {'states':>10} {'transitions':>12} {'depth':>5} {'seconds':>7} {'states/s':>9}")
     kept = arguments.keep or _cache()
     tasks = [Task(scope) for scope in SCOPES]
     tasks += [Task(scope, kept=kept / f"{_slug(scope)}.levels") for scope in LARGE_SCOPES if arguments.full]
@@ -263,12 +263,12 @@ def _legend() -> str:
 
 def _cache() -> Path:
     """Return the default folder for checkpoints."""
-    cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")  # noqa: PTH111 (needs no home to be there)
+    cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")  # noqa: PTH111 (works without a home)
     return Path(cache) / "refjs" / "models"
 
 
 def _slug(scope: EveryScope) -> str:
-    """Return the name of a scope as the name of a file."""
+    """Convert the name of a scope to a file name."""
     return re.sub(r"[^a-z0-9]+", "-", title(scope).lower()).strip("-")
 
 
@@ -283,7 +283,7 @@ def _write_plan(folder: Path, scope: Scope, violation: Violation) -> None:
 def _explored(tasks: list[Task], states_max: int) -> Iterator[Row]:
     """Run one exploration per processor at a time, and yield the results in the order of ``tasks``."""
     with ProcessPoolExecutor(os.cpu_count(), mp_context=get_context("spawn")) as processes:
-        before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})  # an interrupt is for this process alone
+        before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})  # Only the parent process handles SIGINT.
         try:
             futures = [
                 processes.submit(explore_scope, task.scope, task.expected, states_max, task.kept) for task in tasks

@@ -1,7 +1,7 @@
-"""The shipped consumer in a small scope, by views that ``models/promela/consumer.pml`` names, too.
+"""Exploration of the production consumer, for comparison with ``models/promela/consumer.pml``.
 
-A view says of each message what it is to the consumer and how often it was sent, and where the ack floor is.  Time
-stands still: a client that refuses a message makes it due as an expiry does.
+The comparison uses *views* of the consumer. A view contains the ack floor, and the status and delivery count of each
+message. The clock never advances in this model, because a nak schedules a redelivery just as an ack timeout does.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from refjs.types.plain import encode_config
 from refjs.types.profile import DEFAULT
 
 ConsumerView: TypeAlias = tuple[tuple[int, int], ...]
-"""For each message its condition and its deliveries, and at the end the ack floor with a 0."""
+"""One (status, delivery count) pair per message, followed by the pair (ack floor, 0)."""
 _NEW, _PENDING, _DUE, _ACKED = range(4)
 _NAME: Final = "c"
 _Sent: TypeAlias = tuple[int, ...]
-"""The messages that were sent, in the order of consumer sequences."""
+"""The stream sequences of the delivered messages, in delivery order."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class ConsumerScope:
-    """How many messages there are, and how many deliveries."""
+    """The number of messages and the maximum number of deliveries in an exploration."""
 
     name: str
     messages: int
@@ -37,7 +37,7 @@ class ConsumerScope:
 
 
 def consumer_views(scope: ConsumerScope) -> set[ConsumerView]:
-    """Return every view that the shipped consumer can reach."""
+    """Return every view that the production consumer can reach in ``scope``."""
     messages, sends = scope.messages, scope.sends
     replica = Replica(StreamConfig(name="S", subjects=["s"], duplicate_window=1), 0, DEFAULT)
     replica.apply(CreateConsumer(_NAME, encode_config(ConsumerConfig(ack_policy=AckPolicy.EXPLICIT)), 0))
@@ -61,7 +61,10 @@ def consumer_views(scope: ConsumerScope) -> set[ConsumerView]:
 
 
 def _entries(replica: Replica, sent: _Sent, sends: int) -> list[tuple[ConsumerEntry, _Sent]]:
-    """Return what may happen next, and what is sent by it: a client may answer whatever it was ever sent."""
+    """Return each possible next log entry, together with the messages that the entry delivers.
+
+    A client may ack or nak any delivery that it has ever received.
+    """
     consumer = replica.consumers[_NAME]
     found: list[tuple[ConsumerEntry, _Sent]] = []
     message = DeliveryOrder(consumer, replica.stream.store, 0).peek()

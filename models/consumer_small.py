@@ -1,12 +1,14 @@
-"""Consumers in a small scope, every state of them: the shipped ``Replica``, not a twin written for the proof.
+"""Exhaustive model check of the production ``Replica`` and its consumers, in small scopes.
 
-Asks: can any order of deliveries, acks, naks and expiries, with acks repeated and late, lose a message that its client
-never settled, miscount a delivery, or let retention remove too early or too late?  Leaves out: pull requests, crashes,
-entries proposed by a leader that does not lead any more.
+The model explores every order of deliveries, acks, naks and ack timeouts, including late and duplicate acks. The model
+checks that no unacknowledged message is lost, that delivery counts are exact, and that retention removes each message
+at the right time. Pull requests, crashes and proposals from a deposed leader are not modelled.
 
-The messages are there from the start.  What a client was once sent it may answer at any time and any number of times,
-so that the network needs no state.  Time moves in steps of one, up to a bound.  What the replica in one state does upon
-one entry is computed once, from its bytes to its bytes, so that every step is a recovery from a snapshot, too.
+All messages are in the stream from the start. A client may respond to any delivery at any time and any number of times,
+so the model needs no network state. The clock advances one tick at a time, up to a limit.
+
+The result of applying an entry to a replica state is computed once and then cached. Each step restores the replica from
+a snapshot and serialises it again, so recovery is checked as well.
 """
 
 from __future__ import annotations
@@ -45,10 +47,10 @@ PROPERTY_IDS: Final = {
     "W2": "an interest stream keeps a message exactly until every consumer has acknowledged it",
 }
 ASSERTIONS: Final = "CHECK"
-"""Stands for the assertions of the code itself, ``Replica.check_invariants`` among them."""
+"""The property ID that is reported when an assertion fails, for example in ``Replica.check_invariants``."""
 
 TICK: Final[Nanos] = SHORTEST_WAIT_NS
-"""One step of time: a shorter ack wait would not be kept."""
+"""The length of one clock tick, which equals the shortest ack wait that a consumer supports."""
 ACK_WAIT: Final[Nanos] = 2 * TICK
 NAMES: Final = ("c", "d")
 
@@ -56,7 +58,7 @@ NAMES: Final = ("c", "d")
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """How much may happen: what bounds an exploration, and makes its counts what they are."""
+    """The bounds of an exploration, which determine the size of its state space."""
 
     name: str
     messages: int = 2
@@ -76,7 +78,7 @@ class Scope:
 @final
 @dataclass(frozen=True, slots=True)
 class Client:
-    """What one consumer's client was sent, by consumer sequence, what it settled, and what was given up on it."""
+    """The client of one consumer, with its deliveries in order and its acknowledged and exhausted messages."""
 
     sent: tuple[Seq, ...] = ()
     acked: frozenset[Seq] = frozenset()
@@ -87,7 +89,7 @@ class Client:
 @final
 @dataclass(frozen=True, slots=True)
 class State:
-    """The number of the replica's state, the time, the clients, what was deleted, and what the last step broke."""
+    """One state of the model. ``replica`` is the ID of a replica state, and ``fault`` names any violated property."""
 
     replica: int
     now: Nanos
@@ -100,7 +102,7 @@ class State:
 @final
 @dataclass(frozen=True, slots=True)
 class View:
-    """What the properties ask of a consumer: its floor, what is stored and open to it, how much is pending."""
+    """A consumer's ack floor, the stored messages that are still open, and the number of pending acks."""
 
     floor: tuple[Seq, Seq]
     open: frozenset[Seq]
@@ -109,7 +111,7 @@ class View:
 
 @final
 class Known:
-    """One state of the replica: its bytes, itself (never changed), and what the properties ask of it."""
+    """One replica state, with its snapshot, a read-only ``Replica`` and the values that the checks need."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data
@@ -130,7 +132,7 @@ class Known:
 
 @final
 class ConsumerModel(Model[State]):
-    """All that can happen to the consumers of one stream in a scope."""
+    """The model of one stream and its consumers within a scope."""
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
@@ -168,7 +170,7 @@ class ConsumerModel(Model[State]):
         return [successor for successor in found if successor != state]
 
     def _sends(self, state: State, which: int, name: str) -> list[State]:
-        """Send what comes first: one message, or two at once."""
+        """Return the states after the consumer delivers its next message, or its next two messages at once."""
         return [self._send(state, which, name, most) for most in (1, 2)]
 
     def _send(self, state: State, which: int, name: str, most: int) -> State:
@@ -183,10 +185,10 @@ class ConsumerModel(Model[State]):
         for seq in order.exhausted:
             after = self._entry(after, which, name, ExhaustDeliveries(seq, state.now))
         after = self._entry(after, which, name, Deliver(seqs, state.now, replica.consumers[name].revision))
-        return replace(after, step=f"{name} is sent {seqs}")
+        return replace(after, step=f"consumer {name} delivers messages {seqs}")
 
     def _answers(self, state: State, which: int, name: str) -> list[State]:
-        """Answer anything that was ever sent."""
+        """Return the states after each possible client response to each earlier delivery."""
         found: list[State] = []
         for index, seq in enumerate(state.clients[which].sent):
             consumer_seq = index + 1
@@ -195,12 +197,12 @@ class ConsumerModel(Model[State]):
                 ("naks", Nak(seq, 0, state.now)),
             ]
             if self.scope.extends:
-                entries.append(("is at work on", InProgress(seq, state.now)))
+                entries.append(("extends the ack wait of", InProgress(seq, state.now)))
             if self.scope.terminates:
                 entries.append(("terminates", Terminate(seq, consumer_seq, state.now)))
             for verb, entry in entries:
                 after = self._entry(state, which, name, entry, by_client=True)
-                found.append(replace(after, step=f"{name} {verb} {seq} (delivery {consumer_seq})"))
+                found.append(replace(after, step=f"client {name} {verb} message {seq} (delivery {consumer_seq})"))
         return found
 
     def _pass_time(self, state: State) -> State:
@@ -208,10 +210,10 @@ class ConsumerModel(Model[State]):
         for which, name in enumerate(NAMES[: self.scope.consumers]):
             for entry in self._what_time_does(after, name):
                 after = self._entry(after, which, name, entry)
-        return replace(after, step=f"time reaches {after.now // TICK}")
+        return replace(after, step=f"the clock advances to tick {after.now // TICK}")
 
     def _what_time_does(self, state: State, name: str) -> list[ConsumerEntry]:
-        """Return what is proposed when time has passed; a mutant proposes something else for what is due."""
+        """Return the entries to propose after a clock tick. A mutant proposes wrong entries for expired ack waits."""
         if not self.scope.mutant:
             return [AdvanceTime(state.now)]
         pending = self._known[state.replica].replica.consumers[name].pending.items()
@@ -223,10 +225,10 @@ class ConsumerModel(Model[State]):
     def _delete(self, state: State, seq: Seq) -> State:
         number, _ = self._apply(state.replica, DeleteMessage(seq, state.now))
         after = replace(state, replica=number, deleted=state.deleted | {seq})
-        return replace(self._checked(after), step=f"{seq} is deleted")
+        return replace(self._checked(after), step=f"message {seq} is deleted")
 
     def _entry(self, state: State, which: int, name: str, entry: ConsumerEntry, *, by_client: bool = False) -> State:
-        """Apply ``entry``, and write down what the client learns, and what it says where it is ``by_client``."""
+        """Apply ``entry``, and record the deliveries. If ``by_client`` is true, also record the client's acks."""
         number, applied = self._apply(state.replica, ForConsumer(name, entry))
         assert applied is not None
         client, fault = state.clients[which], ""
@@ -268,7 +270,7 @@ class ConsumerModel(Model[State]):
         return state.fault
 
     def _checked(self, state: State) -> State:
-        """Return ``state`` with the property that it breaks, and with the floors from which the next step goes on."""
+        """Check the properties, and return ``state`` with any violation and with the current ack floors."""
         known = self._known[state.replica]
         if not known.valid:
             return replace(state, fault=ASSERTIONS)
@@ -300,22 +302,24 @@ class ConsumerModel(Model[State]):
 
 SCOPES: Final = (
     Scope("explicit: two messages, three deliveries"),
-    Scope("room: three messages, room for two", messages=3, sends_max=3, max_ack_pending=2, time_max=3),
-    Scope("give up: two deliveries, terminations", max_deliver=2, time_max=3, terminates=True),
-    Scope("once: one delivery each", max_deliver=1, sends_max=2),
+    Scope("room: three messages, max_ack_pending of two", messages=3, sends_max=3, max_ack_pending=2, time_max=3),
+    Scope("give up: two deliveries, with terminations", max_deliver=2, time_max=3, terminates=True),
+    Scope("once: one delivery per message", max_deliver=1, sends_max=2),
     Scope("in progress: two deliveries", extends=True, sends_max=2),
     Scope("ack all: three messages, three deliveries", messages=3, acks=AckPolicy.ALL),
     Scope("deletions: two deliveries", deletes=True, sends_max=2),
     Scope("work queue: two deliveries", max_deliver=2, time_max=3, terminates=True, retention=Retention.WORK_QUEUE),
-    Scope("interest: two consumers, no expiry", consumers=2, sends_max=2, time_max=0, retention=Retention.INTEREST),
+    Scope(
+        "interest: two consumers, no ack timeouts", consumers=2, sends_max=2, time_max=0, retention=Retention.INTEREST
+    ),
 )
 LARGE_SCOPES: Final = (
     Scope("in progress: three deliveries, six ticks", extends=True, time_max=6),
     Scope("deletions: three deliveries", deletes=True),
-    Scope("interest: two consumers, two expiries", consumers=2, sends_max=2, retention=Retention.INTEREST),
+    Scope("interest: two consumers, two ack timeouts", consumers=2, sends_max=2, retention=Retention.INTEREST),
 )
 MUTANTS: Final = (
-    Scope("settles on timeout", mutant="settles on timeout"),
-    Scope("gives up on timeout", max_deliver=2, mutant="gives up on timeout"),
+    Scope("an ack timeout counts as an ack", mutant="settles on timeout"),
+    Scope("an ack timeout counts as a termination", max_deliver=2, mutant="gives up on timeout"),
 )
-"""Brokers that do the wrong thing when an ack wait is over: both lose a message (C4)."""
+"""Servers that mishandle an ack timeout. Both mutants lose a message, which violates C4."""

@@ -1,7 +1,8 @@
-"""A disk that can tell everything that a power failure may leave of it: for explorations with the shipped log store.
+"""A simulated drive that can list every possible outcome of a power failure.
 
-Writes are visible at once and durable after a sync.  A power failure keeps them up to any one of them, of which a part
-may be there, too: a torn write.  ``replace`` is durable at once, as that of real files is.
+The Raft model runs the production log store on this drive. A write is visible immediately and becomes durable after an
+fsync. A power failure keeps an arbitrary prefix of the unsynced writes, and the last surviving write may be torn.
+``replace`` is durable immediately, as it is on the real disk.
 """
 
 from __future__ import annotations
@@ -12,31 +13,34 @@ from refjs.raft.durable_state import DiskStore, Recovered
 
 Files: TypeAlias = dict[str, bytes]
 Write: TypeAlias = tuple[str, int, bytes]
-"""A file that consists, from so many bytes on, of others."""
+"""A file name, an offset, and the bytes that replace everything from that offset to the end of the file."""
 GROUP: Final = "g"
 LOG: Final = f"{GROUP}/log"
 
 
 @final
 class Drive:
-    """Flat files, as a ``Disk`` has them."""
+    """An in-memory set of files with the same interface as ``Disk``."""
 
     def __init__(self, durable: Files, *, state_elsewhere: bool = False) -> None:
-        """Hold ``durable`` files; ``state_elsewhere`` says how a store shall use them (see ``DiskStore``)."""
+        """Start with the files in ``durable``. The ``state_elsewhere`` option is passed on to ``DiskStore``."""
         self.state_elsewhere = state_elsewhere
         self.durable = durable.copy()
         self.writes: list[Write] = []
-        """What was written since the last sync."""
+        """The writes since the last fsync."""
         self._files = durable.copy()
 
     def fork(self) -> Drive:
-        """Return an independent copy."""
+        """Return an independent copy of the drive."""
         copy = Drive(self.durable, state_elsewhere=self.state_elsewhere)
         copy.writes, copy._files = self.writes.copy(), self._files.copy()
         return copy
 
     def after_power_failure(self) -> dict[str, Files]:
-        """Return what may be left, by a few words for it: each number of writes, and a half of the next one."""
+        """Return every set of files that can survive a power failure, keyed by a short description.
+
+        Each outcome keeps a prefix of the unsynced writes, and optionally the first half of the next write.
+        """
         files = self.durable.copy()
         found = {"without a write": files}
         for number, (name, at, data) in enumerate(self.writes, 1):
@@ -50,15 +54,15 @@ class Drive:
         return found
 
     def sync_now(self) -> None:
-        """Make everything written so far durable."""
+        """Make all writes so far durable."""
         self.durable, self.writes = self._files.copy(), []
 
     def append(self, name: str, data: bytes) -> None:
-        """Append ``data`` to ``name``."""
+        """Append ``data`` to the file ``name``."""
         self._write(name, len(self.read(name)), data)
 
     def truncate(self, name: str, size: int) -> None:
-        """Cut ``name`` to ``size`` bytes."""
+        """Truncate the file ``name`` to ``size`` bytes."""
         if size < len(self.read(name)):
             self._write(name, size, b"")
 
@@ -67,38 +71,38 @@ class Drive:
         self._files[name] = self.read(name)[:at] + data
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
-        """Put ``data`` in the place of the bytes that stand at ``at``."""
+        """Overwrite part of the file with ``data``, starting at offset ``at``."""
         self._write(name, at, data + self.read(name)[at + len(data) :])
 
     def replace(self, name: str, data: bytes) -> None:
-        """Put ``data`` in the place of all that ``name`` holds, durably."""
+        """Durably replace the contents of the file ``name`` with ``data``."""
         self.writes = [write for write in self.writes if write[0] != name]
         self.durable[name] = self._files[name] = data
 
     def link(self, name: str, other: str) -> None:
-        """Let ``other`` hold what ``name`` does now, durably."""
+        """Durably copy the current contents of the file ``name`` to the file ``other``."""
         self.replace(other, self.read(name))
 
     def remove(self, name: str) -> None:
-        """Remove ``name``, durably."""
+        """Durably remove the file ``name``."""
         self.writes = [write for write in self.writes if write[0] != name]
         for files in (self.durable, self._files):
             files.pop(name, None)
 
     def read(self, name: str) -> bytes:
-        """Return what ``name`` holds; nothing where it does not exist."""
+        """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
         return self._files.get(name, b"")
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
-        """Return ``size`` bytes from ``at`` on; fewer where the file ends before."""
+        """Return up to ``size`` bytes of the file, starting at offset ``at``."""
         return self.read(name)[at : at + size]
 
     def list(self, prefix: str) -> list[str]:
-        """Return the names that start with ``prefix``, sorted."""
+        """Return the file names that start with ``prefix``, in sorted order."""
         return sorted(name for name in self._files if name.startswith(prefix))
 
 
 def opened(drive: Drive) -> tuple[DiskStore, Recovered]:
-    """Return the shipped store on ``drive``, and what it remembers."""
+    """Open the production log store on ``drive``, and return the store and its recovered state."""
     store = DiskStore(drive, GROUP, state_elsewhere=drive.state_elsewhere)
     return store, store.recover()

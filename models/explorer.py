@@ -1,7 +1,8 @@
-"""Breadth-first exploration: every reachable state of a model, and the shortest way to a broken property.
+"""Breadth-first search that visits every reachable state of a model and finds the shortest counterexample.
 
-A model is asked for successors only, without labels: what a step was is explained afterwards, for the few steps of a
-counterexample.  States must be small and quick to hash; a model with large states interns their parts.
+During the search, a model returns successor states without labels. Only the steps of a counterexample are labelled,
+after the search has ended. States must be small and fast to hash, so a model with large states should intern their
+parts.
 """
 
 from __future__ import annotations
@@ -14,13 +15,16 @@ from typing import Final, Generic, TypeVar, final
 S = TypeVar("S", bound=Hashable)
 
 PORTION: Final = 10_000
-"""So many states are expanded before progress is told, and the bound looked at."""
+"""The number of states to expand between progress reports and between checks of the state limit."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Found(Generic[S]):
-    """Where some states lead to: new states in the order of discovery, transitions, and one new state that is bad."""
+    """The result of expanding a batch of states.
+
+    ``states`` lists the new states in order of discovery. ``bad`` is the first new state that violates a property.
+    """
 
     states: list[S]
     transitions: int
@@ -30,45 +34,51 @@ class Found(Generic[S]):
 @final
 @dataclass(frozen=True, slots=True)
 class Level(Generic[S]):
-    """All states at one distance from the initial state, and how many transitions lead out of those before them."""
+    """All states at one depth of the search, and the number of transitions out of the previous level."""
 
     states: list[S]
     transitions: int
 
 
 class LevelStore(ABC, Generic[S]):
-    """Remembers the levels of an exploration, so that another process can go on with it."""
+    """Saves the levels of a breadth-first search, so that another process can resume the search."""
 
     @abstractmethod
     def levels(self) -> list[Level[S]]:
-        """Return, once, the levels that were added before, but for the initial state."""
+        """Return the saved levels, excluding the initial state. Call this method only once."""
 
     @abstractmethod
     def add(self, level: Level[S]) -> None:
-        """Keep the next level."""
+        """Save the next level of the search."""
 
 
 class Model(ABC, Generic[S]):
-    """One initial state, the steps from a state, and the properties of a state; all of them pure functions."""
+    """A state machine with one initial state and a set of invariants. Every method must be a pure function."""
 
     @abstractmethod
     def initial(self) -> S:
-        """Return the state in which everything begins."""
+        """Return the initial state of the model."""
 
     @abstractmethod
     def successors(self, state: S) -> list[S]:
-        """Return the states that one step leads to, without ``state`` itself; repetitions count as transitions."""
+        """Return the states that are one step from ``state``, excluding ``state`` itself.
+
+        If the list contains a state several times, each occurrence counts as a transition.
+        """
 
     @abstractmethod
     def broken(self, state: S) -> str:
-        """Return the ID of a property that does not hold in ``state``, or nothing."""
+        """Return the ID of a property that ``state`` violates, or an empty string if all properties hold."""
 
     @abstractmethod
     def explain(self, before: S, after: S) -> str:
-        """Return in a few words the step that leads from ``before`` to ``after``."""
+        """Return a short description of the step from ``before`` to ``after``."""
 
     def expand(self, states: list[S], seen: set[S]) -> Found[S]:
-        """Add to ``seen`` where ``states`` lead to, and return what is new; a model may know a faster way."""
+        """Add the successors of ``states`` to ``seen``, and return the successors that are new.
+
+        A model may override this method with a faster implementation.
+        """
         found: list[S] = []
         transitions = 0
         for state in states:
@@ -84,7 +94,7 @@ class Model(ABC, Generic[S]):
 @final
 @dataclass(frozen=True, slots=True)
 class Violation:
-    """A property that does not hold, and the steps of a shortest way there."""
+    """A violated property, and the steps of the shortest counterexample."""
 
     property_id: str
     steps: tuple[str, ...]
@@ -97,9 +107,10 @@ class Violation:
 @final
 @dataclass(frozen=True, slots=True)
 class Exploration:
-    """What was seen: distinct states, transitions between them, the greatest distance from the initial state.
+    """The result of a search, with the numbers of distinct states and transitions and the maximum depth.
 
-    ``complete`` tells that there are no other states; a violation or ``states_max`` ends an exploration early.
+    ``complete`` is true if the search visited every reachable state. A search ends early if it finds a violation or
+    reaches ``states_max``.
     """
 
     states: int
@@ -112,7 +123,7 @@ class Exploration:
 @final
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far an exploration is: states so far, steps from the initial state, states that are yet to be expanded."""
+    """The number of states found so far, the current depth, and the number of states still to be expanded."""
 
     states: int
     depth: int
@@ -120,7 +131,7 @@ class Progress:
 
 
 def ignore(progress: Progress) -> None:
-    """Let ``progress`` pass untold."""
+    """Discard a progress report."""
 
 
 def explore(
@@ -130,9 +141,10 @@ def explore(
     on_progress: Callable[[Progress], None] = ignore,
     store: LevelStore[S] | None = None,
 ) -> Exploration:
-    """Visit the states of ``model`` in order of their distance, about ``states_max`` of them at most.
+    """Search ``model`` breadth-first, and stop after about ``states_max`` states.
 
-    Now and then ``on_progress`` learns how far this is.  What ``store`` has kept is not explored again.
+    The search calls ``on_progress`` periodically. If ``store`` contains saved levels, the search resumes after the last
+    saved level.
     """
     start = model.initial()
     seen = {start}
@@ -165,7 +177,10 @@ def explore(
 
 
 def _path_to(model: Model[S], levels: list[list[S]], bad: S) -> tuple[str, ...]:
-    """Return the steps to ``bad``, which is in the last of ``levels``: back from it, by what first led there."""
+    """Return the steps from the initial state to ``bad``, which must be in the last of ``levels``.
+
+    The path is built backwards, by choosing the first predecessor in each earlier level.
+    """
     steps: list[str] = []
     after = bad
     for level in reversed(levels[:-1]):

@@ -1,9 +1,10 @@
-"""The states of a group as numbers, and what leads from one to the next: the part of an exploration that must be fast.
+"""A cached transition table that encodes each state of a server group as one integer.
 
-A *cell* is one server in one state with the messages that may still reach it.  A state of the group is a number made of
-the cells' numbers and that of the history, and a step adds to it.  What a server does, the model is asked once.
+A *cell* is the state of one server together with the messages that can still reach that server. A group state packs one
+cell ID per server and the ID of the commit history into an integer. Taking a step therefore amounts to an integer
+addition. The table calls the model only once for each combination of server state and event.
 
-This module is compiled with the core, and knows nothing of Raft.
+This module is the hot path of the model checker, so it is compiled with the core. The table contains no Raft logic.
 """
 
 from __future__ import annotations
@@ -14,18 +15,22 @@ from typing import Final, final
 HISTORY_BITS: Final = 8
 CELL_BITS: Final = 18
 CONFLICTS: Final = 1
-"""Takes the place of a change of cell where a message meets its rival; no change is so small."""
+"""A sentinel that replaces the state delta when two messages conflict. No real delta can equal 1."""
 RARE: Final = 1 << 30
-"""The commit index of an edge that does more than to move a cell."""
+"""A sentinel commit index for an edge that violates a property or destroys a log, and so needs the slow path."""
 
 
 class TooManyCellsError(Exception):
-    """The scope does not fit the numbers; ``str(error)`` is one sentence."""
+    """The scope is too large for the integer encoding of states. ``str(error)`` is a one-sentence explanation."""
 
 
 @final
 class Step:
-    """What one event does to one server: its next state, the messages sent (a set's number), and what it breaks."""
+    """The effect of one event on one server.
+
+    ``target`` is the ID of the server's next state, and ``sends`` is the ID of the set of messages sent. ``fault``
+    names the property that the step violates, if any.
+    """
 
     __slots__ = ("damages", "fault", "label", "sends", "target")
 
@@ -39,10 +44,13 @@ class Step:
 
 @final
 class Behaviour:
-    """What a table asks the model, once for each answer.
+    """The callbacks through which the table queries the model. The table caches their results.
 
-    ``hear``: what a server does upon a message; ``move``: what it may do by itself; ``extend``: the history after a
-    server was seen, which may have lost its log; ``check``: what servers and a history break.  All are numbers.
+    The callbacks identify server states, messages and histories by integer IDs.
+    - ``hear`` returns the step that a server takes when it receives a message.
+    - ``move`` returns the steps that a server can take without receiving a message.
+    - ``extend`` returns the history after it records a server's commits and any loss of that server's log.
+    - ``check`` returns the property that the given server states and history violate.
     """
 
     __slots__ = ("check", "extend", "hear", "move")
@@ -62,7 +70,7 @@ class Behaviour:
 
 @final
 class Edge:
-    """A step as it changes the state of the group: what it adds, what it sends, how far its server has committed."""
+    """A step encoded as a delta to the group state, with the messages sent and the server's new commit index."""
 
     __slots__ = ("change", "commit", "damages", "fault", "sends", "server")
 
@@ -77,7 +85,7 @@ class Edge:
 
 @final
 class Cell:
-    """One server in one state, and the messages that may reach it; where it leads to is found when it is asked."""
+    """The state of one server and the messages that can reach it. The outgoing edges are computed on first use."""
 
     __slots__ = ("absorbed", "answers", "edges", "inbox", "known", "number", "server")
 
@@ -87,13 +95,13 @@ class Cell:
         self.inbox = inbox
         self.known = False
         self.edges: list[Edge] = []
-        self.answers = 0  # what is sent by steps that do nothing else, where these are taken at once
-        self.absorbed: dict[int, int] = {}  # by set of messages: what its arrival adds to the state of the group
+        self.answers = 0  # In eager mode, the set of messages sent by steps that have no other effect.
+        self.absorbed: dict[int, int] = {}  # The delta to the group state when a set of messages arrives.
 
 
 @final
 class GroupTable:
-    """All that is known of a group: its servers' states, messages, cells, and what leads from one to another."""
+    """The server states, messages, cells and transitions that have been discovered for one group."""
 
     def __init__(self, positions: int, behaviour: Behaviour, *, symmetric: bool, eager: bool) -> None:
         self.behaviour = behaviour
@@ -102,35 +110,35 @@ class GroupTable:
         self.eager = eager
         self.faults = [""]
         self.shifts = [HISTORY_BITS + CELL_BITS * index for index in range(positions)]
-        self.end = HISTORY_BITS + CELL_BITS * positions  # a fault stands behind it
-        # Of servers' states, by number.
+        self.end = HISTORY_BITS + CELL_BITS * positions  # Higher bits hold the ID of a violated property.
+        # The following lists are indexed by the ID of a server state.
         self.position_of: list[int] = []
-        self.stale: list[int] = []  # messages that this server, come what may, will never heed again
+        self.stale: list[int] = []  # A mask of the messages that this server will always ignore.
         self.commits: list[int] = []
         self.heard: list[dict[int, Step]] = []
         self.moves: list[list[Step] | None] = []
-        # Of messages: a bit each in the inbox of the server that they are for.
-        self.sent_by = [[0] * positions for _ in range(positions)]  # by inbox and sender
+        # Each message is represented by one bit in the inbox of its recipient.
+        self.sent_by = [[0] * positions for _ in range(positions)]  # Indexed by recipient and then by sender.
         self.conflicts: list[list[list[int]]] = [
             [] for _ in range(positions)
-        ]  # by inbox and bit: one mask for each inbox
-        self.properties: list[list[str]] = [[] for _ in range(positions)]  # what breaks where both are sent
-        self.sets: list[list[int]] = [[0] * positions]  # sets of messages that are sent together, a mask for each inbox
-        self.opposed: dict[int, list[int]] = {}  # by set: all rivals of its messages, a mask for each inbox
+        ]  # Indexed by recipient and message, with one mask of conflicting messages per inbox.
+        self.properties: list[list[str]] = [[] for _ in range(positions)]  # The property that a conflict violates.
+        self.sets: list[list[int]] = [[0] * positions]  # Sets of messages sent in one step, as one mask per inbox.
+        self.opposed: dict[int, list[int]] = {}  # The conflicting messages for each set, as one mask per inbox.
         self.set_numbers: dict[tuple[int, ...], int] = {(0,) * positions: 0}
-        # Of histories.
+        # The following lists are indexed by the ID of a commit history.
         self.lengths = [0]
         self.damaged = [False]
-        # Of the group.
+        # The following fields describe the states of the whole group.
         self.cells: list[list[Cell]] = [[] for _ in range(positions)]
         self.cell_numbers: list[dict[int, int]] = [{} for _ in range(positions)]
-        self.valid: set[int] = set()  # servers and history that were judged already
+        self.valid: set[int] = set()  # Combinations of server states and history that passed the checks.
         self.extended: dict[int, int] = {}
 
-    # --- what the model tells ----------------------------------------------------------------------------------
+    # --- methods called by the model ---------------------------------------------------------------------------
 
     def add_server(self, position: int, stale: int, commit: int) -> int:
-        """Add a state of the server at ``position``; return its number."""
+        """Register a state of the server at ``position``, and return the ID of the new state."""
         self.position_of.append(position)
         self.stale.append(stale)
         self.commits.append(commit)
@@ -139,9 +147,9 @@ class GroupTable:
         return len(self.position_of) - 1
 
     def add_message(self, source: int, target: int, property_id: str) -> int:
-        """Add a message between two places; return its number among those for ``target``.
+        """Register a message from ``source`` to ``target``, and return its index in the inbox of ``target``.
 
-        Where a rival of it is sent, ``property_id`` does not hold.
+        If a conflicting message is also sent, the property ``property_id`` is violated.
         """
         number = len(self.conflicts[target])
         self.properties[target].append(property_id)
@@ -150,13 +158,13 @@ class GroupTable:
         return number
 
     def add_conflicts(self, one: tuple[int, int], other: tuple[int, int]) -> None:
-        """Say that no correct group sends both messages, each told by the place that it is for and its number."""
+        """Record that a correct group never sends both messages. Each message is a (recipient, index) pair."""
         self.opposed.clear()
         self.conflicts[one[0]][one[1]][other[0]] |= 1 << other[1]
         self.conflicts[other[0]][other[1]][one[0]] |= 1 << one[1]
 
     def add_set(self, masks: tuple[int, ...]) -> int:
-        """Return the number of a set of messages."""
+        """Return the ID of a set of messages, and register the set if it is new."""
         known = self.set_numbers.get(masks)
         if known is None:
             known = self.set_numbers[masks] = len(self.sets)
@@ -164,32 +172,32 @@ class GroupTable:
         return known
 
     def add_history(self, length: int, *, damaged: bool) -> int:
-        """Add what was committed, ``length`` entries; return its number."""
+        """Register a history of ``length`` committed entries, and return the ID of the history."""
         self.lengths.append(length)
         self.damaged.append(damaged)
         if len(self.lengths) > 1 << HISTORY_BITS:
-            raise TooManyCellsError("the scope has too many histories: let less be committed")
+            raise TooManyCellsError("the scope has too many commit histories; allow fewer log entries")
         return len(self.lengths) - 1
 
-    # --- the cells, by which another table can have the same numbers -----------------------------------------------
+    # --- exporting cells, so that another table can assign the same IDs ----------------------------------------
 
     def sizes(self) -> list[int]:
-        """Return how many cells there are at each place."""
+        """Return the number of cells for each server."""
         return [len(cells) for cells in self.cells]
 
     def cells_after(self, sizes: list[int]) -> list[list[tuple[int, int]]]:
-        """Return, for each place, the servers and inboxes of the cells that came when there were ``sizes`` of them."""
+        """Return each server's cells that were added since ``sizes`` was recorded, as (state ID, inbox) pairs."""
         added = [cells[size:] for cells, size in zip(self.cells, sizes, strict=True)]
         return [[(cell.server, cell.inbox) for cell in cells] for cells in added]
 
-    # --- states of the group -----------------------------------------------------------------------------------
+    # --- group states ------------------------------------------------------------------------------------------
 
     def state_of(self, servers: list[int]) -> int:
-        """Return the state in which ``servers`` have sent nothing yet."""
+        """Return the group state that consists of the given server states and empty inboxes."""
         return sum([self.cell(server, 0) << self.shifts[index] for index, server in enumerate(servers)])
 
     def cell(self, server: int, inbox: int) -> int:
-        """Return the number of a cell among those of its place."""
+        """Return the ID of the cell with this server state and inbox. Cell IDs are unique per server."""
         position = self.position_of[server]
         inbox &= ~self.stale[server]
         key = inbox << 20 | server
@@ -197,28 +205,29 @@ class GroupTable:
         if number < 0:
             number = len(self.cells[position])
             if number >= 1 << CELL_BITS:
-                raise TooManyCellsError("the scope has too many states of a server and its messages: make it smaller")
+                raise TooManyCellsError("the scope has too many server and inbox states; use a smaller scope")
             self.cell_numbers[position][key] = number
             self.cells[position].append(Cell(number, server, inbox))
         return number
 
     def cells_of(self, state: int) -> list[Cell]:
-        """Return the cells of which ``state`` consists."""
+        """Decode ``state`` into one cell per server."""
         mask = (1 << CELL_BITS) - 1
         return [self.cells[index][state >> self.shifts[index] & mask] for index in range(self.positions)]
 
     def history_of(self, state: int) -> int:
-        """Return the number of the history."""
+        """Return the ID of the commit history in ``state``."""
         return state & ((1 << HISTORY_BITS) - 1)
 
     def servers_of(self, state: int) -> list[int]:
-        """Return the numbers of the servers' states."""
+        """Return the ID of each server's state in ``state``."""
         return [cell.server for cell in self.cells_of(state)]
 
     def expand(self, level: list[int], seen: set[int]) -> tuple[list[int], int, int]:
-        """Add to ``seen`` where ``level`` leads to; return what is new, the number of transitions, and one bad state.
+        """Add the successors of all states in ``level`` to ``seen``.
 
-        Where no new state is bad, that is -1.
+        Return the new states, the number of transitions, and the first new state that violates a property. The third
+        value is -1 if no new state violates a property.
         """
         found: list[int] = []
         transitions = 0
@@ -235,7 +244,7 @@ class GroupTable:
         return found, transitions, bad
 
     def successors(self, state: int) -> list[int]:
-        """Return the states that one step leads to, without ``state`` itself."""
+        """Return the states that are one step from ``state``, excluding ``state`` itself."""
         found: list[int] = []
         if state >> self.end:
             return found
@@ -244,7 +253,7 @@ class GroupTable:
         for index in range(self.positions):
             cell = cells[index]
             if self.symmetric and index and cell.server == index and self._not_begun(cells, index - 1):
-                break  # nothing tells this server from the one before it: let that one begin
+                break  # By symmetry, only the first of several untouched servers needs to act.
             if not cell.known:
                 self._learn(index, cell)
             for edge in cell.edges:
@@ -258,7 +267,7 @@ class GroupTable:
         return found
 
     def steps(self, state: int) -> list[tuple[str, int]]:
-        """Return every step that ``state`` allows by its label, and the state after it."""
+        """Return the label and the resulting state of every step that is possible in ``state``."""
         found: list[tuple[str, int]] = []
         cells = self.cells_of(state)
         for index, cell in enumerate(cells):
@@ -270,7 +279,7 @@ class GroupTable:
         return found
 
     def fault_of(self, state: int) -> str:
-        """Return what ``state`` breaks, or nothing."""
+        """Return the ID of the property that ``state`` violates, or an empty string."""
         if state >> self.end:
             return self.faults[state >> self.end]
         return self.behaviour.check(self.servers_of(state), self.history_of(state))
@@ -294,7 +303,7 @@ class GroupTable:
         return not any(cell.inbox & self.sent_by[other][position] for other, cell in enumerate(cells))
 
     def _delivered(self, state: int, cells: list[Cell], source: int, sends: int) -> int:
-        """Return ``state`` after a set of messages was put into the inboxes."""
+        """Return ``state`` with a set of messages added to the inboxes."""
         for index in range(self.positions):
             if index != source:
                 cell = cells[index]
@@ -307,14 +316,14 @@ class GroupTable:
         return state
 
     def _absorb(self, position: int, cell: Cell, sends: int) -> int:
-        """Return what it adds to the state of the group that messages come to the inbox of ``cell``."""
+        """Return the delta to the group state when the messages in ``sends`` enter the inbox of ``cell``."""
         if self._conflict(sends, position, cell.inbox):
             return CONFLICTS
         added = self.sets[sends][position]
         return (self.cell(cell.server, cell.inbox | added) - cell.number) << self.shifts[position] if added else 0
 
     def _rare(self, before: int, after: int, edge: Edge) -> int:
-        """Return ``after`` with the history that it has, or with the fault of its step."""
+        """Return ``after`` with an updated history, or a violating state if the step violates a property."""
         if edge.fault:
             return self._faulty(before, edge.fault)
         if after >> self.end:
@@ -331,7 +340,7 @@ class GroupTable:
         return after - history + known
 
     def _closed(self, state: int) -> int:
-        """Return ``state`` after everything was sent that can be without any other change."""
+        """Return ``state`` after sending every message that can be sent without changing a server."""
         before = -1
         while before != state and not state >> self.end:
             before = state
@@ -347,10 +356,10 @@ class GroupTable:
     def _faulty(self, state: int, fault: int) -> int:
         return state & ((1 << self.end) - 1) | fault << self.end
 
-    # --- what leads from a cell --------------------------------------------------------------------------------
+    # --- transitions out of a cell -----------------------------------------------------------------------------
 
     def _steps_of(self, cell: Cell) -> list[Step]:
-        """Return what the server of ``cell`` may do: hear any message, or move by itself."""
+        """Return the steps in which the server of ``cell`` receives a message or acts on its own."""
         server = cell.server
         heard = self.heard[server]
         steps: list[Step] = []
@@ -365,7 +374,7 @@ class GroupTable:
         return steps + moves
 
     def _learn(self, position: int, cell: Cell) -> None:
-        """Ask for all that the server of ``cell`` may do, and keep each effect once."""
+        """Compute the outgoing edges of ``cell``, and merge steps that have the same effect."""
         known: set[tuple[int, int, str, bool]] = set()
         for step in self._steps_of(cell):
             key = (step.target, step.sends, step.fault, step.damages)
@@ -379,7 +388,7 @@ class GroupTable:
         cell.known = True
 
     def _answers(self, cell: Cell, sends: int) -> bool:
-        """Add a set of messages to what ``cell`` sends at once; tell whether it can."""
+        """Add ``sends`` to the eagerly sent messages of ``cell``. Return False if the messages conflict."""
         both = self.add_set(
             tuple([self.sets[cell.answers][index] | self.sets[sends][index] for index in range(self.positions)])
         )
@@ -399,7 +408,7 @@ class GroupTable:
         return Edge(change, step.sends, commit, step.target, fault, damages=step.damages)
 
     def _contradicts(self, sends: int) -> bool:
-        """Tell whether messages of one set are rivals."""
+        """Return whether any two messages in the set ``sends`` conflict."""
         if not sends:
             return False
         return any(mask & self.sets[sends][index] for index, mask in enumerate(self._opposed(sends)))
@@ -415,7 +424,7 @@ class GroupTable:
         return known
 
     def _conflict(self, sends: int, position: int, inbox: int) -> str:
-        """Return what breaks when a set of messages is sent beside an ``inbox``, or nothing."""
+        """Return the property that is violated if ``sends`` conflicts with ``inbox``, or an empty string."""
         if not sends or not self._opposed(sends)[position] & inbox:
             return ""
         return next(
@@ -426,14 +435,14 @@ class GroupTable:
         )
 
     def fault(self, property_id: str) -> int:
-        """Return the number of a property that does not hold."""
+        """Return the integer code for a violation of ``property_id``."""
         if property_id not in self.faults:
             self.faults.append(property_id)
         return self.faults.index(property_id)
 
 
 def numbers_in(mask: int) -> list[int]:
-    """Return the numbers of the messages in ``mask``."""
+    """Return the indexes of the messages whose bits are set in ``mask``."""
     found: list[int] = []
     while mask:
         bit = mask & -mask

@@ -1,6 +1,6 @@
-"""Every step from one membership to another that a group of few servers may take, and whether their quorums meet.
+"""Exhaustive check that the quorums before and after every permitted membership change overlap.
 
-Asked of the shipped rule ``one_voter_apart``, for all sets of voters and learners among the servers of a scope.
+The model applies the production rule ``one_voter_apart`` to all combinations of voters and learners in a scope.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from refjs.types.units import ServerId
 PROPERTY_IDS: Final = {"R9": "the quorums of successive memberships overlap, for every change that refjs allows"}
 
 Rule: TypeAlias = Callable[[Members, Members], bool]
-"""Tells whether a group may go from one membership to the next."""
+"""A predicate that decides whether a group may change from one membership to another."""
 State: TypeAlias = tuple[Peers, Peers, bool]
-"""The voters, the learners, and whether each of their majorities meets each one of the membership before."""
+"""The voters, the learners, and whether every new majority overlaps every majority of the previous membership."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """Who may be a member, and the rule that is asked."""
+    """The servers that can be members, and the membership change rule under test."""
 
     name: str
     servers: str = "abcde"
@@ -35,7 +35,7 @@ class Scope:
 
 @final
 class MembershipModel(Model[State]):
-    """The memberships that a group comes to, in which all servers vote at first."""
+    """The memberships that a group can reach if all servers start as voters."""
 
     def __init__(self, scope: Scope) -> None:
         self._rule = scope.rule
@@ -55,7 +55,7 @@ class MembershipModel(Model[State]):
         return "" if state[2] else "R9"
 
     def explain(self, before: State, after: State) -> str:
-        return f"the voters {', '.join(before[0])} become {', '.join(after[0])}"
+        return f"the voters change from {', '.join(before[0])} to {', '.join(after[0])}"
 
     def _who(self, part: str, parts: tuple[str, ...]) -> Peers:
         return tuple(server for server, its in zip(self._servers, parts, strict=True) if its == part)
@@ -72,4 +72,4 @@ def _two_voters_apart(before: Members, after: Members) -> bool:
 
 SCOPES: Final = (Scope("voters and learners among five servers"),)
 MUTANTS: Final = (Scope("two voters change at once", rule=_two_voters_apart),)
-"""A rule that allows too much: two majorities then have no server in common (R9)."""
+"""A rule that lets two voters change at once, so the old and new majorities can be disjoint (R9)."""

@@ -47,13 +47,13 @@ TICK: Final = 2 * SECOND
 _STREAM: Final = StreamConfig(name="S", subjects=["s"], duplicate_window=SECOND)
 
 Event: TypeAlias = tuple[str, int]
-"""The kind of an event, and the request, sequence or time that it concerns."""
+"""The kind of an event, and its argument, which is a request index, a sequence number or a time."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Asking:
-    """A named pull request. ``pin`` is a pin ID as the reference issues it."""
+    """A named pull request. ``pin`` is a pin ID issued by the reference implementation."""
 
     name: str
     batch: int
@@ -81,7 +81,7 @@ class Pulls:
         self.pins: dict[str, str] = {}
         """The core's pin IDs, by the corresponding pin ID of the reference."""
         self.first: list[Seq] = []
-        """What was delivered for the first time."""
+        """The sequences of the messages delivered so far, excluding redeliveries."""
         self.fault = ""
         self.model = reference.JetStream(now=T0)
         rules = reference.ConsumerConfig(
@@ -111,13 +111,13 @@ class Pulls:
 
     @property
     def consumer(self) -> Consumer:
-        """The consumer as it is."""
+        """The current state of the core's consumer."""
         return self.replica.consumers["c"]
 
-    # -- what is planned ----------------------------------------------------------------------------------------
+    # -- planning -----------------------------------------------------------------------------------------------
 
     def _look(self) -> None:
-        """Plan and carry out, until nothing comes of it."""
+        """Run the planner and execute its decisions until the consumer no longer changes."""
         if self.config.pause_until and self.config.pause_until <= self.now:
             self.config.pause_until = None
             self.changes.retry = True
@@ -135,7 +135,7 @@ class Pulls:
         return DeliveryOrder(self.consumer, self.replica.stream.store, self.now)
 
     def _carry_out(self, decision: Decision) -> bool:
-        """Do what was decided; return whether there was anything that changes the consumer."""
+        """Execute a decision of the planner, and return whether the decision changed the consumer."""
         self.changes.forget(self.replica.stream.store.last_seq)
         for said in decision.before:
             if isinstance(said, PinnedClient):
@@ -159,14 +159,14 @@ class Pulls:
         return bool(entries)
 
     def _apply(self, entry: ConsumerEntry) -> Applied:
-        """Let the consumer change, and note whether that gives what is due another chance."""
+        """Apply ``entry`` to the consumer, and record whether the planner should retry any deliveries."""
         applied = self.replica.apply(ForConsumer("c", entry))
         assert isinstance(applied, Applied)
         self.changes.note_applied(self.consumer, entry, applied)
         return applied
 
     def _hear(self, said: Status) -> None:
-        """Note the status that a request gets."""
+        """Record a status message that was sent to a pull request."""
         text = said[1].partition(b"\r\n")[0].decode().removeprefix("NATS/1.0 ")
         self.heard[said[0].decode()].append(text)
 
@@ -183,16 +183,16 @@ class Pulls:
         elif self.heard != self.expected:
             self.fault = self.fault or "C5"
 
-    # -- what happens -------------------------------------------------------------------------------------------
+    # -- events -------------------------------------------------------------------------------------------------
 
     def publish(self) -> None:
-        """Store a message."""
+        """Publish one message to both implementations."""
         self.replica.apply(Publish(b"s", 0, b"", self.now))
         self.model.publish("s")
         self._compare()
 
     def ask(self, asking: Asking) -> None:
-        """Add a request to both queues. The planner does not see rejected requests, so no check is applied."""
+        """Add a pull request to both queues without validating it, because the planner sees only valid requests."""
         if asking.pin and asking.pin == self.queue.pin_id:
             self.queue.pin_deadline = self.waiting.pin.until = self.now + PIN_TIMEOUT
         self.heard[asking.name] = []
@@ -204,7 +204,7 @@ class Pulls:
         self._compare()
 
     def _request(self, asking: Asking) -> PullRequest:
-        """Return the same request for the queue."""
+        """Convert ``asking`` to a pull request for the core's queue."""
         wish = PriorityOptions(
             "" if self.config.priority_policy is PriorityPolicy.NONE else "g",
             min_pending=asking.min_pending,
@@ -225,7 +225,7 @@ class Pulls:
         )
 
     def answer(self, seq: Seq, *, acks: bool) -> None:
-        """Acknowledge a pending message, or want it again."""
+        """Ack or nak a pending message."""
         delivery = reference.Delivery("c", seq, self.queue.consumer.ack_pending[seq].consumer_seq, 0, 0)
         if acks:
             self.model.ack(delivery)
@@ -236,21 +236,21 @@ class Pulls:
         self._compare()
 
     def unpin(self) -> None:
-        """Let another client be pinned."""
+        """Unpin the current client, so that another client can be pinned."""
         self.waiting.unpin()
         self.changes.retry = True
         self.queue.unpin(self.now)
         self._compare()
 
     def pause(self, seconds: int) -> None:
-        """Pause the consumer for so long, or let it go on."""
+        """Pause the consumer for ``seconds``, or resume the consumer if ``seconds`` is 0."""
         self.config.pause_until = self.now + seconds * SECOND if seconds else None
         self.replica.apply(CreateConsumer("c", encode_config(self.config), self.now))
         self.queue.pause(self.config.pause_until or 0, self.now)
         self._compare()
 
     def let_time_pass(self, passing: Nanos) -> None:
-        """Time passes, from one deadline to the next."""
+        """Advance the clock by ``passing``, and compare both implementations at each deadline on the way."""
         end = self.now + passing
         while self.now < end:
             self.now = min(time for time in [end, *self.queue.deadlines()] if time > self.now)
@@ -260,7 +260,7 @@ class Pulls:
             self._compare()
 
     def fingerprint(self) -> tuple[object, ...]:
-        """Return what tells this state from others."""
+        """Return a hashable value that identifies the current state."""
         changes, pin, model = self.changes, self.waiting.pin, self.queue
         # A pin is identified by the request that it was issued to, which is the first request with that ID.
         owners = {each.id: name for name, each in reversed(self.requests.items()) if each.id}
@@ -280,7 +280,10 @@ class Pulls:
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The requests that may arrive, each once and at any time.  ``core_rules`` injects a bug to be detected."""
+    """The pull requests of an exploration. Each request may arrive once, at any time.
+
+    A mutant sets ``core_rules`` to give the core a different priority policy from the reference.
+    """
 
     name: str
     policy: reference_config.PriorityPolicy
@@ -295,14 +298,14 @@ class Scope:
 
 @final
 class PullsModel(Model[int]):
-    """All that can happen to the requests of one consumer in a scope; a state is the number of its first occurrence."""
+    """The model of one consumer's pull requests. States are numbered in the order of their discovery."""
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
         self._transitions: list[tuple[Event, ...]] = []
         self._faults: list[str] = []
         self._numbers: dict[tuple[object, ...], int] = {}
-        self._fresh: dict[int, Pulls] = {}  # what led to a state may go on from there, once
+        self._fresh: dict[int, Pulls] = {}  # Live objects for new states, each reusable once without a replay.
 
     def initial(self) -> int:
         return self._number((), self._after(()))
@@ -320,7 +323,7 @@ class PullsModel(Model[int]):
         return [successor for successor in found if successor != state]
 
     def _possible(self, pulls: Pulls) -> list[Event]:
-        """Return what may happen next."""
+        """Return the events that can happen next."""
         scope = self.scope
         events = [("asks", at) for at, request in enumerate(scope.requests) if request.name not in pulls.requests]
         if pulls.model.stream.last_seq < scope.messages:
@@ -336,7 +339,7 @@ class PullsModel(Model[int]):
         return events
 
     def _after(self, transition: tuple[Event, ...]) -> Pulls:
-        """Return what is after so many events."""
+        """Replay the events in ``transition`` from the initial state, and return the result."""
         pulls = Pulls(self.scope.policy, room=self.scope.capacity, core_rules=self.scope.core_rules)
         for event in transition:
             self._happen(pulls, event)
@@ -359,7 +362,7 @@ class PullsModel(Model[int]):
                 pulls.pause(TICK // SECOND)
 
     def _asking(self, pulls: Pulls, which: int) -> Asking:
-        """Return a request as it is when it comes: with a pin, where it has one, that of the last client to get one."""
+        """Return the request at index ``which``. A request that uses a pin gets the most recently issued pin ID."""
         request = self.scope.requests[which]
         pin = list(pulls.pins)[-1] if request.pin and pulls.pins else ""
         return replace(request, pin=pin)
@@ -380,53 +383,53 @@ class PullsModel(Model[int]):
         what, which = self._transitions[after][-1]
         match what:
             case "asks":
-                return f"{self.scope.requests[which].name} asks"
+                return f"pull request '{self.scope.requests[which].name}' arrives"
             case "passes":
-                return f"time reaches {(which - T0) // TICK}"
+                return f"the clock advances to tick {(which - T0) // TICK}"
             case "is unpinned":
                 return "the client is unpinned"
             case "is paused":
                 return "the consumer is paused"
             case _:
-                return f"{which} {what}"
+                return f"message {which} {what}"
 
 
 _ONE: Final = Asking("one", 1)
 _TWO: Final = Asking("two", 2, expires=TICK)
-_NO_WAIT: Final = Asking("impatient", 1, no_wait=True)
+_NO_WAIT: Final = Asking("no_wait", 1, no_wait=True)
 
 SCOPES: Final = (
-    Scope("turns: one, two with a time, one that does not wait", "none", (_ONE, _TWO, _NO_WAIT)),
-    Scope("room: for one open ack; naks", "none", (_ONE, _TWO), capacity=1, refuses=True),
-    Scope("pauses: two with a time", "none", (_TWO,), pauses=True),
+    Scope("turns: a plain, an expiring and a no_wait request", "none", (_ONE, _TWO, _NO_WAIT)),
+    Scope("room: max_ack_pending of one, with naks", "none", (_ONE, _TWO), capacity=1, refuses=True),
+    Scope("pauses: an expiring request for two messages", "none", (_TWO,), pauses=True),
     Scope(
-        "overflow: one without a wish, two with one",
+        "overflow: requests with and without a threshold",
         "overflow",
         (_ONE, Asking("backlog", 1, min_pending=2), Asking("late", 2, min_ack_pending=1, expires=TICK)),
     ),
     Scope(
-        "prioritized: one of each of three ranks",
+        "prioritized: one request for each of three priorities",
         "prioritized",
         (Asking("first", 2), Asking("second", 2, priority=1), Asking("third", 2, priority=2, expires=TICK)),
     ),
     Scope(
-        "pinned: one, and one of the client that was pinned",
+        "pinned: an expiring request and one from the pinned client",
         "pinned_client",
         (_TWO, Asking("again", 1, pin="pinned")),
     ),
 )
 LARGE_SCOPES: Final = (
-    replace(SCOPES[0], name="turns, and naks", refuses=True),
-    Scope("pauses: one, two with a time", "none", (_ONE, _TWO), pauses=True),
+    replace(SCOPES[0], name="turns, with naks", refuses=True),
+    Scope("pauses: a plain request and an expiring request", "none", (_ONE, _TWO), pauses=True),
     Scope(
-        "pinned: two, and one of the client that was pinned",
+        "pinned: three requests, one from the pinned client",
         "pinned_client",
         (Asking("two", 2), Asking("other", 1, expires=TICK), Asking("again", 1, pin="pinned")),
     ),
 )
 MUTANTS: Final = (
-    replace(SCOPES[3], name="overflow is served by turns", core_rules="none"),
-    replace(SCOPES[4], name="priorities are served by turns", core_rules="none"),
-    replace(SCOPES[5], name="a pin does not count", core_rules="prioritized"),
+    replace(SCOPES[3], name="overflow thresholds are ignored", core_rules="none"),
+    replace(SCOPES[4], name="request priorities are ignored", core_rules="none"),
+    replace(SCOPES[5], name="the client's pin is ignored", core_rules="prioritized"),
 )
-"""Consumers that obey another policy than they should: a request gets what another one had to (C5)."""
+"""Consumers that apply the wrong priority policy, so a message goes to the wrong pull request (C5)."""

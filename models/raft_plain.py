@@ -1,9 +1,11 @@
-"""The shipped Raft in a small scope once more, plainly: no reductions, and states as the specification names them.
+"""Exploration of the production Raft code, for comparison with the Promela specification.
 
-``raft_small`` leaves out orders and messages that change nothing, and tells states apart by everything that the code
-keeps.  Here all is explored, and a *view* is what every description of Raft knows of a server: its term, its vote, its
-role, the length of its log, the term of the last entry, and its commit index.  Two descriptions of the same thing reach
-the same views: ``refjs.models.specification.spin`` compares them with those of ``models/promela``.
+The main Raft model, ``raft_small``, skips symmetric orderings and ignored messages, and it distinguishes states by
+every field of the implementation. This module uses neither of those reductions and reports only *views*. A server's
+view consists of its term, vote, role, log length, last log term and commit index.
+
+Two equivalent descriptions of Raft must reach the same views. ``refjs.models.specification.spin`` compares the views of
+the production code with the views of the specification in ``models/promela``.
 """
 
 from __future__ import annotations
@@ -25,36 +27,36 @@ from refjs.types.rng import Rng
 from refjs.types.units import ServerId
 
 NOBODY: Final = 255
-"""The number that stands for no server."""
+"""The value of the vote field if a server has not voted."""
 _ROLES: Final = {Role.FOLLOWER: 0, Role.CANDIDATE: 1, Role.LEADER: 2}
 
 View: TypeAlias = tuple[int, int, int, int, int, int]
-"""What a server is: term, vote, role, length of the log, term of its last entry, commit index."""
+"""A server's term, vote, role, log length, last log term and commit index."""
 _Servers: TypeAlias = tuple[int, ...]
-"""The servers' states, by number."""
+"""The ID of each server's state."""
 _Step: TypeAlias = tuple[int, int]
-"""The server's next state, and the messages that it sends."""
+"""The ID of a server's next state, and a mask of the messages that the server sends."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class PlainScope:
-    """How much may happen."""
+    """The bounds of an exploration."""
 
     name: str
     servers: int
     terms: int
     proposals: int
-    """Leaders propose nothing where their log is so long."""
+    """A leader stops proposing entries when its log reaches this length."""
     crash: bool = False
-    """Whether the power of servers may fail; their disks write at once."""
+    """Whether servers can lose power. Every write is durable immediately."""
     turns: bool = False
-    """Whether only the first two servers campaign, by turns: one in odd terms, the other in even ones."""
+    """Whether only the first two servers start elections, one in odd terms and the other in even terms."""
 
 
 @final
 class PlainRaft:
-    """All states of a group within a scope."""
+    """Explores all states of a Raft group within a scope."""
 
     def __init__(self, scope: PlainScope) -> None:
         self._scope = scope
@@ -66,15 +68,16 @@ class PlainRaft:
         self._steps: dict[tuple[int, int], _Step] = {}
         self._moves: dict[int, list[_Step]] = {}
         self._known_options: dict[tuple[int, int], tuple[int, list[_Step]]] = {}
-        self._accepted: list[int] = []  # all messages but those that neither change the server nor make it answer
+        self._accepted: list[int] = []  # For each server state, a mask that excludes messages with no effect.
         self.states = 0
-        """How many states there are by all that the code keeps, whatever is under way."""
+        """The number of distinct combinations of full server states, ignoring the messages in flight."""
 
     def views(self) -> set[tuple[View, ...]]:
-        """Explore everything; return the views of the group that can be reached.
+        """Explore the whole scope, and return every reachable view of the group.
 
-        Messages only become more.  So of two states that differ in these alone, the one with more of them can do all
-        that the other can, and it alone is followed; and what only sends something is done at once.
+        The set of messages in the network only grows. If two states differ only in their messages, the state with a
+        superset of the messages can take every step that the other state can. The search therefore follows only the
+        state with the superset. A step that only sends messages is taken immediately.
         """
         first = tuple([self._number(self._started(name, Recovered())) for name in self._names])
         known = {first: [0]}
@@ -82,7 +85,7 @@ class PlainRaft:
         while waiting:
             servers, network = waiting.popleft()
             if network not in known[servers]:
-                continue  # more was under way another time
+                continue  # The same servers were later reached with a superset of these messages.
             for after, in_flight in self._successors(servers, network):
                 others = known.setdefault(after, [])
                 if not any(in_flight & ~other == 0 for other in others):
@@ -100,7 +103,7 @@ class PlainRaft:
                 yield others, self._filled(others, network | sent)
 
     def _filled(self, servers: _Servers, network: int) -> int:
-        """Return ``network`` with all that ``servers`` can send while they stay as they are."""
+        """Return ``network`` plus every message that ``servers`` can send without changing state."""
         before = -1
         while before != network:
             before = network
@@ -109,7 +112,7 @@ class PlainRaft:
         return network
 
     def _options(self, server: int, network: int) -> tuple[int, list[_Step]]:
-        """Return what a server can send while it stays as it is, and the steps that change it."""
+        """Return the messages that a server can send without changing state, and the steps that change its state."""
         heard = network & self._accepted[server]
         options = self._known_options.get((server, heard))
         if options is None:
@@ -120,7 +123,7 @@ class PlainRaft:
         return options
 
     def _arriving(self, server: int, network: int) -> list[_Step]:
-        """Return what each message of ``network`` does to a server, and remember those that it does not heed."""
+        """Return the step that each message in ``network`` causes, and record which messages the server ignores."""
         steps: list[_Step] = []
         while network:
             bit = network & -network
@@ -152,7 +155,7 @@ class PlainRaft:
         return moves
 
     def _step(self, server: int, event: Callable[[Raft], None]) -> _Step:
-        """Return what one event does to one server; its disk writes at once."""
+        """Return the effect of one event on one server, whose writes are durable immediately."""
         raft = self._servers[server].fork(NullStore())
         event(raft)
         return self._stabilized(raft)

@@ -1,9 +1,11 @@
-"""Does a group come back?  Asked of servers in any states that faults have led them to.
+"""Liveness check that a Raft group recovers from any state once the faults stop.
 
-All that was under way is lost, and from then on time is kind: messages arrive in the order in which they were sent,
-disks sync at once, and a deadline comes when there is nothing else to do; that of a leader's heartbeat first, the
-others' in one order or another.  Whatever that order is, there must be a leader soon, and a new entry of it everywhere;
-and a server that has lost its log must have its vote again.
+The check first drops all messages in flight. From then on, messages arrive in order and fsyncs complete immediately. A
+timer fires only when no message is in flight. The leader's heartbeat timer fires first, and the check tries the other
+timers in every possible order.
+
+For every order of the timers, the group must soon elect a leader and replicate a new entry to all members. A server
+that lost its log must also become able to vote again.
 """
 
 from __future__ import annotations
@@ -26,17 +28,17 @@ PROPERTY_IDS: Final = {
 }
 
 ROUNDS: Final = 3
-"""So often every server's deadline comes before a group is given up."""
+"""The number of times that each server's timer fires before the check reports a failure to recover."""
 BEATS: Final = 10
-"""So many heartbeats may pass before the next deadline."""
+"""The maximum number of heartbeats between two election timeouts."""
 
 Group: TypeAlias = tuple[int, ...]
-"""The servers' states, by number."""
+"""The ID of each server's state."""
 
 
 @final
 class Recovery:
-    """What becomes of a group when faults are over; servers in ``absent`` places never come back."""
+    """Runs a group without faults to check that it recovers. Servers whose positions are in ``absent`` stay down."""
 
     def __init__(self, names: list[ServerId], absent: tuple[int, ...] = ()) -> None:
         self._names = names
@@ -48,13 +50,13 @@ class Recovery:
         self._verdicts: dict[Group, str] = {}
 
     def fault(self, servers: list[Server]) -> str:
-        """Return the property that does not hold from these servers on, or nothing."""
+        """Return the ID of a liveness property that fails when starting from ``servers``, or an empty string."""
         group: list[int] = []
         for server in servers:
             subject = server.fork()
             if subject.waits_for_disk():
                 subject.sync()
-                subject.take()  # and what this sends is lost, too
+                subject.take()  # The messages that the completed fsync releases are dropped too.
             group.append(self._number(subject))
         calm = tuple(group)
         verdict = self._verdicts.get(calm)
@@ -65,7 +67,7 @@ class Recovery:
         return verdict
 
     def _after(self, group: Group, order: tuple[int, ...]) -> str:
-        """Return what is still missing when deadlines have come in ``order`` a few times, or nothing."""
+        """Fire the timers in ``order`` for a few rounds, and return any liveness property that is still unmet."""
         for position in order * ROUNDS:
             group = self._after_heartbeats(group)
             if not self._missing(group):
@@ -74,7 +76,7 @@ class Recovery:
         return self._missing(self._after_heartbeats(group))
 
     def _after_heartbeats(self, group: Group) -> Group:
-        """Return the group when its leaders' heartbeats change nothing any more."""
+        """Send heartbeats from each leader until the group stops changing, and return the resulting group."""
         for _ in range(BEATS):
             before = group
             for position in self._present:
@@ -85,7 +87,7 @@ class Recovery:
         return group
 
     def _missing(self, group: Group) -> str:
-        """Return what keeps the group from being well."""
+        """Return the ID of a liveness property that the group does not yet satisfy, or an empty string."""
         rafts = [self._raft(group, position) for position in self._present]
         leaders = [raft for raft in rafts if raft.leads()]
         leader = max(leaders, key=lambda raft: raft.term, default=None)
@@ -113,7 +115,7 @@ class Recovery:
         return self._delivered(group, position, subject)
 
     def _at_deadline(self, group: Group, position: int) -> Group:
-        """Return the group after one server's deadline has come, and everything that this led to."""
+        """Fire one server's next timer, deliver all resulting messages, and return the resulting group."""
         known = self._due.get((group, position))
         if known is None:
             subject = self._servers[group[position]].fork()
@@ -124,7 +126,7 @@ class Recovery:
         return known
 
     def _delivered(self, group: Group, position: int, subject: Server) -> Group:
-        """Return the group after ``subject`` took its place, and every message has arrived that follows from that."""
+        """Put ``subject`` at ``position``, deliver all resulting messages, and return the resulting group."""
         in_flight = deque(subject.take())
         after = list(group)
         after[position] = self._number(subject)

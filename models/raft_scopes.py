@@ -1,9 +1,10 @@
-"""The scopes in which Raft is explored, and the mutants that an exploration must find.
+"""The scopes of the Raft model, and the mutants that the model checker must detect.
 
-``SCOPES`` are small enough for every test run, ``LARGE_SCOPES`` for a nightly one.  What no scope contains: clocks,
-learners, transfers of leadership; those are left to the random runs of the tests and the simulator.
+``SCOPES`` are small enough for every test run, and ``LARGE_SCOPES`` are meant for nightly runs. No scope includes
+clocks, learners or leadership transfer. The randomised tests and the simulator cover those features.
 
-A counterexample becomes a plan: ``refjs sim run --plan FILE`` lets whole servers take the same steps, and judges them.
+A counterexample can be converted to a simulator plan. ``refjs sim run --plan FILE`` replays the steps of the
+counterexample on complete servers and checks the result.
 """
 
 from __future__ import annotations
@@ -18,23 +19,23 @@ from refjs.models.raft_small import Scope
 from refjs.raft.config import RaftRules
 
 CHECKED: Final = ("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R8")
-"""What the simulator looks for when servers take single steps."""
+"""The properties that the simulator checks when it replays a counterexample."""
 STEP_MS: Final = 10_000
-"""Longer than a server waits for a leader: whatever is due may happen with the next step."""
+"""The time between replayed steps. It exceeds the election timeout, so any timer can fire at the next step."""
 _SERVER: Final = re.compile(r"\b[a-e]\b")
 _STORE: Final = Scope("", stored=True, slow_sync=True)
-"""The shipped log store writes, and a power failure leaves any part of what was not synced."""
+"""The base for scopes that run the production log store, in which any prefix of unsynced writes can survive."""
 SCOPES: Final = (
     Scope("log: two terms, two entries", crash=False),
-    Scope("crash: two terms, one entry, power fails at any time", log_max=1),
-    Scope("disk: one term, two entries, syncs take time", terms_max=1, slow_sync=True),
+    Scope("crash: two terms, one entry, power failures", log_max=1),
+    Scope("disk: one term, two entries, asynchronous fsyncs", terms_max=1, slow_sync=True),
     Scope("pre-vote: one term, two entries", terms_max=1, crash=False, prevote=True),
-    Scope("damage: a, then b campaigns; a log is lost", log_max=1, crash=False, damage=True, candidates="ab"),
-    Scope("joining: two terms; c comes to a and b", members="ab", changes=("abc",), crash=False),
-    Scope("leaving: a, then b campaigns; c leaves", changes=("ab",), crash=False, candidates="ab"),
-    Scope("two at once: a, then b campaigns; a wants to be alone", changes=("a",), crash=False, candidates="ab"),
+    Scope("damage: elections by a and then b; a log is lost", log_max=1, crash=False, damage=True, candidates="ab"),
+    Scope("joining: two terms; c joins a and b", members="ab", changes=("abc",), crash=False),
+    Scope("leaving: elections by a and then b; c leaves", changes=("ab",), crash=False, candidates="ab"),
+    Scope("two at once: elections by a and then b; a removes both peers", changes=("a",), crash=False, candidates="ab"),
     Scope(
-        "four terms: a and b by turns; entries reach only c",
+        "four terms: a and b alternate as candidates; entries reach only c",
         terms_max=4,
         log_max=1,
         batch=1,
@@ -43,7 +44,7 @@ SCOPES: Final = (
         fed="c",
     ),
     Scope(
-        "window: a leads by pre-vote; three entries, no waiting",
+        "window: a is elected with pre-votes; three pipelined entries",
         terms_max=1,
         log_max=3,
         batch=1,
@@ -53,29 +54,41 @@ SCOPES: Final = (
         candidates="a",
     ),
     Scope("loss: two terms, one entry, a log is lost", log_max=1, crash=False, damage=True),
-    Scope("snapshots: a, then b campaigns; power fails", log_max=1, candidates="ab", compacts=True, part=24),
+    Scope("snapshots: elections by a and then b; power failures", log_max=1, candidates="ab", compacts=True, part=24),
     Scope("late snapshots: a leads; three entries", terms_max=1, log_max=3, crash=False, candidates="a", compacts=True),
-    Scope("slow snapshots: a leads; power fails", terms_max=1, candidates="a", compacts=True, slow_sync=True),
+    Scope("slow snapshots: a leads; power failures", terms_max=1, candidates="a", compacts=True, slow_sync=True),
     replace(_STORE, name="store: one term, one entry", terms_max=1, log_max=1),
     replace(_STORE, name="compacted store: a leads; two entries", terms_max=1, candidates="a", compacts=True),
     Scope(
-        "state elsewhere: a, then b campaigns", log_max=1, candidates="ab", compacts=True, stored=True, elsewhere=True
+        "state elsewhere: elections by a and then b",
+        log_max=1,
+        candidates="ab",
+        compacts=True,
+        stored=True,
+        elsewhere=True,
     ),
 )
 _BACK: Final = Scope("", eager=True, recovers=True, is_new_group=True)
 RECOVERIES: Final = (
     replace(_BACK, name="back: two terms, two entries", crash=False),
-    replace(_BACK, name="back from power failures: a, then b campaigns; one entry", log_max=1, candidates="ab"),
+    replace(_BACK, name="back from power failures: elections by a and then b; one entry", log_max=1, candidates="ab"),
     replace(_BACK, name="back with pre-votes: one term, two entries", terms_max=1, crash=False, prevote=True),
     replace(_BACK, name="back from the loss of a log: two terms, one entry", log_max=1, crash=False, damage=True),
-    replace(_BACK, name="back from both: a, then b campaigns; one entry", log_max=1, damage=True, candidates="ab"),
-    replace(_BACK, name="back when c joined: two terms", members="ab", changes=("abc",), crash=False),
-    replace(_BACK, name="back when c left: a, then b campaigns", changes=("ab",), crash=False, candidates="ab"),
     replace(
-        _BACK, name="back by snapshots: a, then b campaigns", log_max=1, crash=False, candidates="ab", compacts=True
+        _BACK, name="back from both: elections by a and then b; one entry", log_max=1, damage=True, candidates="ab"
+    ),
+    replace(_BACK, name="back when c joined: two terms", members="ab", changes=("abc",), crash=False),
+    replace(_BACK, name="back when c left: elections by a and then b", changes=("ab",), crash=False, candidates="ab"),
+    replace(
+        _BACK,
+        name="back by snapshots: elections by a and then b",
+        log_max=1,
+        crash=False,
+        candidates="ab",
+        compacts=True,
     ),
 )
-"""Here a group must come back, too, from every state of its servers, when the faults are over."""
+"""Scopes in which the group must also recover from every reachable state after the faults stop."""
 LARGE_SCOPES: Final = (
     Scope("three terms, two entries; a, b, then a campaigns", terms_max=3, crash=False, candidates="aba"),
     Scope("two terms, two entries, power fails at any time"),
@@ -86,17 +99,17 @@ LARGE_SCOPES: Final = (
 @final
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """A rule that is broken on purpose, the scope that holds without that, and which property then fails."""
+    """A deliberately broken Raft rule, the scope in which it is tested, and the property that it violates."""
 
     name: str
     within: str
-    """What the name of one of ``SCOPES`` begins with."""
+    """The label before the colon in the name of one of ``SCOPES``."""
     rules: RaftRules
     property_id: str
 
     @property
     def scope(self) -> Scope:
-        """That scope, with the broken rule."""
+        """The scope named by ``within``, with the mutant's broken rule enabled."""
         [valid] = [scope for scope in SCOPES if scope.name.startswith(f"{self.within}:")]
         return replace(valid, name=self.name, rules=self.rules)
 
@@ -113,10 +126,13 @@ MUTANTS: Final = (
 
 
 def plan_of(scope: Scope, violation: Violation) -> str:
-    """Return the plan (YAML) of a counterexample; none where simulated servers cannot take its steps, or be judged."""
+    """Return a counterexample as a YAML plan, or an empty string if the simulator cannot replay or check it."""
     if violation.property_id not in CHECKED or scope.compacts or scope.stored or scope.window > 1:
         return ""
-    lines = [f"# {violation.property_id} does not hold. Played by: refjs sim run --plan FILE", "scenario: raft_steps"]
+    lines = [
+        f"# {violation.property_id} does not hold. Replay this plan with: refjs sim run --plan FILE",
+        "scenario: raft_steps",
+    ]
     lines += ["seed: 1", "clients:"]
     for at_ms, event in [(0, event) for event in _terms(scope)] + _timed(violation.steps):
         lines.append(f"- {{at_ms: {at_ms}, do: step, event: {json.dumps(event)}}}")
@@ -125,7 +141,7 @@ def plan_of(scope: Scope, violation: Violation) -> str:
 
 
 def _terms(scope: Scope) -> list[str]:
-    """Return what is special about the servers of a scope."""
+    """Return the plan steps that configure the simulated servers to match ``scope``."""
     broken = [rule.name for rule in fields(scope.rules) if getattr(scope.rules, rule.name) is True]
     terms = [f"all break {name}" for name in broken]
     if scope.batch < scope.log_max + scope.terms_max:
@@ -144,5 +160,5 @@ def _timed(steps: tuple[str, ...]) -> list[tuple[int, str]]:
 
 
 def _renamed(text: str) -> str:
-    """Return ``text`` with the simulator's names of the servers: ``n1`` for ``a``, and so on."""
+    """Replace the model's server names in ``text`` with the simulator's names, for example ``a`` with ``n1``."""
     return _SERVER.sub(lambda found: f"n{ord(found[0]) - ord('a') + 1}", text)

@@ -1,4 +1,4 @@
-"""One server of a group in one state, as the models keep it: the shipped ``Raft``, and what its disk has."""
+"""The state of one server in the Raft models, which consists of the production ``Raft`` object and its disk."""
 
 from __future__ import annotations
 
@@ -24,57 +24,58 @@ from refjs.raft.node import Raft
 from refjs.raft.outbox import Ready
 
 Line: TypeAlias = tuple[int, bytes]
-"""An entry as the models compare it: its term, and all of its bytes."""
+"""A log entry in the form that the models compare, which is its term and its encoded bytes."""
 
 
 @final
 class Server:
-    """One state of one server: the machine, and what its disk would give back after a power failure."""
+    """One state of one server, including the data that the server would recover after a power failure."""
 
     __slots__ = ("applied", "drive", "durable", "raft", "ticket")
 
     def __init__(self, raft: Raft, durable: Recovered, ticket: int, drive: Drive | None = None) -> None:
         self.raft = raft
         self.drive = drive
-        """Where the shipped store writes; without it the model keeps what it would."""
+        """The drive used by the production log store, or None if the model uses an abstract disk."""
         self.durable = durable
         self.ticket = ticket
         self.applied: tuple[Line, ...] = ()
-        """The state machine: it remembers every entry."""
+        """The state machine, which records every applied entry."""
 
     def fingerprint(self) -> tuple[object, ...]:
-        """Return what tells this state from others."""
+        """Return a hashable value that identifies this server state."""
         raft, durable = self.raft, self.durable
         held = tuple(sorted({(wait, encode(message)) for wait, message in raft.state.outbox.held()}))
         is_new_group = raft.state.is_new_group and raft.last_index == 0
         known = (raft.me, raft.fingerprint(), is_new_group, held, self.waits_for_disk())
         snapshot = (_key(raft.state.snapshot), raft.state.snapshot_wanted)
-        log = b"" if self.drive is None else self.drive.read(LOG)  # ballots are appended, and only the last one counts
+        # The hard state file is omitted, since only its last record counts.
+        log = b"" if self.drive is None else self.drive.read(LOG)
         return (*known, self.applied, *snapshot, log, kept(durable), *self.after_power_failure())
 
     def after_power_failure(self) -> dict[tuple[object, ...], tuple[str, Files]]:
-        """Return what may be left on the drive, where there is one, by what the store makes of it."""
+        """Return the possible drive contents after a power failure, keyed by the state that the store recovers."""
         if self.drive is None:
             return {}
         return {_kept_in(frozenset(left[1].items())): left for left in self.drive.after_power_failure().items()}
 
     def log(self) -> tuple[Line, ...]:
-        """Return the log from its first entry on: what is compacted is what the state machine remembers of it."""
+        """Return the complete log, including the compacted entries, which are taken from the state machine."""
         memory_log = self.raft.state.memory_log
         first = memory_log.base_index + 1
         return (*self.applied[: first - 1], *map(_line, memory_log.slice(first, memory_log.last_index)))
 
     def durable_log(self) -> tuple[Line, ...]:
-        """Return the log, from its first entry on, that is left where the power fails now."""
+        """Return the complete log that would survive if the power failed now."""
         snapshot = self.durable.snapshot
         return (*(read(snapshot.data) if snapshot is not None else ()), *map(_line, self.durable.entries))
 
     def waits_for_disk(self) -> bool:
-        """Tell whether a sync is under way."""
+        """Return whether an fsync is in progress."""
         return self.ticket > self.raft.state.outbox.synced
 
     def fork(self) -> Server:
-        """Return an independent copy."""
+        """Return an independent copy of the server."""
         drive = None if self.drive is None else self.drive.fork()
         store = NullStore() if drive is None else opened(drive)[0]
         copy = Server(self.raft.fork(store), self.durable, self.ticket, drive)
@@ -82,14 +83,14 @@ class Server:
         return copy
 
     def sync(self) -> None:
-        """Let the sync end that is under way."""
+        """Complete the fsync that is in progress."""
         if self.drive is not None:
             self.drive.sync_now()
         self.durable = self.on_disk()
         self.raft.synced(self.ticket, self.raft.state.now)
 
     def on_disk(self) -> Recovered:
-        """Return what the server has written so far."""
+        """Return the state that the server has written so far, including unsynced writes."""
         if self.drive is not None:
             return opened(self.drive.fork())[1]
         hard_state, memory_log, snapshot = (
@@ -103,11 +104,11 @@ class Server:
         return Recovered(hard_state, snapshot, entries, fresh=hard_state == HardState(), is_new_group=is_new_group)
 
     def compact(self) -> None:
-        """Put the state machine in the place of the log that led to it."""
+        """Replace the applied log entries with a snapshot of the state machine."""
         self.raft.compact(self.raft.state.applied, written(self.applied))
 
     def ready(self) -> Ready:
-        """Return what is to be done, and let the state machine have what is for it."""
+        """Return Raft's pending output, after applying its snapshot and committed entries to the state machine."""
         ready = self.raft.ready()
         if ready.snapshot is not None:
             self.applied = read(ready.snapshot.data)
@@ -115,7 +116,10 @@ class Server:
         return ready
 
     def take(self, *, slow_sync: bool = False) -> list[Message]:
-        """Do what the server has ready; return what it sends.  With ``slow_sync`` a sync is begun, and takes time."""
+        """Process all of Raft's pending output, and return the messages that the server sends.
+
+        If ``slow_sync`` is true, a requested fsync starts but does not complete.
+        """
         sent: list[Message] = []
         while True:
             ready = self.ready()
@@ -124,7 +128,7 @@ class Server:
                 self.ticket = ready.sync
                 if not slow_sync:
                     self.sync()
-            if self.raft.state.snapshot_wanted:  # as ``GroupCompaction`` does
+            if self.raft.state.snapshot_wanted:  # ``GroupCompaction`` does the same in production.
                 self.compact()
                 self.raft.offer(written(self.applied))
             elif ready.sync == 0 or slow_sync:
@@ -132,7 +136,7 @@ class Server:
 
 
 def text_of(message: Message) -> str:
-    """Return a message as the steps of a counterexample name it: no two that differ are told alike in one run."""
+    """Describe a message for a counterexample. Different messages in one run get different descriptions."""
     name = type(message).__name__
     text = f"{name} of term {message.term} from {message.source}"
     match message:
@@ -157,12 +161,12 @@ def text_of(message: Message) -> str:
 
 
 def written(applied: tuple[Line, ...]) -> bytes:
-    """Return a state machine as a snapshot has it: a line for each entry, the newest first."""
+    """Encode a state machine as a snapshot, with one line per entry and the newest entry first."""
     return b"\n".join([entry.hex().encode() for _, entry in reversed(applied)])
 
 
 def read(data: bytes) -> tuple[Line, ...]:
-    """Return the state machine of a snapshot."""
+    """Decode the state machine from a snapshot."""
     return tuple([_line(decode_entry(bytes.fromhex(line.decode()))) for line in reversed(data.split())])
 
 
@@ -172,7 +176,7 @@ def _kept_in(files: frozenset[tuple[str, bytes]]) -> tuple[object, ...]:
 
 
 def kept(recovered: Recovered) -> tuple[object, ...]:
-    """Return what tells this from other things that a store remembers."""
+    """Return a hashable value that identifies the state recovered by a log store."""
     hard_state, entries = recovered.hard_state, [(entry.term, entry.data) for entry in recovered.entries]
     how = (recovered.fresh, recovered.damage, recovered.hard_state_lost, recovered.is_new_group)
     return (hard_state.term, hard_state.vote, hard_state.fence, *entries, _key(recovered.snapshot), how)

@@ -1,14 +1,19 @@
-"""Raft in a small scope, every state of it: the shipped transition functions, not a twin written for the proof.
+"""Exhaustive model check of the production Raft code, in small scopes.
 
-Asks: can any order of messages, timeouts, syncs and crashes break a promise of Raft, where terms and log are bounded?
-The network is a set that only grows: a message once sent may arrive at any time, any number of times, or never.  A
-crash loses what was not synced (``crash``) or only what was in memory (``restart``); ``damage``, once, loses the log.
-With ``compacts`` a server may at any time put what it has applied in the place of its log, which then travels as a
-snapshot; with ``stored`` the shipped log store writes to a ``drive`` that keeps any part of what was not synced.
-Clocks are left out: whatever waits for a deadline may happen at any time.
+The model checks Raft's safety properties under every interleaving of messages, timeouts, fsyncs and crashes. A scope
+bounds the number of terms and the length of the log.
 
-A state is a handful of numbers.  The servers' states and the messages are interned, and what a server in one state
-does upon one event is computed once, by the shipped code, and then looked up: few server states make many states.
+The network is a set of messages that only grows. A sent message may arrive at any time, any number of times, or never.
+Clocks are not modelled, so any timer may fire at any time. The following options of a scope enable further events:
+- ``crash`` lets a server lose power, which discards its unsynced writes.
+- ``restart`` lets a server restart, which discards only its in-memory state.
+- ``damage`` lets one server lose its log, once per run.
+- ``compacts`` lets a server compact its applied entries into a snapshot at any time.
+- ``stored`` runs the production log store on a drive that can keep any prefix of the unsynced writes.
+
+Server states and messages are interned, so a group state consists of a few small integers. The production code computes
+the result of each event in each server state only once. Caching those results is effective because a few server states
+combine into many group states.
 """
 
 from __future__ import annotations
@@ -50,53 +55,53 @@ PROPERTY_IDS: Final = {
     "R8": "a committed entry is durable on a majority of servers (in scopes where an fsync takes time)",
     "R10": "a state machine has applied exactly a prefix of the log, even if it was restored from a snapshot",
 }
-"""The properties, and where each is checked."""
+"""A description of each property that the Raft model checks, keyed by property ID."""
 ASSERTIONS: Final = "CHECK"
-"""Stands for the assertions of the code itself, ``Raft.check`` among them: held in every server state and step."""
+"""The property ID that is reported when an assertion fails in a step or in ``Raft.check``."""
 
 _MOVES: Final = 1
 _HEARS: Final = 2
-"""How many numbers the questions have that a table asks about servers."""
+"""The tuple lengths that distinguish the two kinds of server query in ``RaftModel.asked``."""
 
 Committed: TypeAlias = tuple[tuple[int, bytes, int], ...]
-"""What was ever committed: by index, the entry's term, its bytes, and the term in which it was seen committed."""
+"""Every entry ever committed, in log order, as (entry term, entry bytes, term in which it was committed)."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """How much may happen: what bounds an exploration, and makes its counts what they are."""
+    """The bounds of an exploration, which determine the size of its state space."""
 
     name: str
     servers: int = 3
     terms_max: int = 2
     log_max: int = 2
     batch: int = 8
-    window: int = 1  # so many messages with entries may be under way to a follower
-    candidates: str = ""  # the only server that may campaign in the first term, the second, ...; empty for any
-    fed: str = ""  # the only servers that AppendEntries reach; empty for all
-    members: str = ""  # the voters at first; empty for all servers
-    changes: tuple[str, ...] = ()  # the servers that leaders may make the voters instead
+    window: int = 1  # The maximum number of append messages in flight per follower.
+    candidates: str = ""  # The only server that may start an election in each term. If empty, any server may.
+    fed: str = ""  # The only servers that receive AppendEntries. If empty, all servers do.
+    members: str = ""  # The initial voters. If empty, all servers are voters.
+    changes: tuple[str, ...] = ()  # The new voter sets that a leader may propose.
     crash: bool = True
     restart: bool = False
     damage: bool = False
     prevote: bool = False
     slow_sync: bool = False
-    stored: bool = False  # whether the shipped store writes, and power failures keep a part of that, torn perhaps
-    elsewhere: bool = False  # whether that store keeps no snapshot that can be sent: the state machine is asked for it
-    compacts: bool = False  # whether servers put what they have applied in the place of their logs
-    part: int = 1 << 16  # snapshots travel in parts of so many bytes
+    stored: bool = False  # Whether to run the production log store, with partial and torn writes.
+    elsewhere: bool = False  # Whether snapshots are requested from the state machine instead of the log store.
+    compacts: bool = False  # Whether servers compact their applied entries into snapshots.
+    part: int = 1 << 16  # The size of a snapshot chunk, in bytes.
     collect: bool = True
-    eager: bool = False  # whatever only sends something is done at once: fewer states, and the same verdict
-    recovers: bool = False  # whether the group must come back from every state of its servers (``raft_recovery``)
-    is_new_group: bool = False  # whether servers know that their group has just begun, as they do in a cluster
+    eager: bool = False  # Whether to take send-only steps immediately, which safely reduces the state space.
+    recovers: bool = False  # Whether to check recovery from every reachable state (see ``raft_recovery``).
+    is_new_group: bool = False  # Whether servers start with the new-group marker, as they do in a real cluster.
     rules: RaftRules = field(default_factory=RaftRules)
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Description:
-    """A state of the group in full: its servers, what was ever committed, the messages that may still arrive."""
+    """A decoded group state, with the server states, the committed entries and the messages in the network."""
 
     servers: tuple[tuple[object, ...], ...]
     committed: Committed
@@ -104,12 +109,12 @@ class Description:
 
 
 Event: TypeAlias = Callable[[Server], Server]
-"""What happens to a server: changes and returns a fork, or returns another server in its place."""
+"""A function that applies an event to a copy of a server, and returns that copy or a restarted server."""
 
 
 @final
 class RaftModel(Model[int]):
-    """The states of a group within a scope, each a number of ``GroupTable``."""
+    """The model of a Raft group within a scope. Each state is an integer encoded by ``GroupTable``."""
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
@@ -119,12 +124,12 @@ class RaftModel(Model[int]):
         self._logs: list[tuple[Line, ...]] = []
         self._durable: list[tuple[Line, ...]] = []
         self._server_ids: dict[tuple[object, ...], int] = {}
-        self._messages: list[list[Message]] = [[] for _ in self.names]  # by the place that they are for
+        self._messages: list[list[Message]] = [[] for _ in self.names]  # Indexed by recipient.
         self._message_positions: dict[bytes, tuple[int, int]] = {}
         self._histories: list[tuple[Committed, bool]] = [((), False)]
         self._history_ids: dict[tuple[Committed, bool], int] = {((), False): 0}
         self.asked: list[tuple[int, ...]] = []
-        """What the table has asked, in this order: what a server hears or may do, how a history goes on."""
+        """The table's queries about messages, spontaneous steps and histories, recorded in order for replay."""
         self._recovery = Recovery(self.names)
         self._matching: dict[tuple[int, int], bool] = {}
         self.table = GroupTable(
@@ -134,7 +139,7 @@ class RaftModel(Model[int]):
             eager=scope.eager,
         )
 
-    # --- the model ---------------------------------------------------------------------------------------------
+    # --- the Model interface -----------------------------------------------------------------------------------
 
     def initial(self) -> int:
         stored = self.scope.stored
@@ -159,17 +164,17 @@ class RaftModel(Model[int]):
         return self.table.fault_of(state)
 
     def explain(self, before: int, after: int) -> str:
-        return next((label for label, state in self.table.steps(before) if state == after), "nothing known")
+        return next((label for label, state in self.table.steps(before) if state == after), "unknown step")
 
     def describe(self, state: int) -> Description:
-        """Return what ``state`` is, comparable with states of other models."""
+        """Decode ``state`` into a form that can be compared across model instances."""
         cells = self.table.cells_of(state)
         messages = [self._messages[index][at] for index, cell in enumerate(cells) for at in numbers_in(cell.inbox)]
         servers = tuple(self._servers[cell.server].fingerprint() for cell in cells)
         return Description(servers, self._histories[self.table.history_of(state)][0], frozenset(map(encode, messages)))
 
     def repeat(self, asked: list[tuple[int, ...]], cells: list[list[tuple[int, int]]]) -> None:
-        """Give everything the numbers that it has in another model of this scope, which was asked the same."""
+        """Replay the queries of another model of the same scope, so that both models assign the same IDs."""
         for question in asked:
             if len(question) == _HEARS:
                 self._receive(*question)
@@ -195,7 +200,7 @@ class RaftModel(Model[int]):
         return self._step(server, f"{message.target} receives {text_of(message)}", receive)
 
     def _possible_moves(self, server: int) -> list[Step]:
-        """Compute what a server may do by itself."""
+        """Return the steps that a server can take without receiving a message."""
         self.asked.append((server,))
         subject = self._servers[server]
         raft, scope, name = subject.raft, self.scope, subject.raft.me
@@ -227,7 +232,7 @@ class RaftModel(Model[int]):
         return steps
 
     def _step(self, server: int, label: str, event: Event) -> Step:
-        """Run the shipped code once for ``event`` in one server state."""
+        """Run the production code to compute the effect of ``event`` on one server state."""
         before = self._servers[server]
         fork = before.fork()
         try:
@@ -240,7 +245,7 @@ class RaftModel(Model[int]):
         return Step(label, self._intern_server(subject), sent, fault)
 
     def _taken(self, subject: Server) -> int:
-        """Do what the server has ready; return the set of messages that it sends."""
+        """Process the server's pending output, and return the ID of the set of messages that it sends."""
         sent = [0] * len(self.names)
         fed = self.scope.fed
         for message in subject.take(slow_sync=self.scope.slow_sync):
@@ -251,14 +256,14 @@ class RaftModel(Model[int]):
         return self.table.add_set(tuple(sent))
 
     def _started(self, name: ServerId, recovered: Recovered, drive: Drive | None = None) -> Server:
-        """Start a server from what it recovered, or has on its drive, and let it sync that before it takes part."""
+        """Start a server from ``recovered`` or from ``drive``, and complete the server's initial fsync."""
         scope = self.scope
         store: Store = NullStore()
         if drive is not None:
             is_new = recovered.is_new_group
             store, recovered = opened(drive)
             recovered.is_new_group = recovered.is_new_group or (is_new and recovered.fresh)
-            assert not recovered.damage, "no power failure damages a log"
+            assert not recovered.damage, "a power failure must not corrupt the log"
         config = RaftConfig(
             name,
             tuple(self.names if not scope.members else [ServerId(each) for each in scope.members]),
@@ -306,7 +311,7 @@ class RaftModel(Model[int]):
         return known
 
     def _intern_message(self, message: Message) -> tuple[int, int]:
-        """Return the place that a message is for, and its number there."""
+        """Return the position of the message's recipient, and the index of the message in that inbox."""
         key = encode(message)
         known = self._message_positions.get(key)
         if known is None:
@@ -326,8 +331,8 @@ class RaftModel(Model[int]):
         stale = self.scope.collect and _always_ignored(message, server)
         return 1 << number if stale else 0
 
-    def _extended(self, history: int, server: int, damages: bool) -> int:  # noqa: FBT001 - asked by the table
-        """Return the history after a server was seen with its commit index, and has perhaps lost its log."""
+    def _extended(self, history: int, server: int, damages: bool) -> int:  # noqa: FBT001 - GroupTable callback
+        """Extend ``history`` with a server's newly committed entries, and record whether a log was lost."""
         self.asked.append((history, server, int(damages)))
         committed, damaged = self._histories[history]
         raft = self._servers[server].raft
@@ -343,7 +348,7 @@ class RaftModel(Model[int]):
     # --- the properties ----------------------------------------------------------------------------------------
 
     def _check(self, servers: list[int], history: int) -> str:
-        """Judge the servers' states, each beside the history, and each two of them."""
+        """Check each server against the commit history and against every other server. Return any violation."""
         for index, server in enumerate(servers):
             unfit = self._compared(history, server)
             if unfit:
@@ -357,7 +362,7 @@ class RaftModel(Model[int]):
         return ""
 
     def _compared(self, history: int, server: int) -> str:
-        """Judge R5, R4 and R10: compare one server's log and state machine with everything that was ever committed."""
+        """Check R4, R5 and R10 by comparing one server's log and state machine with all committed entries."""
         committed, _ = self._histories[history]
         subject, log = self._servers[server], self._logs[server]
         raft = subject.raft
@@ -370,7 +375,7 @@ class RaftModel(Model[int]):
         return "" if subject.applied == log[: raft.state.applied] else "R10"
 
     def _is_stored(self, servers: list[int], history: int) -> bool:
-        """Judge R8: tell whether a majority would still have everything that was committed after a power failure."""
+        """Return whether every committed entry would survive a power failure on a majority of servers (R8)."""
         logs = [self._durable[server] for server in servers]
         for at, (term, entry, _) in enumerate(self._histories[history][0]):
             if 2 * sum([log[at : at + 1] == ((term, entry),) for log in logs]) <= len(logs):
@@ -378,7 +383,7 @@ class RaftModel(Model[int]):
         return True
 
     def _match(self, one: int, other: int) -> bool:
-        """Judge R3: where two logs have an entry of one index and term, they are equal up to there."""
+        """Return whether two logs are identical up to the last index at which their terms match (R3)."""
         known = self._matching.get((one, other))
         if known is None:
             logs = self._logs[one], self._logs[other]
@@ -415,7 +420,7 @@ def _sync(subject: Server) -> Server:
 
 
 def _conflicts_with(one: Message, other: Message) -> bool:
-    """Tell whether no correct group sends both messages: two leaders of a term, or two votes of a server in one."""
+    """Return whether the two messages reveal two leaders in one term, or two votes by one server in one term."""
     if one.term != other.term:
         return False
     if isinstance(one, AppendEntries) and isinstance(other, AppendEntries):
@@ -427,7 +432,7 @@ def _conflicts_with(one: Message, other: Message) -> bool:
 
 
 def _always_ignored(message: Message, server: Server) -> bool:
-    """Tell whether ``message`` is an answer to what this server has left behind, even if its power fails."""
+    """Return whether ``message`` is a stale response that ``server`` will ignore even after a power failure."""
     raft, term = server.raft, server.durable.hard_state.term
     if message.target != raft.me or message.term > term:
         return False
@@ -443,7 +448,7 @@ def _always_ignored(message: Message, server: Server) -> bool:
 
 
 def _broken_step(before: Server, after: Server, *, restarted: bool) -> str:
-    """Judge R2 and R7 on one server step; ``before`` was not changed."""
+    """Check R2 and R7 by comparing a server's states before and after one step. Return any violation."""
     old, new = before.log(), after.log()
     both_lead = before.raft.role is Role.LEADER and after.raft.role is Role.LEADER
     if both_lead and before.raft.term == after.raft.term and new[: len(old)] != old:

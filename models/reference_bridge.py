@@ -14,7 +14,7 @@ Reply: TypeAlias = reference.PubAck | reference.ApiError | int
 
 
 def config_of(config: reference.StreamConfig) -> StreamConfig:
-    """Return the core's form of a stream configuration."""
+    """Convert a stream configuration from the reference's type to the core's type."""
     return StreamConfig(
         name=config.name,
         subjects=[">"],
@@ -44,7 +44,7 @@ def entry_of(message: Message) -> Publish:
 
 
 def reply_of(outcome: Outcome) -> Reply:
-    """Return the core's result in the form that the reference uses."""
+    """Convert a result of the core to the reference's reply type."""
     match outcome:
         case Stored():
             return reference.PubAck(outcome.message.seq)
@@ -59,6 +59,6 @@ def reply_of(outcome: Outcome) -> Reply:
 
 
 def state_of(stream: reference.Stream) -> tuple[object, ...]:
-    """Return a hashable value that is equal for two reference streams only if they behave alike."""
+    """Return a hashable value that is equal for two reference streams only if they behave identically."""
     ids = tuple((message.header("Nats-Msg-Id"), message.seq, message.timestamp) for message in stream.recent)
     return (stream.config, tuple(stream.messages), stream.first_seq, stream.last_seq, ids, stream.last_msg_id)

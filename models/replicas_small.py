@@ -1,10 +1,15 @@
-"""A stream and its consumer on three servers, in a small scope: what a client was told stays true on a new leader.
+"""Exhaustive model check of a stream and its consumer on three servers, in small scopes.
 
-Asks: can any order of publishes, deliveries, acks, expiries and changes of the leader lose or repeat what a client was
-told?  Entries are proposed while others are under way, and judged when they commit.  With its leader a group may lose
-what was under way, or commit it without telling a client.  That servers agree on one log, ``raft_small`` explores; here
-a server is the state that the shipped ``Replica`` has after a part of that log, and each step goes from bytes to bytes.
-Leaves out: several clients, and how requests wait (``pull_small``).
+Every response that a client has received must remain true after a leader change. The model explores every order of
+publishes, deliveries, acks, ack timeouts and leader changes. Several entries can be in flight at once, and each entry
+is checked when it commits. When the leader changes, an entry in flight is either lost or committed without a response
+to the client.
+
+The model assumes that the servers agree on one log, which ``raft_small`` checks. Each server is a production
+``Replica`` that has applied a prefix of that log. Each step restores the replica from a snapshot and serialises it
+again.
+
+The model has only one client. Waiting pull requests are covered by ``pull_small`` instead.
 """
 
 from __future__ import annotations
@@ -38,18 +43,18 @@ PROPERTY_IDS: Final = {
     "R11": "a replica that is restored from a snapshot after each entry equals one that applied all entries",
 }
 ASSERTIONS: Final = "CHECK"
-"""Stands for the assertions of the code itself, ``Replica.check_invariants`` among them."""
+"""The property ID that is reported when an assertion fails, for example in ``Replica.check_invariants``."""
 
 ACK_WAIT: Final[Nanos] = SHORTEST_WAIT_NS
 NAME: Final = "c"
-TOO_EARLY: Final = "a leader serves before it has applied all"
-UNSURE: Final = "a leader tells what is not committed"
+TOO_EARLY: Final = "a leader serves clients before applying its whole log"
+UNSURE: Final = "a leader responds before the entry is committed"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """How much may happen: what bounds an exploration, and makes its counts what they are."""
+    """The bounds of an exploration, which determine the size of its state space."""
 
     name: str
     ids: int = 2
@@ -65,7 +70,7 @@ class Scope:
 @final
 @dataclass(frozen=True, slots=True)
 class Client:
-    """What the client was told and has said; and what was sent to it, which it may have missed."""
+    """The responses that the client received and the acks that it sent. ``sent`` includes lost deliveries."""
 
     stored: tuple[tuple[int, Seq], ...] = ()
     sent: tuple[Seq, ...] = ()
@@ -78,7 +83,11 @@ class Client:
 @final
 @dataclass(frozen=True, slots=True)
 class State:
-    """The servers' states by number, the leader's first; what is committed, and what is under way to that."""
+    """One state of the group, including the client and the entries in flight.
+
+    ``servers`` holds the ID of each server's replica state, with the leader first. ``newest`` is the ID of the replica
+    state after all committed entries.
+    """
 
     servers: tuple[int, ...]
     newest: int
@@ -93,15 +102,15 @@ class State:
 
 @final
 class ReplicasModel(Model[State]):
-    """All that can happen to the group of one stream in a scope."""
+    """The model of one replicated stream and its consumer within a scope."""
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
         self._codec = GroupCodec()
         self._numbers: dict[bytes, int] = {}
         self._known: list[Known] = []
-        self._transitions: list[tuple[bytes, ...]] = []  # the entries that first led to a state
-        self._grown: list[bool] = []  # whether a replica that applies all of them comes to it, too
+        self._transitions: list[tuple[bytes, ...]] = []  # The log entries that first led to each replica state.
+        self._grown: list[bool] = []  # Whether applying those entries without snapshots gives the same state.
         self._applied: dict[tuple[int, bytes], tuple[int, GroupOutcome]] = {}
 
     def initial(self) -> State:
@@ -130,23 +139,26 @@ class ReplicasModel(Model[State]):
         for server in sorted(set(state.servers[1:]) - {state.newest}):
             others = _without(state.servers[1:], server)
             servers = (state.servers[0], *sorted((*others, state.newest)))
-            found.append(replace(state, servers=servers, step="a server applies what is committed"))
+            found.append(replace(state, servers=servers, step="a follower applies the committed entries"))
         if state.changed < self.scope.changes:
             found += self._new_leaders(state)
         return [successor for successor in found if successor != state]
 
     def _publishes(self, state: State) -> list[State]:
-        """Publish each message, again and again, as clients do that wait in vain for an answer."""
+        """Return the states after each possible publish, including a retry with the same message ID."""
         if state.published == self.scope.publishes:
             return []
         more = replace(state, published=state.published + 1)
         return [
-            self._propose(more, Publish(b"s", len(block), block, state.expired * ACK_WAIT), f"{number} is published")
+            self._propose(more, Publish(b"s", len(block), block, state.expired * ACK_WAIT), f"ID {number} is published")
             for number, block in enumerate(map(_block, range(self.scope.ids)))
         ]
 
     def _for_consumer(self, state: State) -> list[State]:
-        """Send what comes first, or send again what was not acknowledged in time; one of each at a time."""
+        """Return the states after an ack, a delivery or an ack timeout is proposed.
+
+        At most one delivery and one ack timeout can be in flight at a time.
+        """
         replica, client, now = self._known[state.servers[0]].replica, state.client, state.expired * ACK_WAIT
         entries = map(self._codec.decode, state.in_flight)
         kinds = [type(entry.entry) for entry in entries if isinstance(entry, ForConsumer)]
@@ -154,21 +166,21 @@ class ReplicasModel(Model[State]):
         message = DeliveryOrder(replica.consumers[NAME], replica.stream.store, now).peek()
         if Deliver not in kinds and len(client.sent) < self.scope.sends and message is not None:
             entry = ForConsumer(NAME, Deliver([message.seq], now, replica.consumers[NAME].revision))
-            found.append(self._propose(state, entry, f"{message.seq} is to be sent"))
+            found.append(self._propose(state, entry, f"a delivery of message {message.seq} is proposed"))
         if AdvanceTime not in kinds and state.expired < self.scope.expiries:
             late = replace(state, expired=state.expired + 1)
-            found.append(self._propose(late, ForConsumer(NAME, AdvanceTime(now + ACK_WAIT)), "an ack wait is over"))
+            found.append(self._propose(late, ForConsumer(NAME, AdvanceTime(now + ACK_WAIT)), "an ack wait expires"))
         return found
 
     def _acks(self, state: State) -> list[State]:
-        """Let the client acknowledge anything that it has heard, and repeat that."""
+        """Return the states after the client acks any delivery that it has received, even for a second time."""
         client, found = state.client, list[State]()
         for consumer_seq in sorted(client.heard):
             seq = client.sent[consumer_seq - 1]
             ack = ForConsumer(NAME, Acknowledge(seq, consumer_seq, state.expired * ACK_WAIT))
             if self._codec.encode(ack) not in state.in_flight:
                 said = replace(state, client=replace(client, acked=client.acked | {seq}))
-                found.append(self._propose(said, ack, f"the client acks {seq} (delivery {consumer_seq})"))
+                found.append(self._propose(said, ack, f"the client acks message {seq} (delivery {consumer_seq})"))
         return found
 
     def _propose(self, state: State, entry: GroupEntry, label: str) -> State:
@@ -183,7 +195,7 @@ class ReplicasModel(Model[State]):
         return after
 
     def _commit(self, state: State) -> State:
-        """Commit the first entry that is under way: the leader applies it, and tells the client."""
+        """Commit the oldest entry in flight. The leader applies the entry and responds to the client."""
         after = self._committed(state, hears=True)
         after = replace(after, servers=(after.newest, *state.servers[1:]), step="an entry is committed")
         return self._checked(after)
@@ -195,7 +207,7 @@ class ReplicasModel(Model[State]):
         return replace(state, newest=newest, in_flight=state.in_flight[1:], client=client, fault=fault)
 
     def _new_leaders(self, state: State) -> list[State]:
-        """Let each other server lead, with as much as it may have of what was under way."""
+        """Return the states after each follower becomes leader, with each possible prefix of the entries in flight."""
         found: list[State] = []
         after = state
         for kept in range(len(state.in_flight) + 1):
@@ -205,7 +217,7 @@ class ReplicasModel(Model[State]):
             for server in sorted(set(state.servers[1:])):
                 leader = server if self.scope.mutant == TOO_EARLY else after.newest
                 servers = (leader, *sorted((state.servers[0], *_without(state.servers[1:], server))))
-                label = f"another server leads; of what was under way it has {kept}"
+                label = f"a new leader takes over and commits {kept} of the entries in flight"
                 led = replace(after, servers=servers, in_flight=(), changed=state.changed + 1, step=label)
                 found.append(self._checked(led))
         return found
@@ -213,7 +225,7 @@ class ReplicasModel(Model[State]):
     def _client_after_commit(
         self, client: Client, data: bytes, outcome: GroupOutcome, *, hears: bool
     ) -> tuple[Client, str]:
-        """Return what the client knows after an entry was committed, and what that breaks."""
+        """Return the client's state after an entry is committed, and the ID of any violated property."""
         entry = self._codec.decode(data)
         if isinstance(entry, Publish) and isinstance(outcome, Stored | Duplicate):
             number, seq = _number_of(entry), outcome.message.seq if isinstance(outcome, Stored) else outcome.seq
@@ -262,7 +274,10 @@ class ReplicasModel(Model[State]):
         return state.fault
 
     def _checked(self, state: State) -> State:
-        """Return ``state`` with what the client finds wrong with its leader, and with the ack floor that it shows."""
+        """Check the leader against the responses that the client has received.
+
+        Return ``state`` with any violation and with the current ack floor.
+        """
         if state.fault:
             return state
         known, client = self._known[state.servers[0]], state.client
@@ -288,7 +303,7 @@ class ReplicasModel(Model[State]):
 
 
 def _block(number: int) -> bytes:
-    """Return the message with the ID ``number``: nothing but its headers."""
+    """Return a message that has no payload and whose ``Nats-Msg-Id`` header is ``number``."""
     return headers.build(b"", [(b"Nats-Msg-Id", b"%d" % number)])
 
 
@@ -302,17 +317,17 @@ def _without(servers: tuple[int, ...], server: int) -> tuple[int, ...]:
 
 
 SCOPES: Final = (
-    Scope("publishes: two messages, three times; two new leaders", publishes=3, sends=0, expiries=0, changes=2),
-    Scope("deliveries: one message, sent twice; two new leaders", ids=1, publishes=1, expiries=1, changes=2),
-    Scope("both: two messages, two deliveries; a new leader", sends=2, publishes=2, in_flight=1, expiries=0),
-    Scope("work queue: one message, sent twice", ids=1, publishes=1, retention=Retention.WORK_QUEUE),
+    Scope("publishes: two messages, three attempts, two leader changes", publishes=3, sends=0, expiries=0, changes=2),
+    Scope("deliveries: one message delivered twice, two leader changes", ids=1, publishes=1, expiries=1, changes=2),
+    Scope("both: two messages, two deliveries, one leader change", sends=2, publishes=2, in_flight=1, expiries=0),
+    Scope("work queue: one message delivered twice", ids=1, publishes=1, retention=Retention.WORK_QUEUE),
 )
 LARGE_SCOPES: Final = (
-    Scope("two messages, sent twice; a new leader"),
-    Scope("one message, sent three times; two new leaders", ids=1, publishes=1, sends=3, expiries=2, changes=2),
+    Scope("two messages delivered twice, one leader change"),
+    Scope("one message delivered three times, two leader changes", ids=1, publishes=1, sends=3, expiries=2, changes=2),
 )
 MUTANTS: Final = (
     (Scope(TOO_EARLY, mutant=TOO_EARLY), "P3"),
     (Scope(UNSURE, mutant=UNSURE), "P3"),
 )
-"""Leaders that do what none may, and what a client then finds."""
+"""Leaders with an injected bug, each paired with the property that the bug violates."""

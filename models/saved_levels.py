@@ -1,8 +1,9 @@
-"""An exploration on the disk: one that was interrupted goes on with the level in which it was.
+"""Checkpoint files that let an interrupted exploration resume from its last complete level.
 
-A level is all states at one distance from the initial state.  Its states are numbers, which mean something to the
-tables of this exploration alone.  So a level is kept with what the model was asked in the meantime, by which another
-process makes the same tables: a few thousand steps of the shipped code stand for millions of states.
+A level is the set of all states at one depth of the breadth-first search. Each state is an integer that is meaningful
+only with the lookup tables of the exploration that produced it. Each level is therefore saved together with the model
+queries that extended those tables. A new process rebuilds the tables by replaying the saved queries. Replaying a few
+thousand steps of the production code is enough to restore millions of states.
 """
 
 from __future__ import annotations
@@ -26,17 +27,18 @@ OnProgress: TypeAlias = Callable[[str], None]
 _FORMAT: Final = 1
 _DIGITS: Final = 8
 _NUMBER: Final = re.compile(rb"[0-9a-f]{8}")
-"""A level begins with the size of its states in bytes, and with a checksum of all that follows."""
+"""A saved level starts with two hexadecimal fields, the size of its states in bytes and a checksum of its data."""
 
 
 @final
 class SavedLevels(LevelStore[int]):
-    """Keeps the levels of one exploration in a file, which no other process may use meanwhile."""
+    """Saves the levels of one exploration in a file, which is locked against other processes."""
 
     def __init__(self, path: Path, model: RaftModel, on_progress: OnProgress) -> None:
-        """Begin the file, or go on with it; raise ``OSError`` where that is not possible.
+        """Create or reopen the checkpoint file. Raise ``OSError`` if the file cannot be opened or locked.
 
-        A file of another scope, or of code that has changed, is begun anew, and so is what is damaged in it.
+        A checkpoint from a different scope or from different code is discarded. If the file is corrupt, the exploration
+        resumes after the last intact level.
         """
         path.parent.mkdir(parents=True, exist_ok=True)
         self._path = path
@@ -59,13 +61,13 @@ class SavedLevels(LevelStore[int]):
             self._file.flush()
 
     def levels(self) -> list[Level[int]]:
-        """Return, once, what was kept, nearest first, with the model's tables as they were."""
+        """Return the saved levels in order of depth, and rebuild the model's tables. Call this method only once."""
         levels: list[Level[int]] = []
         while True:
             begin = self._file.tell()
             level = self._next()
             if level is None:
-                self._file.truncate(begin)  # what was being written when the exploration ended
+                self._file.truncate(begin)  # Drop a level that was only partly written.
                 return levels
             levels.append(level)
 
@@ -83,7 +85,7 @@ class SavedLevels(LevelStore[int]):
         return Level(states.tolist(), saved["transitions"])
 
     def add(self, level: Level[int]) -> None:
-        """Keep one more level, which is complete."""
+        """Append a complete level to the checkpoint file."""
         data = array("Q", level.states).tobytes()
         saved = {
             "transitions": level.transitions,
@@ -99,14 +101,14 @@ class SavedLevels(LevelStore[int]):
         self._asked, self._cells = len(self._model.asked), self._model.table.sizes()
 
     def close(self, *, done: bool) -> None:
-        """Use the file no more, and remove it where nothing is left to be explored."""
+        """Close the checkpoint file, and delete it if the exploration is ``done``."""
         if done:
             self._path.unlink(missing_ok=True)
         self._file.close()
 
 
 def _head(model: RaftModel) -> bytes:
-    """Return what tells an exploration from others: its scope, and the code that it explores and runs."""
+    """Return the file header, which contains the scope and a hash of the Raft and model source code."""
     code = sha256()
     for folder in (Path(refjs.raft.__file__).parent, Path(__file__).parent):
         for path in sorted(folder.glob("*.py")):

@@ -54,7 +54,7 @@ class Scope:
 @final
 @dataclass(frozen=True, slots=True)
 class Known:
-    """One state: the core's snapshot, the reference stream, the time, and the property that the last step broke."""
+    """One state, with the core's snapshot, the reference stream, the time and any violated property."""
 
     data: bytes
     model: reference.Stream
@@ -65,7 +65,7 @@ class Known:
 
 @final
 class SmallStream(Model[int]):
-    """The behaviours of one stream in a scope. States are numbered in the order of their discovery."""
+    """The model of one stream within a scope. States are numbered in the order of their discovery."""
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
@@ -86,7 +86,9 @@ class SmallStream(Model[int]):
             now = known.now + TICK
             later = replace(known, now=now)
             model = copy(known.model)
-            found.append(self._after(later, Expire(now), model, model.expire(now), f"time reaches {now // TICK}"))
+            found.append(
+                self._after(later, Expire(now), model, model.expire(now), f"the clock advances to tick {now // TICK}")
+            )
         if self.scope.removes:
             found += self._removals(known)
         return [successor for successor in found if successor != state]
@@ -158,15 +160,20 @@ _OLD: Final = StreamConfig(max_msgs=2, duplicate_window=WINDOW)
 _NEW: Final = StreamConfig(max_msgs=2, max_msgs_per_subject=1, discard="new", duplicate_window=WINDOW)
 
 SCOPES: Final = (
-    Scope("old: room for two, the oldest go", _OLD, publishes=6, removes=True),
-    Scope("new: room for two, one a subject, new ones are refused", _NEW, publishes=6, removes=True),
-    Scope("subjects: each refuses a second", replace(_NEW, discard_new_per_subject=True), publishes=6, removes=True),
-    Scope("duplicates: two IDs, a window of two ticks", _OLD, publishes=4, time_max=4, ids=("1", "2")),
-    Scope("age: two ticks", StreamConfig(max_age=2 * TICK, duplicate_window=TICK), time_max=4, removes=True),
+    Scope("old: at most two messages, discard old", _OLD, publishes=6, removes=True),
+    Scope("new: at most two messages and one per subject, discard new", _NEW, publishes=6, removes=True),
+    Scope(
+        "subjects: a second message on a subject is rejected",
+        replace(_NEW, discard_new_per_subject=True),
+        publishes=6,
+        removes=True,
+    ),
+    Scope("duplicates: two message IDs, a window of two ticks", _OLD, publishes=4, time_max=4, ids=("1", "2")),
+    Scope("age: max_age of two ticks", StreamConfig(max_age=2 * TICK, duplicate_window=TICK), time_max=4, removes=True),
 )
 MUTANTS: Final = (
-    (Scope("keeps one more than it may", _OLD, core_rules=replace(_OLD, max_msgs=3)), "P8"),
-    (Scope("forgets an ID too soon", _OLD, ids=("1",), core_rules=replace(_OLD, duplicate_window=TICK)), "P6"),
+    (Scope("keeps one message too many", _OLD, core_rules=replace(_OLD, max_msgs=3)), "P8"),
+    (Scope("forgets a message ID too early", _OLD, ids=("1",), core_rules=replace(_OLD, duplicate_window=TICK)), "P6"),
     (
         Scope(
             "keeps messages too long",
@@ -176,4 +183,4 @@ MUTANTS: Final = (
         "P8",
     ),
 )
-"""Streams with a deliberately wrong configuration, and the property that each one breaks."""
+"""Streams with a deliberately wrong configuration, each paired with the property that it violates."""

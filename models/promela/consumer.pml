@@ -1,36 +1,36 @@
-/* A consumer with explicit acknowledgements, on a stream that several servers keep.
+/* A consumer with explicit acks on a replicated stream.
 
-   raft.pml shows that a group agrees on one log.  Deliveries, acknowledgements and expiries are entries of it, so what a
-   server knows of the consumer is what the consumer was at some time; and only a leader that has applied all that is
-   committed serves clients.
+   This specification assumes that the servers agree on one log, which raft.pml checks. Deliveries, acks and ack timeouts
+   are entries in that log, so each server holds either the current consumer state or an earlier one. A leader serves
+   clients only after it has applied every committed entry.
 
        spin -DMESSAGES=2 -DSENDS=3 -DSERVERS=3 -a consumer.pml && gcc -O1 -DSAFETY -o pan pan.c && ./pan
 
-   With VIEWS each state is printed as `refjs.models.consumer_plain` names it: for each message what it is and how often
-   it was sent, and the ack floor. */
+   If VIEWS is defined, each state is printed in the format of `refjs.models.consumer_plain`. That format lists the status
+   and delivery count of each message, followed by the ack floor. */
 
 #ifndef MESSAGES
-#define MESSAGES 2      /* they are in the stream from the start */
+#define MESSAGES 2      /* the number of messages, all stored from the start */
 #endif
 #ifndef SENDS
-#define SENDS    3      /* so many deliveries in all */
+#define SENDS    3      /* the maximum total number of deliveries */
 #endif
 #ifndef SERVERS
 #define SERVERS  3
 #endif
 
-#define NEW     0       /* not sent yet */
-#define PENDING 1       /* sent, and not answered */
-#define DUE     2       /* to be sent again: refused, or not answered in time */
+#define NEW     0       /* not yet delivered */
+#define PENDING 1       /* delivered and awaiting an ack */
+#define DUE     2       /* due for redelivery after a nak or an ack timeout */
 #define SETTLED 3       /* acknowledged */
 
 #define at(s, m) ((s) * MESSAGES + (m))
 
-byte is[SERVERS * MESSAGES], times[SERVERS * MESSAGES];     /* what each server knows, by message */
-byte sends, leader, newest;     /* deliveries; the server that serves; the one that has applied all that is committed */
-bool acked[MESSAGES], confirmed[MESSAGES];                  /* what the client said, and what it was told */
+byte is[SERVERS * MESSAGES], times[SERVERS * MESSAGES];     /* each server's status and delivery count per message */
+byte sends, leader, newest;     /* the delivery total, the leader, and a server that is fully up to date */
+bool acked[MESSAGES], confirmed[MESSAGES];                  /* the acks that the client sent, and those confirmed to it */
 
-byte s, m;                                                  /* what is chosen for a step; 0 between two steps */
+byte s, m;                                                  /* the choices for one step, reset to 0 between steps */
 hidden byte due, first, n, lap, behind, before[MESSAGES];
 
 inline any(x, most)
@@ -41,7 +41,7 @@ inline any(x, most)
     od
 }
 
-/* What is due goes before what is new, and new messages go in the order of the stream. */
+/* Find the next message to deliver. Redeliveries come first, and new messages follow in stream order. */
 inline look()
 {
     due = 0; first = MESSAGES; n = MESSAGES;
@@ -56,7 +56,7 @@ inline send(m)
     look();
     if
     :: (due -> is[at(leader, m)] == DUE : m == first) ->
-        assert(!confirmed[m]);                              /* C6: what was confirmed is not sent again */
+        assert(!confirmed[m]);                              /* C6: a confirmed ack prevents redelivery */
         is[at(leader, m)] = PENDING; times[at(leader, m)]++; sends++; newest = leader
     :: else
     fi
@@ -70,7 +70,8 @@ inline expire(m)
     fi
 }
 
-/* The faults are over and the client is silent: every ack wait ends, and the leader sends what it has, beyond SENDS. */
+/* Simulate recovery after the faults stop and the client goes silent. Every ack wait expires, and the leader delivers
+   all outstanding messages without regard to the SENDS limit. */
 inline come_back()
 {
     for (m : 0 .. MESSAGES - 1) { before[m] = times[at(leader, m)]; expire(m) }
@@ -78,7 +79,7 @@ inline come_back()
         for (m : 0 .. MESSAGES - 1) { send(m) }
     }
     for (m : 0 .. MESSAGES - 1) {
-        assert(acked[m] || times[at(leader, m)] > before[m])    /* C4: what is not acknowledged is sent (again) */
+        assert(acked[m] || times[at(leader, m)] > before[m])    /* C4: every unacknowledged message is delivered */
     }
     m = 0
 }
@@ -102,29 +103,29 @@ active proctype consumer()
 {
     do
     :: atomic { sends < SENDS -> any(m, MESSAGES - 1); d_step { send(m); done() } }
-    :: atomic { any(m, MESSAGES - 1); d_step { expire(m); done() } }            /* or the client refuses it */
-    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* the client acknowledges */
+    :: atomic { any(m, MESSAGES - 1); d_step { expire(m); done() } }            /* an ack timeout or a nak */
+    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* the client sends an ack */
         if
         :: times[at(newest, m)] -> acked[m] = true
         :: else
         fi; done() } }
-    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* that arrives: late, again, or never */
+    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* an ack arrives, possibly late or twice */
         if
         :: acked[m] -> is[at(leader, m)] = SETTLED; newest = leader
         :: else
         fi; done() } }
-    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* and so does the confirmation */
+    :: atomic { any(m, MESSAGES - 1); d_step {                                  /* the client receives a confirmation */
         if
         :: is[at(leader, m)] == SETTLED -> confirmed[m] = true
         :: else
         fi; done() } }
-    :: atomic { any(s, SERVERS - 1); d_step {                                   /* a server applies what is committed */
+    :: atomic { any(s, SERVERS - 1); d_step {                                   /* a server applies the committed entries */
         n = 0;
         do
         :: n < MESSAGES -> is[at(s, n)] = is[at(newest, n)]; times[at(s, n)] = times[at(newest, n)]; n++
         :: else -> break
         od; done() } }
-    :: atomic { any(s, SERVERS - 1); d_step {                                   /* another server leads */
+    :: atomic { any(s, SERVERS - 1); d_step {                                   /* another server becomes leader */
         n = 0; behind = 0;
         do
         :: n < MESSAGES ->
@@ -138,6 +139,6 @@ active proctype consumer()
 #ifdef VIEWS
     :: d_step { print_view() }
 #endif
-    :: atomic { d_step { come_back() }; break }                                 /* from every state; nothing follows */
+    :: atomic { d_step { come_back() }; break }                                 /* check recovery, and then stop */
     od
 }

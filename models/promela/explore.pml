@@ -1,20 +1,21 @@
-/* Every state of raft.pml within a scope: the servers take the steps below in any order.
+/* A driver that explores every state of raft.pml within a scope, by letting the servers take steps in any order.
 
        spin -DTERMS=2 -DPROPOSALS=2 -DTURNS -a explore.pml && gcc -O1 -DSAFETY -o pan pan.c && ./pan -m100000
 
-   SERVERS, TERMS   so many servers (3), and terms (2)
-   PROPOSALS        leaders propose nothing where their log is so long (1); the entry that begins a term comes on top
-   TURNS            only servers 0 and 1 campaign, by turns: 0 in the first term, 1 in the second, ...
-   FED              the only servers that hear from leaders (all; a bit for each server)
-   CRASH            the power of a server may fail
-   SLOW_DISK        a sync is a step of its own; else the disk is written at once
-   SNAPSHOTS        servers compact their logs, and leaders send snapshots
-   CHANGES          leaders change the voters, who are FOUNDERS at first (all)
-   VIEWS            each state is printed (gcc -DPRINTF) as the explorer of the shipped code names it, for each server:
-                    term, vote, role, length of the log, its last term, commit index
+   SERVERS, TERMS   The number of servers (default 3) and the number of terms (default 2).
+   PROPOSALS        A leader stops proposing at this log length (default 1). The first entry of a term is always appended.
+   TURNS            Only servers 0 and 1 start elections. Server 0 runs in odd terms and server 1 in even terms.
+   FED              A bit mask of the servers that receive entries from leaders (default all).
+   CRASH            Servers can lose power.
+   SLOW_DISK        An fsync is a separate step. Without this switch, every write is durable immediately.
+   SNAPSHOTS        Servers compact their logs, and leaders send snapshots.
+   CHANGES          Leaders can change the set of voters. FOUNDERS is a bit mask of the initial voters (default all).
+   VIEWS            Each state is printed in the format of `refjs.models.raft_plain`, which requires gcc -DPRINTF. The
+                    format lists each server's term, vote, role, log length, last log term and commit index.
 
-   These steps are fewer than raft.pml allows: `hear_leader` is fitted to how refjs sends entries, so that the two can be
-   compared.  A step that is not possible changes nothing and never blocks, so that SPIN finds no deadlock says nothing. */
+   This driver takes fewer steps than raft.pml allows. `hear_leader` is restricted to the way refjs replicates entries, so
+   that the specification and the code can be compared. A disabled step leaves the state unchanged instead of blocking, so
+   SPIN's deadlock check proves nothing about this model. */
 
 #ifndef PROPOSALS
 #define PROPOSALS 1
@@ -33,8 +34,8 @@
 #endif
 #define may_follow(s, t) (leader[t] != NOBODY && leader[t] != s && has(FED, s))
 
-byte s, c, t, i;                /* what is chosen for a step; 0 between two steps */
-hidden INDEX shared;            /* so far a server's log is that of a leader */
+byte s, c, t, i;                /* the choices for one step, reset to 0 between steps */
+hidden INDEX shared;            /* the length of the prefix that a server's log shares with the leader's log */
 hidden byte each, keepers;
 
 inline any(x, least, most)
@@ -44,7 +45,7 @@ inline any(x, least, most)
     :: x < most -> x++
     :: break
     od;
-    skip                        /* a break may not lead into a d_step */
+    skip                        /* Promela does not allow a break to jump into a d_step */
 }
 
 inline sync(s)
@@ -60,8 +61,9 @@ inline sync(s)
     kept_length[s] = length[s]; kept_last[s] = last[s]
 }
 
-/* The leader of term t says that i is committed.  As in refjs, a follower that does not reach the branch of a new leader
-   says so first; else it takes the next entry at once, which comes with no older commit index than it was made with. */
+/* A follower receives commit index i from the leader of term t. As in refjs, if the follower's log does not reach the
+   start of a new leader's branch, the follower only enters the new term. Otherwise, the follower also appends the next
+   entry. An entry never arrives with a lower commit index than the leader had when it created the entry. */
 inline hear_leader()
 {
     compare(length[s], last[s], tip[t], t);
@@ -80,7 +82,7 @@ inline hear_leader()
     fi
 }
 
-/* A server hears something of term t: a request for its vote, entries, or a snapshot. */
+/* A server receives a vote request, log entries or a snapshot from term t. */
 inline hear()
 {
     if
@@ -96,7 +98,7 @@ inline hear()
     fi
 }
 
-/* What it asked for in some term is refused by a server that is in a later one. */
+/* A server learns of a later term when another server rejects one of its earlier requests. */
 inline hear_refusal()
 {
     do
@@ -109,7 +111,7 @@ inline hear_refusal()
     fi
 }
 
-/* All that was ever committed is in the logs of a majority, and on their disks. */
+/* Check that every committed entry is in the logs of a majority of the servers, and is durable on their disks. */
 inline check_durable()
 {
     keepers = 0;

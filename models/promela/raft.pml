@@ -1,31 +1,34 @@
-/* Raft as a group of refjs keeps it: votes, logs, snapshots, memberships, and what a power failure may take.
+/* A specification of Raft as refjs uses it, covering votes, logs, snapshots, membership changes and power failures.
 
-   Written from the rules (docs/spec, and Ongaro's thesis), not from the code.  explore.pml visits every state of it in a
-   small scope; replay.pml asks whether what a simulated group did is possible here.  It reads from top to bottom.
+   The specification was written from docs/spec and Ongaro's thesis, not from the refjs code. explore.pml visits every state
+   of the specification in a small scope. replay.pml checks that the specification allows the history of a simulated group.
+   This file is meant to be read from top to bottom.
 
-   A log is a path in a tree.  Only the leader of a term makes entries of that term, one after the other, behind the log
-   with which it was elected.  So each term is a branch, which leaves the branch `parent[t]` behind entry `begin[t]` and
-   has grown up to `tip[t]`; and the end of a log, its length and the term of its last entry, tells all that is in it.
-   This builds log matching (R3) in, so nothing here checks it; and it rests on one leader a term (R1), which is asserted.
+   Each log is modelled as a path in a tree. Only the leader of a term creates entries in that term, and it appends them to
+   the log that it had when it was elected. Each term t is therefore a branch that leaves the branch `parent[t]` after index
+   `begin[t]` and ends at index `tip[t]`. The length and last term of a log then determine its entire contents.
 
-   The network is a notice board.  What was said once may be heard at any time, any number of times, or never.  So a
-   message is a fact that stays: who asked for votes with which log, who voted, how far a leader's log and commit index
-   have come, and how much of it each follower has stored. */
+   The tree representation guarantees log matching (R3) by construction, so no assertion checks that property. The
+   representation is valid only if each term has at most one leader (R1), which an assertion does check.
+
+   A message that was sent once may be received at any time, any number of times, or never. Messages are therefore modelled
+   as permanent facts instead of channels. The facts record vote requests, votes, each leader's log and commit index, and
+   how much of the leader's log each follower has stored. */
 
 #ifndef SERVERS
-#define SERVERS 3                       /* they are numbered from 0 */
+#define SERVERS 3                       /* the number of servers, whose IDs start at 0 */
 #endif
 #ifndef TERMS
-#define TERMS   2                       /* the last term; 0 is before the first election */
+#define TERMS   2                       /* the highest term; term 0 precedes the first election */
 #endif
 #ifndef ENTRIES
-#define ENTRIES 4                       /* the longest log */
+#define ENTRIES 4                       /* the maximum log length */
 #endif
 #ifndef INDEX
-#define INDEX   byte                    /* holds the length of a log */
+#define INDEX   byte                    /* the integer type of a log index */
 #endif
 #ifndef FOUNDERS
-#define FOUNDERS ((1 << SERVERS) - 1)   /* the voters at first: sets of servers have a bit for each */
+#define FOUNDERS ((1 << SERVERS) - 1)   /* the initial voters, as a mask with one bit per server */
 #endif
 
 #define FOLLOWER  0
@@ -38,36 +41,36 @@
 #define min(a, b)     ((a) < (b) -> (a) : (b))
 #define has(set, s)   (((set) >> (s)) & 1)
 
-/* What a server knows, and what its disk must have kept since the server has told something that rests on it. */
+/* The state of each server. The kept_ variables hold the state that must be durable because a sent message relies on it. */
 byte term[SERVERS], vote[SERVERS] = NOBODY, role[SERVERS], last[SERVERS];
 INDEX length[SERVERS], commit[SERVERS];
-INDEX base[SERVERS];                    /* all up to here is in its snapshot, and in no log */
+INDEX base[SERVERS];                    /* the last index that was compacted into the server's snapshot */
 byte kept_term[SERVERS], kept_vote[SERVERS] = NOBODY, kept_last[SERVERS];
 INDEX kept_length[SERVERS];
 
-/* What was said in each term: by candidates and voters, ... */
+/* The messages sent by candidates and voters in each term. */
 bool asked[(TERMS + 1) * SERVERS];
 byte asked_last[(TERMS + 1) * SERVERS], votes[(TERMS + 1) * SERVERS];
 INDEX asked_length[(TERMS + 1) * SERVERS];
-/* ... by the leader, ... */
+/* The messages sent by the leader of each term. */
 byte leader[TERMS + 1] = NOBODY, parent[TERMS + 1];
 INDEX begin[TERMS + 1], tip[TERMS + 1], told[TERMS + 1];
-INDEX since[(TERMS + 1) * (ENTRIES + 1)];               /* what it had committed when it made an entry */
-byte voters[(TERMS + 1) * (ENTRIES + 1)] = FOUNDERS;    /* the voters as of an entry */
-/* ... and by its followers. */
+INDEX since[(TERMS + 1) * (ENTRIES + 1)];               /* the leader's commit index when it created each entry */
+byte voters[(TERMS + 1) * (ENTRIES + 1)] = FOUNDERS;    /* the set of voters in effect at each entry */
+/* The acknowledgements sent by followers in each term. */
 INDEX stored[(TERMS + 1) * SERVERS];
 
-/* The end of what was ever committed.  No rule asks for it, only assertions do. */
+/* The index and term of the last entry ever committed. Only the assertions depend on these variables. */
 INDEX safe_length;
 byte safe_last;
 
-/* Answers of the questions below.  They are no part of a state. */
+/* Scratch variables for the results of the queries below. These variables are not part of the model's state. */
 hidden INDEX common, one, two;
 hidden byte found, other, members, count, size, k, its_term;
 
-/* --- questions ------------------------------------------------------------------------------------------------- */
+/* --- queries --------------------------------------------------------------------------------------------------- */
 
-/* Up to where (`common`) are two logs one, given their ends? */
+/* Set `common` to the length of the common prefix of two logs, given the length and last term of each log. */
 inline compare(length_one, last_one, length_two, last_two)
 {
     one = length_one; found = last_one; two = length_two; other = last_two;
@@ -78,7 +81,7 @@ inline compare(length_one, last_one, length_two, last_two)
     od
 }
 
-/* Of which term (`found`) is entry i of a log that ends in term t? */
+/* Set `found` to the term of entry i in a log whose last term is t. */
 inline find(i, t)
 {
     found = t;
@@ -88,7 +91,7 @@ inline find(i, t)
     od
 }
 
-/* Are more than half of `group` in `some`?  Then `2 * count > size`. */
+/* Count the members of `group` that are in `some`. Afterwards, MAJORITY is true if they are more than half of `group`. */
 inline weigh(some, group)
 {
     count = 0; size = 0; k = 0;
@@ -99,11 +102,11 @@ inline weigh(some, group)
 }
 #define MAJORITY (2 * count > size)
 
-#define voters_of(s) voters[entry(last[s], length[s])]  /* a change counts from the moment that it is in the log */
+#define voters_of(s) voters[entry(last[s], length[s])]  /* a membership change takes effect once it is appended */
 
 /* --- terms and votes ------------------------------------------------------------------------------------------- */
 
-/* A server that hears of a later term follows in it, and has not voted there. */
+/* A server that learns of a later term becomes a follower in that term and clears its vote. */
 inline enter(s, t)
 {
     if
@@ -119,7 +122,7 @@ inline campaign(s)
     term[s] = term[s] + 1; vote[s] = s; role[s] = CANDIDATE
 }
 
-/* One vote a term, and for a log that is at least as good: a later last term, or as long in it. */
+/* A server votes at most once per term, and only for a candidate whose log is at least as up to date as its own. */
 #define may_vote(s, t, c) (asked[of(t, c)] && term[s] == t && (vote[s] == NOBODY || vote[s] == c) && \
     (asked_last[of(t, c)] > last[s] || (asked_last[of(t, c)] == last[s] && asked_length[of(t, c)] >= length[s])))
 
@@ -131,7 +134,7 @@ inline cast_vote(s, t, c)
     fi
 }
 
-/* A vote is told when the disk has it; a candidate's own is told by asking for others. */
+/* A server sends its vote only after the vote is durable. A candidate announces its own vote by requesting votes. */
 inline tell_vote(s)
 {
     kept_term[s] = term[s]; kept_vote[s] = vote[s];
@@ -155,15 +158,15 @@ inline append(s, group)
     tip[term[s]] = length[s]; since[entry(term[s], length[s])] = commit[s]; voters[entry(term[s], length[s])] = members
 }
 
-/* Elected by a majority of the voters that its own log names, a leader begins its term with an entry. */
+/* A candidate wins with a majority of the voters named in its own log, and it then appends the first entry of its term. */
 inline win(s)
 {
     weigh(votes[of(term[s], s)], voters_of(s));
     if
     :: role[s] == CANDIDATE && MAJORITY ->
-        assert(leader[term[s]] == NOBODY);                              /* R1: one leader a term */
+        assert(leader[term[s]] == NOBODY);                              /* R1: at most one leader per term */
         compare(length[s], last[s], safe_length, safe_last);
-        assert(common == safe_length || safe_last > term[s]);           /* R4: it has all that was committed before */
+        assert(common == safe_length || safe_last > term[s]);           /* R4: the leader has all committed entries */
         role[s] = LEADER; leader[term[s]] = s;
         begin[term[s]] = length[s]; parent[term[s]] = last[s]; told[term[s]] = commit[s];
         append(s, voters_of(s))
@@ -171,10 +174,11 @@ inline win(s)
     fi
 }
 
-/* It takes proposals once an entry of its own term is committed: then it knows what the terms before have committed. */
+/* A leader accepts proposals only after it has committed an entry in its own term. At that point, the leader's commit
+   index covers every entry that was committed in earlier terms. */
 #define may_propose(s) (role[s] == LEADER && commit[s] > begin[term[s]])
 
-/* One voter more or less, and not before the last change is committed. */
+/* A membership change adds or removes one voter, and it can start only after the previous change is committed. */
 inline change(s, group)
 {
     find(commit[s], last[s]);
@@ -186,13 +190,13 @@ inline change(s, group)
     fi
 }
 
-/* What one server knows to be committed, is committed on all. */
+/* Advance a server's commit index to i, and check that the entries agree with all entries committed by any server. */
 inline note_commit(s, i)
 {
     find(i, last[s]);
     its_term = found;
     compare(i, its_term, safe_length, safe_last);
-    assert(common == min(i, safe_length));                              /* R5: the same entries on every server */
+    assert(common == min(i, safe_length));                              /* R5: all servers commit the same entries */
     if
     :: i > safe_length -> safe_length = i; safe_last = its_term
     :: else
@@ -200,7 +204,8 @@ inline note_commit(s, i)
     commit[s] = i
 }
 
-/* It commits what a majority has stored, if that is of its own term; led out of the group by that, it follows. */
+/* A leader commits an entry of its own term once a majority has stored the entry. If the commit completes the leader's
+   own removal from the group, the leader steps down. */
 inline conclude(s, i)
 {
     k = 0; members = 0;
@@ -224,23 +229,24 @@ inline conclude(s, i)
 
 /* --- a follower ------------------------------------------------------------------------------------------------ */
 
-/* Its log becomes its leader's up to i: what it has instead, goes.  It is the same with entries and with a snapshot. */
+/* A follower adopts the leader's log up to index i and discards any conflicting entries. This rule applies to both
+   appended entries and snapshots. */
 inline take(s, t, i)
 {
     compare(length[s], last[s], tip[t], t);
     if
     :: common < i ->
-        assert(common >= commit[s]);                                    /* R7: nothing that is committed goes */
+        assert(common >= commit[s]);                                    /* R7: no committed entry is discarded */
         find(i, t);
         length[s] = i; last[s] = found;
         compare(kept_length[s], kept_last[s], length[s], last[s]);
         find(common, kept_last[s]);
-        kept_length[s] = common; kept_last[s] = found                   /* what it had promised to keep may go, too */
+        kept_length[s] = common; kept_last[s] = found                   /* acknowledged entries may be discarded too */
     :: else
     fi
 }
 
-/* Up to i its log is its leader's: so far it believes what its leader says of commits. */
+/* A follower advances its commit index to i. The follower's log must match the leader's log up to that index. */
 inline learn_commit(s, i)
 {
     if
@@ -249,7 +255,8 @@ inline learn_commit(s, i)
     fi
 }
 
-/* A snapshot stands for all up to i, which is committed; the log behind it stays where it agrees. */
+/* A follower installs a snapshot of the committed entries up to index i. If the follower's log matches the snapshot, the
+   entries after index i are kept. */
 inline install(s, t, i)
 {
     if
@@ -258,8 +265,9 @@ inline install(s, t, i)
     fi
 }
 
-/* It tells what it has stored when the disk has it.  Only entries of the leader's own term will matter, so others are
-   not noted: that saves states, and says a second time what `conclude` asks.  Either guard alone keeps Figure 8 out. */
+/* A follower acknowledges entries only after they are durable. To reduce the state space, only acknowledgements of entries
+   from the leader's own term are recorded. `conclude` has an equivalent guard, and either guard alone prevents the bug in
+   Figure 8 of the Raft paper. */
 inline tell_stored(s, t, i)
 {
     if
@@ -275,7 +283,7 @@ inline tell_stored(s, t, i)
 
 /* --- any server ------------------------------------------------------------------------------------------------ */
 
-/* A snapshot takes the place of entries that are committed. */
+/* A server replaces its committed entries up to index i with a snapshot. */
 inline compact(s, i)
 {
     if
@@ -284,7 +292,7 @@ inline compact(s, i)
     fi
 }
 
-/* A server that begins again knows of no leader, and of no commit but what its snapshot says. */
+/* A server restarts as a follower, and its commit index falls back to the index of its snapshot. */
 inline restart(s, new_term, new_vote, new_length, new_last)
 {
     term[s] = new_term; vote[s] = new_vote; length[s] = new_length; last[s] = new_last;

@@ -1,27 +1,29 @@
-/* Is what a group did possible in raft.pml?
+/* A driver that checks whether raft.pml allows the recorded history of a Raft group.
 
-   A history is a process that says one transition after the other, and after each step of a server what the server is
-   then.  `refjs.models.specification.spin` writes it behind this file and lets SPIN play it; a transition that the rules
-   do not allow here, or that ends in another state than they say, fails the assertion that tells why. */
+   A history is a process that sends the recorded transitions in order. After each step of a server, the history also sends
+   that server's recorded state. `refjs.models.specification.spin` appends the history to this file and runs it in SPIN.
+   An assertion fails if the specification forbids a transition or if the transition leads to a different state. */
 
 #include "raft.pml"
 
 mtype = { Enter, Resign, Campaign, Vote, TellVote, Win, Append, Change, Conclude, Store, Take, Learn, Install, Compact };
 
-chan does  = [0] of { mtype, byte, byte, INDEX };                   /* what, server; server, term or set; index */
+/* The argument of an action is a server, a term or a set of servers. */
+chan does  = [0] of { mtype, byte, byte, INDEX };                   /* action, server, argument, index */
 chan is    = [0] of { byte, byte, byte, byte, INDEX, byte, INDEX }; /* server, term, vote, role, length, last, commit */
 chan again = [0] of { byte, byte, byte, INDEX, byte, INDEX };       /* server, term, vote, length, last, snapshot */
 
 byte s, c, new_term, new_vote, new_role, new_last;
 INDEX i, new_length, new_commit;
 
-/* What a disk may have: of each term, whom a server has voted for, and its longest log that ended in that term. */
+/* The state that a disk could contain. For each server and term, these arrays record the votes cast and the length of the
+   longest log that ended in that term. */
 byte chose[(TERMS + 1) * SERVERS];
 INDEX held[(TERMS + 1) * SERVERS];
 hidden int era;
 hidden byte was_held;
 
-/* Somebody must have asked for votes in a term before others can hear of it. */
+/* A server can learn of a term only after some candidate has requested votes in that term. */
 inline check_known(t)
 {
     count = 0; k = 0;
@@ -32,7 +34,7 @@ inline check_known(t)
     assert(count > 0)
 }
 
-/* A restart finds all that was promised: the term, the vote in it, and the log that others count on. */
+/* A restarted server must recover the term, the vote and the log entries that its earlier messages relied on. */
 inline check_kept(s)
 {
     assert(new_term >= kept_term[s]);
@@ -41,7 +43,7 @@ inline check_kept(s)
     assert(common == kept_length[s])
 }
 
-/* And it finds nothing that the server never had: no later term, no other vote, no other log, no further snapshot. */
+/* A restarted server must not recover a term, vote, log or snapshot that it never had. */
 inline check_had(s)
 {
     assert(new_term <= term[s]);

@@ -1,1 +1,1 @@
-"""What checks the specification in ``models/promela``: SPIN, its scopes and mutants, and the report on them."""
+"""Tools that check the Promela specification in ``models/promela`` with SPIN and report the results."""

@@ -1,8 +1,10 @@
-"""The independent specification, ``models/promela``, and SPIN, which checks it.
+"""Runs SPIN on the independent specification in ``models/promela``.
 
-``compare`` explores a scope twice: SPIN the specification, and ``raft_plain`` the shipped functions.  Two descriptions
-of one thing reach the same views of a group; a view that only one of them reaches is a fault, here or there.
-``why_refused`` lets SPIN play what a simulated group did as a path of the specification.
+``compare`` explores the same scope twice, once in the specification and once in the production code. Both explorations
+must reach the same views of the group. A view that only one exploration reaches indicates a bug in either the
+specification or the code.
+
+``why_refused`` uses SPIN to check that the specification allows the history of a simulated Raft group.
 """
 
 from __future__ import annotations
@@ -24,9 +26,9 @@ SOURCES: Final = Path(__file__).resolve().parents[1] / "promela"
 HOW_TO_INSTALL: Final = "SPIN or its C compiler is missing. Install both, for example with `apt-get install spin gcc`."
 _SECONDS: Final = 600
 _OPTIONS: Final = ("-w", "-DSAFETY", "-DNOREDUCE", "-DPRINTF")
-"""No reduction: every state is to be counted.  And what the specification prints is wanted."""
+"""Compiler options that disable partial order reduction, so that every state is counted, and enable ``printf``."""
 _MANY_STATES: Final = 50_000
-"""A search through fewer states is over before the C compiler would have made it faster."""
+"""Below this number of states, optimising the verifier takes more time than it saves."""
 _ASSERTED: Final = {
     "leader[term[s]]==255": "R1",
     "safe_last>term[s]": "R4",
@@ -36,23 +38,23 @@ _ASSERTED: Final = {
     "before[m]": "C4",
     "confirmed[m]": "C6",
 }
-"""The properties, by words of their assertions as SPIN prints them."""
+"""Maps a fragment of each assertion, as SPIN prints it, to the ID of the property that it checks."""
 _HISTORY_PART: Final = 4_000
-"""So many statements at a time: SPIN's parser takes four times as long for twice as many."""
+"""The maximum number of statements per Promela process. SPIN's parsing time is quadratic in this number."""
 
 
 Views: TypeAlias = frozenset[tuple[tuple[int, ...], ...]]
-"""States by what both descriptions name: for each server, or each message, its numbers."""
+"""A set of views. Each view has one tuple of integers per server, or per message for a consumer."""
 
 
 class SpinError(Exception):
-    """SPIN, or the C compiler that it needs, could not do its work; ``str(error)`` says what it said."""
+    """SPIN or the C compiler failed. ``str(error)`` contains the output of the failed tool."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Explored:
-    """What SPIN found: how many states, the views among them, and the property (or other assertion) that fails."""
+    """The result of a SPIN search, with the state count, the views and any failed property or assertion."""
 
     states: int
     views: Views
@@ -62,7 +64,7 @@ class Explored:
 @final
 @dataclass(frozen=True, slots=True)
 class Compared:
-    """A scope explored twice: how many views both reach, and those that only one of them does."""
+    """The number of views that both the specification and the code reach, and the views that only one reaches."""
 
     specification: Explored
     both: int
@@ -71,12 +73,15 @@ class Compared:
 
 
 def is_here() -> bool:
-    """Tell whether SPIN and the C compiler that it needs are installed."""
+    """Return whether SPIN and the C compiler that it needs are installed."""
     return shutil.which("spin") is not None and shutil.which("gcc") is not None
 
 
 def explore(scope: SpinScope, edits: Sequence[Edit] = (), *, views: bool = False) -> Explored:
-    """Visit the states of the specification, changed by ``edits``, until an assertion fails; raise ``SpinError``."""
+    """Apply ``edits`` to the specification, and explore it until an assertion fails or the search ends.
+
+    Raise ``SpinError`` if SPIN cannot complete the search.
+    """
     switches = [f"-D{word}" for word in scope.switches.split()] + ["-DVIEWS"] * views
     with TemporaryDirectory() as folder:
         for name, text in _edited(edits).items():
@@ -96,7 +101,7 @@ def explore(scope: SpinScope, edits: Sequence[Edit] = (), *, views: bool = False
 
 
 def found_in(said: str) -> Explored:
-    """Return what SPIN's verifier has found; raise ``SpinError`` where it neither ended its search nor refuted."""
+    """Parse the output of SPIN's verifier. Raise ``SpinError`` if the search stopped without a verdict."""
     states = re.search(r"(\d+) states, stored", said)
     failed = re.search(r"assertion violated (.*) \(at depth", said)
     trouble = re.search(r".*(pan:\d+: |out of memory|MEMLIM|depth too small|Search not completed|Interrupted).*", said)
@@ -108,16 +113,18 @@ def found_in(said: str) -> Explored:
 
 
 def _edited(edits: Sequence[Edit]) -> dict[str, str]:
-    """Return the files of the specification by name, with ``edits`` made."""
+    """Return the text of each specification file with ``edits`` applied, keyed by file name."""
     files = {path.name: path.read_text(encoding="utf-8") for path in sorted(SOURCES.glob("*.pml"))}
     for old, new in edits:
-        assert sum(text.count(old) for text in files.values()) == 1, f"{old!r} stands once in the specification"
+        assert sum(text.count(old) for text in files.values()) == 1, (
+            f"{old!r} must occur exactly once in the specification"
+        )
         files = {name: text.replace(old, new) for name, text in files.items()}
     return files
 
 
 def compare(scope: SharedScope) -> Compared:
-    """Explore the specification and the shipped functions in one scope; raise ``SpinError``."""
+    """Explore one scope in both the specification and the production code. Raise ``SpinError`` if SPIN fails."""
     found = explore(scope.specification, views=True)
     plain = scope.code
     code: Views = frozenset(consumer_views(plain) if isinstance(plain, ConsumerScope) else PlainRaft(plain).views())
@@ -125,9 +132,10 @@ def compare(scope: SharedScope) -> Compared:
 
 
 def why_refused(servers: int, transitions: Sequence[str]) -> str:
-    """Return why the specification does not admit what a group of ``servers`` did, or nothing; raise ``SpinError``.
+    """Return the reason why the specification rejects a history, or an empty string if the history is allowed.
 
-    A transition is the name of a message that ``replay.pml`` takes, and its numbers.
+    Each transition consists of a message name that ``replay.pml`` accepts, followed by integer arguments. Raise
+    ``SpinError`` if SPIN fails without a verdict.
     """
     numbers = [[int(word) for word in line.split()[1:]] for line in transitions]
     most = max((max(each, default=0) for each in numbers), default=0)
@@ -145,7 +153,7 @@ def why_refused(servers: int, transitions: Sequence[str]) -> str:
     position = re.search(r"\((history_\d+):1\) history.pml:(\d+)", said)
     if failed is None or position is None:
         raise SpinError(said[-2000:])
-    refused = int(position[2]) - 1  # what comes next is the line that SPIN names
+    refused = int(position[2]) - 1  # SPIN reports the line after the rejected transition.
     number = (
         int(position[1].partition("_")[2]) * _HISTORY_PART + refused - written.index(f"proctype {position[1]}() {{") - 1
     )
@@ -153,7 +161,10 @@ def why_refused(servers: int, transitions: Sequence[str]) -> str:
 
 
 def _processes(parts: Sequence[Sequence[str]]) -> Iterable[str]:
-    """Write a history as processes, each of which begins the next: a transition is a message to the specification."""
+    """Yield the Promela source that replays a history as a chain of processes.
+
+    Each transition becomes a message to the specification, and each process ends by starting the next process.
+    """
     yield f'proctype history_{len(parts)}() {{ printf("admitted\\n") }}'
     for number in range(len(parts) - 1, -1, -1):
         yield f"proctype history_{number}() {{"
@@ -175,7 +186,7 @@ def _view(line: str) -> tuple[tuple[int, ...], ...]:
 
 
 def _run(folder: str, *command: str, must_succeed: bool = False) -> str:
-    """Return all that a command says; what it finds wrong with a model is no failure of its own."""
+    """Run a command and return its output. A nonzero exit code is an error only if ``must_succeed`` is true."""
     try:
         done = subprocess.run(
             command,

@@ -1,4 +1,4 @@
-"""``refjs models spin``: every scope of the specification, its comparison with the code, and its mutants, as rows."""
+"""The ``refjs models spin`` command, which checks every scope and mutant of the specification and prints a table."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ SEE_DOCS: Final = "See docs/models.md for the scopes, limits and assumptions."
 @final
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One search by SPIN: ``compared``, ``alone`` or ``mutant``, its states, the views of both sides, its verdict."""
+    """The result of one SPIN search. ``kind`` is ``compared``, ``alone`` or ``mutant``."""
 
     kind: str
     scope: str
@@ -42,28 +42,26 @@ class Row:
 
 
 def compared_row(shared: SharedScope) -> Row:
-    """Explore a scope in the specification and in the code; raise ``SpinError``."""
+    """Explore a scope in both the specification and the code. Raise ``SpinError`` if SPIN fails."""
     scope, compared = shared.specification, spin.compare(shared)
     wrong = _wrong(scope, compared.specification)
     if not wrong and (compared.only_code or compared.only_specification):
-        wrong = (
-            f"{len(compared.only_code):,} views of the code alone, {len(compared.only_specification):,} of SPIN alone"
-        )
+        wrong = f"{len(compared.only_code):,} views only in refjs, {len(compared.only_specification):,} only in SPIN"
     if not wrong and compared.both != shared.views:
-        wrong = f"there should be {shared.views:,} views"
+        wrong = f"expected {shared.views:,} views"
     states = compared.specification.states
     return Row("compared", scope.name, states, compared.both, wrong or "holds, with the same views", not wrong)
 
 
 def specification_row(scope: SpinScope) -> Row:
-    """Explore a scope in the specification; raise ``SpinError``."""
+    """Explore a scope in the specification only. Raise ``SpinError`` if SPIN fails."""
     explored = spin.explore(scope)
     wrong = _wrong(scope, explored)
     return Row("alone", scope.name, explored.states, None, wrong or "holds", not wrong)
 
 
 def mutant_row(mutant: SpinMutant) -> Row:
-    """Explore a specification in which a rule is broken; raise ``SpinError``."""
+    """Explore the specification with an injected bug. Raise ``SpinError`` if SPIN fails."""
     explored = spin.explore(mutant.scope, mutant.edits)
     verdict = f"breaks {explored.broken}" if explored.broken else "holds"
     return Row("mutant", mutant.name, explored.states, None, verdict, explored.broken == mutant.property_id)
@@ -72,7 +70,7 @@ def mutant_row(mutant: SpinMutant) -> Row:
 def _wrong(scope: SpinScope, explored: spin.Explored) -> str:
     if explored.broken:
         return f"breaks {explored.broken}"
-    return "" if explored.states == scope.states else f"there should be {scope.states:,} states"
+    return "" if explored.states == scope.states else f"expected {scope.states:,} states"
 
 
 def _rows(*, full: bool) -> Iterator[Row]:
@@ -82,7 +80,10 @@ def _rows(*, full: bool) -> Iterator[Row]:
 
 
 def report(*, full: bool, as_json: bool) -> int:
-    """Print every row; return 0 where all are as expected, 1 where one is not, 2 where SPIN came to no verdict."""
+    """Run every SPIN check, print the results, and return the exit code.
+
+    The exit code is 0 if all results are as expected, 1 if any result is unexpected, and 2 if SPIN is missing or fails.
+    """
     if not spin.is_here():
         print(spin.HOW_TO_INSTALL, file=sys.stderr)
         return _NO_VERDICT
@@ -105,7 +106,7 @@ def report(*, full: bool, as_json: bool) -> int:
 
 
 def verdict_line(scopes: int, mutants: int, wrong: list[str]) -> str:
-    """Return the last line of a report on so many scopes and mutants, of which ``wrong`` are not as expected."""
+    """Return the final verdict line of a report. ``wrong`` names the scopes and mutants with unexpected results."""
     if wrong:
         return f"FAILED: {len(wrong)} of {scopes + mutants} had an unexpected result: {' | '.join(wrong)}"
     return f"ok: all {scopes} scopes hold, and all {mutants} mutants were detected"
@@ -113,8 +114,8 @@ def verdict_line(scopes: int, mutants: int, wrong: list[str]) -> str:
 
 def _show(row: Row, kind_before: str) -> None:
     if row.kind != kind_before:
-        head = f"{_HEADS[row.kind]:<58} {'states':>10} {'' if row.views is None else 'views':>6}".rstrip()
+        head = f"{_HEADS[row.kind]:<64} {'states':>10} {'' if row.views is None else 'views':>6}".rstrip()
         print(f"\n{head}" if kind_before else head)
     views = "" if row.views is None else f"{row.views:,}"
     mark = "" if row.as_expected else "  NOT AS EXPECTED"
-    print(f"{row.scope:<58} {row.states:>10,} {views:>6}  {row.verdict}{mark}", flush=True)
+    print(f"{row.scope:<64} {row.states:>10,} {views:>6}  {row.verdict}{mark}", flush=True)

@@ -1,6 +1,7 @@
-"""The scopes in which SPIN explores the specification, and the mutants of it that SPIN must refuse.
+"""The scopes in which SPIN explores the specification, and the mutants that SPIN must detect.
 
-The counts are exact: a search that ends early, or a specification that can do less than before, has others.
+The expected state counts are exact. A different count reveals that the search ended early or that the specification
+allows different behaviours.
 """
 
 from __future__ import annotations
@@ -12,13 +13,13 @@ from refjs.models.consumer_plain import ConsumerScope
 from refjs.models.raft_plain import PlainScope
 
 Edit: TypeAlias = tuple[str, str]
-"""A text that stands once in the specification, and what is to stand there instead."""
+"""A string that occurs exactly once in the specification, and its replacement."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class SpinScope:
-    """What ``source`` is told, as words for ``spin -D``, and how many states it has then."""
+    """The ``spin -D`` switches for the file ``source``, and the expected number of states."""
 
     name: str
     switches: str
@@ -29,7 +30,10 @@ class SpinScope:
 @final
 @dataclass(frozen=True, slots=True)
 class SharedScope:
-    """A scope in which specification and code reach the same views: how many, and how many states SPIN has."""
+    """A scope in which the specification and the code must reach the same views.
+
+    ``views`` is the expected number of views, and ``states`` is the expected number of SPIN states.
+    """
 
     code: PlainScope | ConsumerScope
     views: int
@@ -37,7 +41,7 @@ class SharedScope:
 
     @property
     def specification(self) -> SpinScope:
-        """The same scope as SPIN is told it."""
+        """The same scope, expressed as SPIN switches."""
         code = self.code
         if isinstance(code, ConsumerScope):
             switches = f"SERVERS=1 MESSAGES={code.messages} SENDS={code.sends}"
@@ -49,7 +53,7 @@ class SharedScope:
 @final
 @dataclass(frozen=True, slots=True)
 class SpinMutant:
-    """A rule of the specification that is broken on purpose, a scope that holds without that, and what then fails."""
+    """A bug injected into the specification, the scope in which it is tested, and the property that it violates."""
 
     name: str
     scope: SpinScope
@@ -57,42 +61,46 @@ class SpinMutant:
     edits: tuple[Edit, ...]
 
 
-OVERWRITING: Final = SharedScope(PlainScope("overwriting: two terms by turns", 3, 2, 2, turns=True), 1_133, 4_828)
-"""Here a server that knows of a commit gives up an entry behind it, which two servers alone never do."""
+OVERWRITING: Final = SharedScope(
+    PlainScope("overwriting: two terms with alternating candidates", 3, 2, 2, turns=True), 1_133, 4_828
+)
+"""A scope in which a server overwrites an entry after its nonzero commit index, which requires three servers."""
 SHARED: Final = (
     SharedScope(PlainScope("three servers, one term, two entries", 3, 1, 2), 668, 668),
-    SharedScope(PlainScope("three servers, one term, power fails", 3, 1, 1, crash=True), 426, 477),
-    SharedScope(PlainScope("two servers, two terms, power fails", 2, 2, 2, crash=True), 425, 1_041),
-    SharedScope(PlainScope("two servers, three terms, power fails", 2, 3, 1, crash=True), 794, 5_953),
+    SharedScope(PlainScope("three servers, one term, power failures", 3, 1, 1, crash=True), 426, 477),
+    SharedScope(PlainScope("two servers, two terms, power failures", 2, 2, 2, crash=True), 425, 1_041),
+    SharedScope(PlainScope("two servers, three terms, power failures", 2, 3, 1, crash=True), 794, 5_953),
     OVERWRITING,
     SharedScope(ConsumerScope("a consumer on one server: three messages, four deliveries", 3, 4), 175, 1_843),
 )
 
 TWO_TERMS: Final = SpinScope("three servers, two terms", "TERMS=2", 22_071)
-FIGURE_8: Final = SpinScope("Figure 8: four terms by turns, entries reach one server", "TERMS=4 TURNS FED=4", 4_285)
-SLOW_DISKS: Final = SpinScope("slow disks, power fails: one term", "TERMS=1 PROPOSALS=2 SLOW_DISK CRASH", 12_820)
-CHANGES: Final = SpinScope("voters change twice: two terms by turns", "PROPOSALS=3 TURNS CHANGES", 103_426)
-CONSUMER: Final = SpinScope("a consumer on three servers, of which any may lead", "", 77_151, "consumer.pml")
+FIGURE_8: Final = SpinScope("Figure 8: four terms, entries reach one server", "TERMS=4 TURNS FED=4", 4_285)
+SLOW_DISKS: Final = SpinScope("slow disks and power failures: one term", "TERMS=1 PROPOSALS=2 SLOW_DISK CRASH", 12_820)
+CHANGES: Final = SpinScope(
+    "two membership changes: two terms, alternating candidates", "PROPOSALS=3 TURNS CHANGES", 103_426
+)
+CONSUMER: Final = SpinScope("a consumer for which any server can become leader", "", 77_151, "consumer.pml")
 SPECIFICATION_ONLY: Final = (
     TWO_TERMS,
     FIGURE_8,
-    SpinScope("snapshots, power fails: two servers, two terms", "SERVERS=2 PROPOSALS=2 SNAPSHOTS CRASH", 4_871),
+    SpinScope("snapshots and power failures: two servers, two terms", "SERVERS=2 PROPOSALS=2 SNAPSHOTS CRASH", 4_871),
     SLOW_DISKS,
-    SpinScope("slow disks, power fails: two terms by turns", "TURNS SLOW_DISK CRASH", 75_836),
-    SpinScope("voters change once: from two of three, two terms", "PROPOSALS=2 CHANGES FOUNDERS=3", 19_945),
+    SpinScope("slow disks and power failures: two terms, alternating candidates", "TURNS SLOW_DISK CRASH", 75_836),
+    SpinScope("one membership change: two initial voters, two terms", "PROPOSALS=2 CHANGES FOUNDERS=3", 19_945),
     CHANGES,
     CONSUMER,
 )
-"""Scopes in which the specification is explored alone."""
-LARGE: Final = (SpinScope("four terms by turns", "TERMS=4 TURNS", 1_463_427),)
+"""Scopes that are explored only in the specification, without a comparison with the code."""
+LARGE: Final = (SpinScope("four terms, alternating candidates", "TERMS=4 TURNS", 1_463_427),)
 
 MUTANTS: Final = (
     SpinMutant(
-        "half of the voters are a majority", SHARED[2].specification, "R1", (("count > size)", "count >= size)"),)
+        "half of the voters count as a majority", SHARED[2].specification, "R1", (("count > size)", "count >= size)"),)
     ),
-    SpinMutant("vote without comparing logs", TWO_TERMS, "R4", (("asked_last[of(t, c)] > last[s]", "true"),)),
+    SpinMutant("a server votes without comparing logs", TWO_TERMS, "R4", (("asked_last[of(t, c)] > last[s]", "true"),)),
     SpinMutant(
-        "old terms committed by counting",
+        "earlier terms are committed by counting replicas",
         FIGURE_8,
         "R4",
         (("i > begin[term[s]] && ", ""), ("i > begin[t] && ", "")),
@@ -105,7 +113,7 @@ MUTANTS: Final = (
         ((" && voters[entry(found, commit[s])] == voters_of(s)", ""),),
     ),
     SpinMutant(
-        "entries are taken from a deposed leader",
+        "a follower accepts entries from a deposed leader",
         OVERWRITING.specification,
         "R7",
         (("any(t, term[s], TERMS)", "any(t, 0, TERMS)"),),
@@ -117,20 +125,23 @@ MUTANTS: Final = (
         (("kept_vote[s], kept_length[s], kept_last[s])", "kept_vote[s], 0, 0)"),),
     ),
     SpinMutant(
-        "entries count before they are durable",
+        "entries count towards a commit before they are durable",
         SLOW_DISKS,
         "R8",
         (("stored[of(term[s], k)] >= i", "last[k] == term[s] && length[k] >= i"),),
     ),
     SpinMutant(
-        "nothing is sent again", CONSUMER, "C4", (("due -> is[at(leader, m)] == DUE : m == first", "m == first"),)
+        "messages are never redelivered",
+        CONSUMER,
+        "C4",
+        (("due -> is[at(leader, m)] == DUE : m == first", "m == first"),),
     ),
-    SpinMutant("an expiry settles a message", CONSUMER, "C4", (("m)] = DUE;", "m)] = SETTLED;"),)),
+    SpinMutant("an ack timeout counts as an ack", CONSUMER, "C4", (("m)] = DUE;", "m)] = SETTLED;"),)),
     SpinMutant(
         "an ack is confirmed before it is applied",
         CONSUMER,
         "C6",
         (("m)] == SETTLED ->", "m)] == SETTLED || acked[m] ->"),),
     ),
-    SpinMutant("a leader serves before it has applied all", CONSUMER, "C6", (("!behind ->", "true ->"),)),
+    SpinMutant("a leader serves clients before applying its whole log", CONSUMER, "C6", (("!behind ->", "true ->"),)),
 )

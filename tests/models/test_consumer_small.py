@@ -50,7 +50,11 @@ def test_a_broker_that_loses_a_message_is_found_out(mutant: Scope) -> None:
     violation = seen(mutant).violation
     assert violation is not None
     assert violation.property_id == "C4"
-    assert violation.steps == ("c is sent [1]", "time reaches 1", "time reaches 2")
+    assert violation.steps == (
+        "consumer c delivers messages [1]",
+        "the clock advances to tick 1",
+        "the clock advances to tick 2",
+    )
 
 
 def test_the_scopes_claim_properties_of_consumers() -> None:

@@ -19,4 +19,4 @@ def test_two_voters_at_once_are_found_out() -> None:
     """A rule that lets two voters come or go at once is caught, with the step that splits the group."""
     violation = explore(MembershipModel(MUTANTS[0]), states_max=1_000).violation
     assert violation is not None
-    assert (violation.property_id, violation.steps) == ("R9", ("the voters a, b, c, d, e become a, b, c",))
+    assert (violation.property_id, violation.steps) == ("R9", ("the voters change from a, b, c, d, e to a, b, c",))

@@ -95,7 +95,7 @@ def test_a_torn_tail_that_stays_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
     store = next(scope for scope in SCOPES if scope.name.startswith("store:"))
     violation = seen(store).violation
     assert violation is not None
-    assert "no power failure damages a log" in violation.steps[-1]
+    assert "a power failure must not corrupt the log" in violation.steps[-1]
 
 
 def test_an_entry_that_counts_before_a_majority_has_it_is_found() -> None:

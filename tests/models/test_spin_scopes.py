@@ -105,7 +105,7 @@ def test_the_command_tells_another_count(monkeypatch: pytest.MonkeyPatch, capsys
 
     assert main(["--json", "spin"]) == 1
     [row] = json.loads(capsys.readouterr().out)
-    assert (row["states"], row["verdict"], row["as_expected"]) == (668, "there should be 700 states", False)
+    assert (row["states"], row["verdict"], row["as_expected"]) == (668, "expected 700 states", False)
 
 
 def test_the_command_refuses_what_it_would_ignore(capsys: pytest.CaptureFixture[str]) -> None:

@@ -1,4 +1,7 @@
-"""Families of cases: what clients ask, written out systematically; the reference tells what should come back."""
+"""Systematically generated conformance test cases, grouped into families.
+
+A case contains only the client's requests. The expected responses come from running the same requests against refjs.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,11 @@ from refjs.conform.traces.builder import Case, Family
 from refjs.types.profile import DEFAULT, Profile
 
 FAMILIES: Final[tuple[Family, ...]] = (*streams.FAMILIES, *consumers.FAMILIES, paging.cases)
-"""Pages come last: released servers have ended at some of them."""
+"""All families in execution order. The paging cases run last, because some of them crash released servers."""
 
 
 def cases(profile: Profile = DEFAULT) -> Iterator[Case]:
-    """Yield every case that tells something about the release of ``profile``."""
+    """Yield every case that applies to the nats-server release of ``profile``."""
     for family in FAMILIES:
         for case in family():
             if needed_level(case.trace) <= profile.api_level:

@@ -1,4 +1,4 @@
-"""How values are called in the names of cases."""
+"""Formatting of JSON values for use in the names of test cases."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _LONGEST: Final = 48
 
 
 def label(value: Json) -> str:
-    """Return short text for ``value``, the same each time; None is a field, or a body, that is left out."""
+    """Return a short, stable label for ``value``. None represents an omitted field or request body."""
     if value is None:
         return "omitted"
     text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))

@@ -1,4 +1,4 @@
-"""What a release must have for a case to tell anything: fields and headers that came after 2.10."""
+"""The minimum JetStream API level of a test case, based on its use of features added after nats-server 2.10."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _LEVELS: Final[Mapping[str, int]] = {
     "Nats-Schedule-Next": 4,
     "Nats-Scheduler": 4,
 }
-"""The API level that brought a field or a header; what is not named here was there in 2.10."""
+"""The API level that introduced each field or header. Any unlisted name already existed in nats-server 2.10."""
 
 _SUBJECTS: Final[Mapping[str, int]] = {
     "$JS.API.CONSUMER.PAUSE.": 1,
@@ -53,20 +53,20 @@ _VALUES: Final[Mapping[tuple[str, Json], int]] = {
     ("ack_policy", "flow_control"): 4,
     ("Nats-Batch-Commit", "eob"): 4,
 }
-"""The API level that brought a value of a field that was there before."""
+"""The API level that introduced each new value of an existing field or header."""
 
 _ONCE: Final = "@at"
 _REPEATED: Final = 4
-"""The API level that brought schedules beside those that fire once."""
+"""The API level that introduced repeating schedules."""
 
 
 _CUTS: Final = re.compile(r"\{\{\s*(left|right)\(", re.IGNORECASE)
 _CUTTING: Final = 5
-"""The functions of a transform that cut a token, and the API level that brought them."""
+"""The API level that introduced the subject transform functions ``left`` and ``right``."""
 
 
 def needed_level(trace: Trace) -> int:
-    """Return the API level from which on a server has everything that ``trace`` uses."""
+    """Return the lowest API level that supports every feature that ``trace`` uses."""
     requests = (step for step in trace.steps if isinstance(step, Request))
     return max((level for step in requests for level in _levels(step)), default=0)
 

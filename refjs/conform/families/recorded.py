@@ -1,7 +1,8 @@
-"""What the cases were answered when nats-server last agreed with all of them, as a digest each.
+"""A digest of each test case's responses, recorded when refjs and nats-server last agreed on all cases.
 
-A case has no answers of its own, so a reference that goes wrong would take its judges along.  The digests tell.
-``python -m tests.tools.recorded_answers`` writes them.
+A case contains no expected responses, so a regression in refjs would silently change what the checks expect. Comparing
+the responses of refjs with the recorded digests detects such regressions. ``python -m tests.tools.recorded_answers``
+regenerates the digests.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ _ELECTED: Final = ".LEADER_ELECTED."
 
 
 def anywhere(lanes: Observations, *, restarts: bool = False) -> Observations:
-    """Return what was heard without what only a cluster says; ``restarts`` is that of ``said``."""
+    """Return the observed responses without cluster-specific details. ``restarts`` is passed on to ``said``."""
     kept = {lane: [_alone(each) for each in heard if not _is_election(each)] for lane, heard in lanes.items()}
     return {
         lane: sorted(heard, key=without_times) if lane.startswith(UNORDERED) else heard
@@ -49,24 +50,27 @@ def _alone(value: Json) -> Json:
 
 
 def _before_copying(value: Json) -> Json:
-    """Leave out that a cluster may have heard of an origin before it answers the creation of a copy."""
+    """Reduce the status of a mirror or source to the name of its origin stream.
+
+    A cluster may contact the origin stream before it responds to the create request, so the other status fields vary.
+    """
     if isinstance(value, list):
         return [_before_copying(each) for each in value]
     return value.get("name") if isinstance(value, dict) and "lag" in value else value
 
 
 def key_of(trace: Trace) -> str:
-    """Return what a trace is recorded by: a case that was changed is another one."""
+    """Return the key under which a trace's digest is recorded. Any change to the trace changes the key."""
     return blake2b(msgspec.json.encode(trace), digest_size=5).hexdigest()
 
 
 def digest_of(lanes: Observations) -> str:
-    """Return a digest of what ``anywhere`` has left, whenever it came."""
+    """Return a digest of the responses that ``anywhere`` returned, ignoring their arrival times."""
     return blake2b(without_times(dict(lanes)).encode(), digest_size=3).hexdigest()
 
 
 @cache
 def recorded() -> Mapping[str, str]:
-    """Return the digest of each case's answers, by its key."""
+    """Return the recorded digest of each case's responses, keyed by ``key_of``."""
     words = FILE.read_text(encoding="ascii").split()
     return dict(zip(words[::2], words[1::2], strict=True))

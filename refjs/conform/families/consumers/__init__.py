@@ -1,4 +1,4 @@
-"""The families about consumers, in the order in which they are played."""
+"""The families of consumer test cases, in execution order."""
 
 from __future__ import annotations
 

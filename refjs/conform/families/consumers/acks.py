@@ -1,6 +1,7 @@
-"""Acknowledgements of every kind, in and out of order, twice, late, and of messages that are gone; then every count.
+"""Test cases that send every kind of acknowledgement and then check the consumer's counters.
 
-Each scene is played with each ack policy, on each kind of retention that has such consumers.
+The acknowledgements arrive in order, out of order, twice, late, or for removed messages. Each scenario runs with each
+ack policy, under each retention policy that the cases pair with that ack policy.
 """
 
 from __future__ import annotations
@@ -91,14 +92,14 @@ def _purged(trace: TraceBuilder, text: str) -> None:
 
 
 def _redelivered(trace: TraceBuilder, text: str) -> None:
-    """Answer a message by the ack subject of its first delivery when it was delivered a second time."""
+    """Respond to a redelivered message by using the ack subject of its first delivery."""
     trace.ack(_OWNER, 1, "-NAK")
     pull(trace)
     trace.ack(_OWNER, 1, text)
 
 
 def _beside_redelivered(trace: TraceBuilder, text: str) -> None:
-    """Answer the last message when the first one was delivered again, behind it."""
+    """Respond to the last message after the first message has been redelivered."""
     trace.ack(_OWNER, 0, "-NAK")
     pull(trace)
     trace.ack(_OWNER, 2, text)
@@ -133,12 +134,12 @@ _SETTINGS: Final[Sequence[Object]] = (
     {"retention": "interest", "ack_policy": "all"},
 )
 _ONCE: Final[Object] = {"retention": "limits", "ack_policy": "explicit", "max_deliver": 1}
-"""Messages are delivered once and then given up."""
+"""The settings of a consumer that delivers each message only once."""
 _OF_ONCE: Final = ("ack", "nak", "progress", "term")
 
 
 def cases() -> Iterator[Case]:
-    """Yield each acknowledgement in each scene, by turns in memory and on disk."""
+    """Yield a case for each kind of acknowledgement in each scenario, alternating memory and file storage."""
     number = 0
     for scene, act in _SCENES.items():
         for kind, text in _TEXTS.items():
@@ -173,7 +174,7 @@ def _case(
 
 
 def _is_left_out(scene: str, setting: Object) -> bool:
-    """Tell whether nats-server is known to be at fault (CON-PRG-007), or the scene is one of others."""
+    """Return whether to skip a scenario because it is redundant or hits a known nats-server bug (CON-PRG-007)."""
     if setting["ack_policy"] == "none":
         return scene not in {"first", "last"}
     return setting["ack_policy"] == "all" and scene in {"deleted", "purged"}

@@ -1,6 +1,6 @@
-"""Each field of a consumer's configuration with its boundary values, and options that exclude or change each other.
+"""Test cases for the boundary values of each consumer configuration field, and for options that interact.
 
-All durations are so long that nothing in a case depends on when its steps come.
+All durations are long enough that no case depends on the timing of its steps.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _PUSH: Final[Object] = {"deliver_subject": "%d.C"}
 
 
 class Field(NamedTuple):
-    """What is tried of a field of pull consumers, and where it ``pushes`` of push consumers, too."""
+    """The values to test for one field on pull consumers, and also on push consumers if ``pushes`` is true."""
 
     rules: tuple[str, ...]
     values: Sequence[Json]
@@ -123,13 +123,13 @@ OPTIONS: Final[tuple[Object, ...]] = (
     {"priority_timeout": FAR},
     {"durable_name": None, "name": "C"},
 )
-"""Each of them is tried together with every other one."""
+"""Consumer options that are tested in every pairwise combination."""
 _STARTS_LATE: Final = {"opt_start_time", "filter_subjects"}
-"""nats-server 2.15.3 is at fault where both are there (docs/divergences.md)."""
+"""nats-server 2.15.3 has a bug if a consumer sets both of these fields (docs/divergences.md)."""
 
 
 def cases() -> Iterator[Case]:
-    """Yield each value of each field, alone and in an update, and each pair of options."""
+    """Yield cases that create and update a consumer with each field value, and cases for each pair of options."""
     for field, (rules, values, pushes) in FIELDS.items():
         for value in values:
             for kind, base in _bases(field, pushes=pushes):
@@ -146,7 +146,7 @@ def cases() -> Iterator[Case]:
 
 
 def _bases(field: str, *, pushes: bool) -> Iterator[tuple[str, Object]]:
-    """Yield the kinds of consumers that get a value of ``field``."""
+    """Yield the name and base configuration of each kind of consumer on which ``field`` is tested."""
     yield "pull", {}
     if pushes and field != "deliver_subject":
         yield "push", _PUSH
@@ -171,14 +171,14 @@ def _updated(name: str, base: Object, change: Object, rules: tuple[str, ...]) ->
     if not base:
         pull(trace)
     create_consumer(trace, {**base, **change})
-    _use(trace, base, no_wait=True)  # a request that waits while filters change is served late
+    _use(trace, base, no_wait=True)  # A request that waits during a filter change is served late.
     create_consumer(trace, base)
     info(trace)
     return trace.case(f"{name}/update", "An update sets this value, and another one takes it back.", *rules)
 
 
 def _refused_or_not(name: str, config: Object, rules: tuple[str, ...]) -> Case:
-    """Ask in each form there is; the first that may create the consumer does."""
+    """Send ``config`` in every form of create and update request. The first valid request creates the consumer."""
     trace = TraceBuilder()
     trace.create()
     create_consumer(trace, config, action="update")
@@ -203,7 +203,10 @@ def _together(name: str, config: Object, words: str) -> Case:
 
 
 def _use(trace: TraceBuilder, config: Object, **request: Json) -> None:
-    """Take messages, where that is possible, and look at the consumer; an original replay would need time."""
+    """Pull and ack messages if possible, and then request the consumer info.
+
+    A consumer with the replay policy ``original`` is not pulled from, because its deliveries depend on timing.
+    """
     if "priority_groups" in config:
         request["group"] = "g"
     if "deliver_subject" not in config and config.get("replay_policy") != "original":

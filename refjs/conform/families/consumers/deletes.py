@@ -1,4 +1,4 @@
-"""Single messages deleted in front of a consumer, among what it waits for, and behind it: its counts follow."""
+"""Test cases that delete an undelivered, pending or acknowledged message and then check the consumer's counters."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = ({}, {"filter_subject": "%.b"}, {"filter_subjects": ["%.b", "%.c"]})
 _FORMER: Final[Object] = {"filter_subject": "%.a"}
-"""What a consumer wanted before an update."""
+"""The consumer's filter before an update."""
 _TAKEN: Final = ((0, False), (1, False), (1, True), (2, False), (2, True), (9, False))
-"""How many messages were taken before, and whether the first was acknowledged."""
+"""The number of messages pulled before the deletion, and whether the first message was acknowledged."""
 _STAYS: Final = (1, (1, False))
-"""nats-server 2.15.3 keeps a deleted message pending that the consumer would not want now (docs/divergences.md)."""
+"""nats-server 2.15.3 keeps a deleted message pending if the updated filter excludes it (docs/divergences.md)."""
 
 
 def cases() -> Iterator[Case]:
-    """Yield the deletion of each message for each consumer, also for those that wanted something else before."""
+    """Yield a case for deleting each message under each consumer filter, including filters set by an update."""
     for number, (filters, seq, taken) in enumerate(product(_FILTERS, range(1, 6), _TAKEN)):
         yield _deleted(filters, filters, seq, taken, ("memory", "file")[number % 2])
     for number, (filters, seq, taken) in enumerate(product(_FILTERS[1:], range(1, 6), _TAKEN[:3])):

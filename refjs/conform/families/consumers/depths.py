@@ -1,8 +1,10 @@
-"""Consumers of streams that need several files, with filters of several tokens: what they get and what they count.
+"""Test cases for consumers with multi-token filters on streams that span several storage blocks.
 
-Messages are so large, and streams so small, that two or three messages fill a file of nats-server's store.  What is
-removed leaves files with gaps, without a beginning, or none at all.  Left out is a consumer that begins with the last
-message where the last file is gone: nats-server 2.15.3 begins with the first one (docs/divergences.md).
+The messages are large and the stream limit is small, so two or three messages fill one block file of nats-server.
+Removing messages then leaves gaps in a block, removes the start of a block, or removes the whole block.
+
+The cases skip the deliver policy ``last`` if the last block was removed. In that situation, nats-server 2.15.3 wrongly
+starts at the first message (docs/divergences.md).
 """
 
 from __future__ import annotations
@@ -57,7 +59,7 @@ _FILTERS: Final[Sequence[Object]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield each deliver policy with each filter, behind each removal."""
+    """Yield a case for each combination of message removal, deliver policy and filter."""
     for removal, remove in _REMOVALS.items():
         for policy in _POLICIES:
             for filters in _FILTERS:

@@ -1,4 +1,4 @@
-"""Consumers without a name, ordered ones, those created by a subject with a filter, and acks by flow control."""
+"""Test cases for ephemeral and ordered consumers, filters in create subjects, and flow control acks."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _NAMED: Final[Sequence[Object]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield ordered consumers, then each subject with each way to name a consumer, then flow control."""
+    """Yield cases for ordered consumers, for each create subject with each naming style, and for flow control."""
     for start in _STARTS:
         for pushes in (False, True):
             yield _ordered(start, pushes=pushes)
@@ -63,7 +63,7 @@ def cases() -> Iterator[Case]:
 
 
 def _ordered(start: Object, *, pushes: bool) -> Case:
-    """Read as client libraries do, with a consumer whose name the server gives, and begin again behind a gap."""
+    """Read through an ordered consumer as client libraries do, and recreate the consumer as if after a gap."""
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abca")
@@ -96,7 +96,7 @@ def _created(subject: str, named: Object) -> Case:
 
 
 def _acked_by_flow(most: int, consumer: str, stream: str) -> Case:
-    """Confirm once; heartbeats come each second, so that steps have their times."""
+    """Reply to one flow control request. Heartbeats arrive every second, so the timing of the steps matters."""
     trace = TraceBuilder()
     trace.create()
     lane = trace.subscribe("%d.C")

@@ -1,4 +1,4 @@
-"""Streams that let go what their consumers are done with, whose filters overlap or not."""
+"""Test cases for interest and work-queue retention, with overlapping and disjoint consumer filters."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _QUEUES: Final[Sequence[tuple[Object, Object]]] = (
 )
 
 _WIDE: Final[Sequence[Object]] = ({}, {"filter_subject": "%.*"}, {"filter_subjects": ["%.a", "%.c"]})
-"""Where a purge of ``%.a`` raises the ack floor above messages that stay pending."""
+"""Filters for which a purge of ``%.a`` makes nats-server raise the ack floor above messages that are still pending."""
 _KEEPS: Final = {"interest": "STR-RET-005", "workqueue": "STR-RET-001"}
 
 
@@ -128,7 +128,10 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder], str]]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield what consumers do to a stream of each retention; of two the first one takes two messages, the other all."""
+    """Yield cases in which consumers cause messages to be removed under interest and work-queue retention.
+
+    In most cases, the first of two consumers pulls two messages and the second consumer pulls all messages.
+    """
     for number, acked in enumerate(product(range(3), repeat=3)):
         yield _one_of_three_goes(acked, ("memory", "file")[number % 2])
     yield _one_deleted_after_a_gap()
@@ -177,7 +180,7 @@ def _given_up_under_all(nth: int) -> Case:
 
 
 def _one_of_three_goes(acked: tuple[int, ...], storage: str) -> Case:
-    """Return the case in which each of three consumers has acknowledged so many messages, and the last is deleted."""
+    """Build a case that deletes the last of three consumers. ``acked`` gives each consumer's number of acks."""
     trace = TraceBuilder()
     trace.create(retention="interest", storage=storage)
     for name in "CDE":
@@ -208,7 +211,7 @@ def _play(trace: TraceBuilder, act: Callable[[TraceBuilder], str], first: Object
 
 
 def _is_wrong(scene: str, first: Object, second: Object) -> bool:
-    """Tell whether nats-server is known to be at fault (docs/divergences.md)."""
+    """Return whether the combination hits a known nats-server bug (docs/divergences.md)."""
     if scene == "purged-subject" and any(wide in (first, second) for wide in _WIDE):
         return True
     removes = scene in {"removed", "purged-subject"}

@@ -1,4 +1,4 @@
-"""Consumers that deliver at the pace at which messages came."""
+"""Test cases for consumers that replay messages at their original publish rate."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from refjs.conform.families.consumers.requests import create_consumer, info, pub
 from refjs.conform.traces.builder import Case, TraceBuilder
 
 _GAP: Final = 400
-"""Ms between two messages."""
+"""The interval between two publishes, in milliseconds."""
 
 
 def cases() -> Iterator[Case]:
-    """Yield a replay that is pushed and one that is pulled."""
+    """Yield one replay case for a push consumer and one for a pull consumer."""
     yield from map(_replayed, ("push", "pull"))
 
 

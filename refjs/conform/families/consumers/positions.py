@@ -1,7 +1,8 @@
-"""Where a consumer begins, and how many messages it says are left: each deliver policy on each kind of stream.
+"""Test cases for a consumer's start position and ``num_pending``, with each deliver policy and stream shape.
 
-Left out is where nats-server 2.15.3 is at fault (docs/divergences.md): a start time with several filters, and the last
-messages of each subject where one of them goes meanwhile.
+Two combinations are skipped because nats-server 2.15.3 has bugs in them (docs/divergences.md). The first combination is
+a start time with several filters. The second combination is ``last_per_subject`` when one of the initial messages is
+removed before its delivery.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ _RULES: Final = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield each deliver policy on each stream with each filter, in memory and on disk by turns."""
+    """Yield a case for each deliver policy, stream shape and filter, alternating memory and file storage."""
     for number, (filling, (config, fill)) in enumerate(_FILLINGS.items()):
         for position, policy in enumerate(_POLICIES):
             for index, filters in enumerate(_FILTERS):
@@ -109,7 +110,7 @@ def cases() -> Iterator[Case]:
 
 
 def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
-    """Let the messages that a consumer begins with meet its limit, and acknowledge them one by one."""
+    """Build a case in which the initial messages reach ``max_ack_pending`` and are then acked one at a time."""
     trace, config = TraceBuilder(), {**policy, "filter_subject": "%.*", "max_ack_pending": most}
     trace.create()
     publish(trace, "abcabca")
@@ -133,7 +134,7 @@ def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
 
 
 def _read(trace: TraceBuilder, filling: str, policy: Object, filters: Object) -> Case:
-    """Create the consumer, let something new come, and take all there is."""
+    """Create the consumer, publish one more message, and pull all available messages."""
     create_consumer(trace, {**policy, **filters})
     publish(trace, "a")
     info(trace)
@@ -151,7 +152,7 @@ def _read(trace: TraceBuilder, filling: str, policy: Object, filters: Object) ->
 
 
 def _is_wrong(filling: str, policy: Object, filters: Object) -> bool:
-    """Tell whether nats-server is known to be at fault."""
+    """Return whether the combination hits a known nats-server bug."""
     kind = policy["deliver_policy"]
     return (kind == "by_start_time" and "filter_subjects" in filters) or (
         kind == "last_per_subject" and filling == "latest"

@@ -1,4 +1,4 @@
-"""Priority groups: whose request is served first, or at all, under each policy."""
+"""Test cases for priority groups, which check which pull requests are served under each priority policy."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _GROUPS: Final[Sequence[Object]] = ({}, {"group": "g"}, {"group": "h"}, {"group"
 
 
 def cases() -> Iterator[Case]:
-    """Yield what two or three clients ask of a group in each order."""
+    """Yield cases in which two or three clients pull from a priority group in different orders."""
     for first, second in product(_CONDITIONS, repeat=2):
         yield _overflow(first, second)
     for condition, kind in product(_CONDITIONS, _KINDS):
@@ -55,7 +55,7 @@ def _begin(policy: str, subjects: str = "", **config: str) -> TraceBuilder:
 
 
 def _overflow(first: Object, second: Object) -> Case:
-    """Let two clients wait, and messages come one by one."""
+    """Build a case in which two pull requests wait while messages are published one at a time."""
     trace = _begin("overflow")
     pull(trace, 2, **_GROUP, **first)
     pull(trace, 2, **_GROUP, **second)
@@ -81,7 +81,7 @@ def _overflow_only(condition: Object, kind: Object) -> Case:
 
 
 def _overflow_again(condition: Object, kind: Object) -> Case:
-    """Ask for what is due again while nothing, or something, is new."""
+    """Build a case that pulls redeliveries, first without and then with a new message in the stream."""
     trace = _begin("overflow", "aa")
     pull(trace, 2, **_GROUP)
     trace.ack("%S.C", 0, "-NAK")
@@ -106,7 +106,7 @@ def _prioritized(order: Sequence[int], batch: int) -> Case:
 
 
 def _pinned(kind: Object, ids: tuple[str, str]) -> Case:
-    """Ask twice, with such an id or none, and let others wait."""
+    """Build a case that sends two pull requests with the given pin IDs, and then one request without an ID."""
     trace = _begin("pinned_client", "aa")
     for each in ids:
         pull(trace, 1, **_GROUP, **kind, **({"id": each} if each else {}))
@@ -143,7 +143,7 @@ def _unpinned(policy: str) -> Case:
 
 
 def _changed(policy: str, other: str) -> Case:
-    """Change the policy while no client waits."""
+    """Build a case that changes the priority policy while no pull request is waiting."""
     trace = _begin(policy, "abab")
     pull(trace, 1, **_GROUP)
     groups: Object = {} if other == "none" else {"priority_groups": ["g"]}

@@ -1,6 +1,7 @@
-"""Pull requests: each field at its boundaries, in pairs, several that wait, and what ends them.
+"""Test cases for pull requests, covering boundary values, pairs of fields, waiting requests and their termination.
 
-Nothing here depends on when steps come: what waits has an hour, or is served by a later step.
+No case depends on the timing of its steps. A waiting request is either served by a later step or does not expire for at
+least an hour.
 """
 
 from __future__ import annotations
@@ -22,9 +23,9 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _SIZE: Final = 44
-"""About what a message of these cases counts for in ``max_bytes``."""
+"""The approximate number of bytes that one test message counts towards ``max_bytes``."""
 _LEAST: Final = 56
-"""Less than any message of these cases counts for."""
+"""A byte count just below the size that any test message counts towards ``max_bytes``."""
 _HEADER: Final = 30
 _ROOM: Final = 16
 
@@ -54,7 +55,7 @@ FIELDS: Final[tuple[Object, ...]] = (
     {"id": "nobody"},
     {"nothing_known": 1},
 )
-"""What a request says; each is tried alone and together with each other one."""
+"""Pull request fields that are tested alone and in every pairwise combination."""
 
 _LIMITS: Final[tuple[Object, ...]] = (
     {"max_batch": 2},
@@ -73,7 +74,7 @@ _BODIES: Final = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield what is asked on streams with and without messages, then what waits."""
+    """Yield cases for pull requests on empty and non-empty streams, followed by cases for waiting requests."""
     for text in _BODIES:
         yield _body(text)
     for fields in FIELDS:
@@ -113,7 +114,7 @@ def _body(text: str) -> Case:
 
 
 def _asked(fields: Object, *, filled: bool) -> Case:
-    """Ask with ``fields``; what waits is served by what is published then."""
+    """Build a case that sends a pull request with ``fields`` and then publishes messages to serve it."""
     trace = _begin("abc" if filled else "")
     create_consumer(trace)
     _pull(trace, fields)
@@ -140,7 +141,7 @@ def _limited(limit: Object, fields: Object) -> Case:
 
 
 def _sized(batch: int, *, headers_only: bool) -> Case:
-    """Ask for a byte more each time, from too few for the next messages to enough."""
+    """Build a case that raises ``max_bytes`` one byte at a time until the next messages fit."""
     trace = _begin("ababababa")
     create_consumer(trace, {"headers_only": headers_only})
     least = _LEAST + (_HEADER if headers_only else 0)
@@ -169,7 +170,7 @@ def _rules(fields: Object) -> tuple[str, ...]:
     return tuple(dict.fromkeys(_RULES.get(field, "CON-PRI-001") for field in fields))
 
 
-# -- what waits
+# -- waiting requests
 
 
 def _waited(name: str, wait: Callable[[TraceBuilder], tuple[str, ...]], filters: Mapping[str, Json]) -> Case:

@@ -1,7 +1,11 @@
-"""Purges while a consumer has taken nothing, something or everything: its position, its floor and its counts follow.
+"""Test cases that purge a stream and then check the consumer's position, ack floor and counters.
 
-A purge by subject is left out where the consumer wants other messages, too: nats-server 2.15.3 is at fault there
-(docs/divergences.md).  The last message is one that every consumer wants: how far else a server looks is chance.
+Before the purge, the consumer has pulled none, some or all of the messages. If the consumer has pulled messages and its
+filter also matches other subjects, a purge by subject is skipped. nats-server 2.15.3 has a bug in that situation
+(docs/divergences.md).
+
+The last message matches every consumer's filter. Without such a message, the distance that a server scans ahead would
+be nondeterministic.
 """
 
 from __future__ import annotations
@@ -33,7 +37,7 @@ _TAKEN: Final = (0, 1, 2, 9)
 
 
 def cases() -> Iterator[Case]:
-    """Yield each purge for each consumer, with its first message acknowledged or not."""
+    """Yield a case for each purge and each consumer, with and without an ack of the first message."""
     for number, (filters, purge, taken, acked) in enumerate(product(_FILTERS, _PURGES, _TAKEN, (False, True))):
         if (acked and not taken) or (taken and "filter" in purge and not _is_inside(filters)):
             continue

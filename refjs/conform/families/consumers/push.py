@@ -1,6 +1,6 @@
-"""Push consumers: who gets what, how often, and how much may be open, with each option of the configuration.
+"""Test cases for the recipients, redeliveries and pending acks of push consumers, with each consumer option.
 
-Heartbeats are so rare here that none comes; those that do are cases of time (``waits``).
+The heartbeat interval is so long that no heartbeat is sent during these cases. The ``waits`` family tests heartbeats.
 """
 
 from __future__ import annotations
@@ -133,7 +133,7 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder, Object], str]]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield each scene with each option."""
+    """Yield a case for each scenario with each consumer option."""
     for scene, act in _SCENES.items():
         for number, options in enumerate(OPTIONS):
             if not _is_wrong(scene, options):
@@ -150,7 +150,7 @@ def cases() -> Iterator[Case]:
 
 
 def _is_wrong(scene: str, options: Object) -> bool:
-    """Tell whether nats-server is known to be at fault: where what is pending, or was to come, is removed."""
+    """Return whether the case hits a known nats-server bug when a pending or undelivered message is removed."""
     return scene == "removed-meanwhile" and (
         options.get("ack_policy") == "all" or options.get("deliver_policy") == "last_per_subject"
     )

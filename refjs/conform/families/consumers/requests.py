@@ -1,4 +1,4 @@
-"""What cases about consumers have in common: a stream, its messages, and the requests that every client makes."""
+"""Helpers that add common publishes and API requests to the traces of consumer test cases."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from refjs.conform.traces.builder import Object, TraceBuilder
 from refjs.types.units import MILLISECOND, SECOND
 
 FAR: Final = 3600 * SECOND
-"""A duration that no case reaches."""
+"""A duration of one hour, which is longer than any test case runs."""
 
 
 def ms(time: int) -> int:
-    """Return ``time`` ms in ns, as requests have it."""
+    """Convert milliseconds to nanoseconds, the unit of durations in API requests."""
     return time * MILLISECOND
 
 
@@ -26,7 +26,7 @@ def publish(trace: TraceBuilder, subjects: str) -> None:
 
 
 def delete(trace: TraceBuilder, *seqs: int) -> None:
-    """Delete messages from the stream."""
+    """Delete the messages with the given sequence numbers from the stream."""
     for seq in seqs:
         trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
 
@@ -34,30 +34,33 @@ def delete(trace: TraceBuilder, *seqs: int) -> None:
 def create_consumer(
     trace: TraceBuilder, config: Mapping[str, Json] | None = None, name: str = "C", /, **request: Json
 ) -> str:
-    """Create or update the durable consumer ``name`` with explicit acks, or as ``config`` says; None leaves out."""
+    """Create or update the durable consumer ``name``, which uses explicit acks by default.
+
+    The fields in ``config`` override the defaults. A field whose value is None is omitted from the request.
+    """
     whole: Object = {"durable_name": name, "ack_policy": "explicit", **(config or {})}
     given: Object = {key: value for key, value in whole.items() if value is not None}
     return trace.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": given, **request})
 
 
 def pull(trace: TraceBuilder, batch: int = 1, name: str = "C", /, **request: Json) -> str:
-    """Ask the consumer for messages."""
+    """Send a pull request to the consumer ``name``."""
     return trace.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": batch, **request})
 
 
 def info(trace: TraceBuilder, *names: str) -> None:
-    """Ask how the consumers are, ``C`` where none is named."""
+    """Request the info of each named consumer, or of consumer ``C`` if no name is given."""
     for name in names or ("C",):
         trace.ask(f"CONSUMER.INFO.%S.{name}")
 
 
 def pairs(values: Iterable[Object]) -> Iterable[tuple[Object, Object]]:
-    """Yield each pair of objects that have different members."""
+    """Yield each pair of objects that have no field in common."""
     known = list(values)
     for index, first in enumerate(known):
         yield from ((first, second) for second in known[index + 1 :] if not first.keys() & second.keys())
 
 
 def name_part(members: Mapping[str, Json]) -> str:
-    """Return ``members`` as part of a name."""
+    """Format the fields in ``members`` for use in the name of a test case."""
     return ",".join(f"{key}={label(value)}" for key, value in members.items())

@@ -1,4 +1,4 @@
-"""Consumers that are reset, paused, listed, or that read a stream which copies another one."""
+"""Test cases for resetting, pausing and listing consumers, and for consumers on mirrored or sourced streams."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _PAGES: Final[Sequence[Json]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield resets, pauses, pages of lists, then consumers of copies."""
+    """Yield cases for resets, pauses, paged lists, and consumers on mirrored or sourced streams."""
     for start in _STARTS:
         for target in _TARGETS:
             yield _reset(start, target)
@@ -105,7 +105,7 @@ def _listed(page: Json) -> Case:
 
 
 def _copied(kind: str, start: Object) -> Case:
-    """Read a stream that has copied another one; what is deleted in the origin stays there."""
+    """Build a case that consumes from a mirror or a sourcing stream after one of its messages is deleted."""
     trace = TraceBuilder()
     trace.create("%T")
     publish(trace, "abab")

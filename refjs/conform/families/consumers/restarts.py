@@ -1,7 +1,7 @@
-"""Consumers that go on where they were when the server was stopped, or killed, and started again.
+"""Test cases which check that a consumer resumes at the same position after the server is stopped or killed.
 
-Nothing is due again for an hour, and nothing waits: nats-server forgets after a restart when that was
-(docs/divergences.md).
+No redelivery is due for an hour, and no pull request is waiting at the restart. The cases avoid such deadlines because
+nats-server forgets them after a restart (docs/divergences.md).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _OWNER: Final = "%S.C"
 _QUIET: Final = 240
-"""Ms without a request, before a restart and behind it."""
+"""The idle time before and after a restart, in milliseconds."""
 _CONFIGS: Final[Sequence[Object]] = (
     {},
     {"ack_policy": "all"},
@@ -73,7 +73,7 @@ _HISTORIES: Final[Mapping[str, Callable[[TraceBuilder, Object], None]]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield each kind of consumer after some histories, and each history on the other retentions."""
+    """Yield cases for each consumer configuration with three histories, and for each history with other retentions."""
     names = list(_HISTORIES)
     for number, config in enumerate(_CONFIGS):
         for turn in range(3):
@@ -113,5 +113,5 @@ def _restarted(retention: str, history: str, config: Object, *, kill: bool) -> C
 
 
 def _is_wrong(history: str, config: Object) -> bool:
-    """Tell whether nats-server is known to be at fault (CON-PRG-007)."""
+    """Return whether the combination hits a known nats-server bug (CON-PRG-007)."""
     return history == "removed" and config.get("ack_policy") == "all"

@@ -1,4 +1,7 @@
-"""What a stream asks of its consumers: limits, how many there may be, and which a work queue takes side by side."""
+"""Test cases for the restrictions that a stream places on its consumers.
+
+The restrictions are ``consumer_limits``, ``max_consumers`` and the rules for consumers of a work queue.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ _ASKED: Final[Sequence[Object]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield pairs of filters on a work queue, what else it refuses, the limits of a stream, and how many it takes."""
+    """Yield cases for filter pairs on a work queue, other retention rules, consumer limits and ``max_consumers``."""
     for first, second in product(_FILTERS, repeat=2):
         yield _side_by_side(first, second)
     for retention in ("workqueue", "interest"):
@@ -64,7 +67,7 @@ def cases() -> Iterator[Case]:
 
 
 def _side_by_side(first: Object, second: Object) -> Case:
-    """Create two consumers; the second one may have the place of the first once that is gone."""
+    """Build a case that creates two work-queue consumers, deletes the first, and retries creating the second."""
     trace = TraceBuilder()
     trace.create(retention="workqueue")
     create_consumer(trace, first)
@@ -98,7 +101,7 @@ def _limited(limits: Object, asked: Object) -> Case:
     create_consumer(trace, asked, pedantic=True)
     create_consumer(trace, {}, "D")
     create_consumer(trace, asked, "D")
-    trace.ask("CONSUMER.DELETE.%S.C")  # a refusal names consumers in any order
+    trace.ask("CONSUMER.DELETE.%S.C")  # The error would list several consumers in arbitrary order.
     trace.update(consumer_limits={"max_ack_pending": 5})
     trace.update()
     trace.look()

@@ -1,6 +1,7 @@
-"""What happens to consumers when time passes: deliveries that are due again, requests, pauses and pins that end.
+"""Test cases for consumer timers, including redeliveries and the expiry of pull requests, pauses and pins.
 
-Each duration ends at least 150 ms away from any step and any other end, so that a busy machine changes nothing.
+Every deadline is at least 150 ms away from any step and any other deadline, so a busy machine does not change the
+results.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _WAITS: Final[Sequence[tuple[int, Object]]] = (
     (1, {"backoff": [ms(300)]}),
     (2, {"backoff": [ms(300), ms(700)]}),
 )
-"""How long an ack may take; a consumer has at least as many deliveries as back-offs."""
+"""Ack timeout settings, each paired with its number of backoff intervals, which is the minimum ``max_deliver``."""
 _MOST: Final = (-1, 1, 2, 3)
 _RETENTIONS: Final = ("limits", "workqueue", "interest")
 _WAYS: Final = ("asks-late", "waits", "push")
@@ -61,7 +62,7 @@ _ACTS: Final[Mapping[str, Callable[[TraceBuilder], None]]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield redeliveries by each way of not acknowledging, then all else that ends."""
+    """Yield redelivery cases for each way of not acknowledging a message, followed by cases for other timers."""
     for name, act in _ACTS.items():
         for least, limits in _WAITS:
             for most in _MOST:
@@ -93,7 +94,7 @@ def _answered_when_due(name: str, nth: int) -> Case:
 
 
 def _redelivered(name: str, act: Callable[[TraceBuilder], None], config: Object, way: str) -> Case:
-    """Play on each retention by turns: what comes again, or was given up, is still there."""
+    """Build a case that checks that redelivered and exhausted messages stay stored. The retention policy varies."""
     retention = _RETENTIONS[len(name_part(config) + way + name) % len(_RETENTIONS)]
     trace = TraceBuilder()
     trace.create(retention=retention)
@@ -118,7 +119,7 @@ def _redelivered(name: str, act: Callable[[TraceBuilder], None], config: Object,
     return trace.case(name, title, "CON-ACK-010", "CON-ACK-011", "CON-ACK-012", "CON-POS-010")
 
 
-# -- what else ends
+# -- other timers
 
 
 def _request_expires(trace: TraceBuilder) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Atomic and fast batches: whole, with gaps, repeated, ended in every way, and two at a time."""
+"""Test cases for atomic and fast batches, including gaps, repeats, every kind of ending, and concurrent batches."""
 
 from __future__ import annotations
 
@@ -14,13 +14,20 @@ ATOMIC: Final[Sequence[str]] = (
     *("1 2 2!", "1 2! 3!", "1 2! 1!", "1 2! 1 2!", "1 2 1!", "-1!", "+1!", "01 2!", "x!", "!", "1 !", "1 1000!"),
     *("1 1000#", "1 2 3 4 5 6 7 8!", "1001!", "1002#", "1 0!", "1 0#", "1 2 4# 3!"),
 )
-"""Sequences; ``!`` commits, ``#`` commits without storing its message, ``x`` is no value of the commit header."""
+"""The batch sequence numbers of each atomic batch under test.
+
+The suffix ``!`` commits the batch, and the suffix ``#`` commits it without storing the final message. The suffix ``x``
+sends an invalid value in the commit header.
+"""
 FAST: Final[Sequence[str]] = (
     *("1.2", "1.0 2.2", "1.0 2.1 3.2", "1.0 2.1 3.3", "1.0 2.3", "1.3", "1.1", "2.1", "2.2", "0.0", "1.4", "1.0 1.4"),
     *("1.0 2.4", "1.0 1.4 2.2", "1.0 3.1 4.2", "1.0 3.2", "1.0 4.3", "1.0 2.1 2.1 3.2", "1.0 2.1 1.0", "1.0 1.0"),
     *("1.0 2.2 3.2", "1.0 2.2 1.0 2.2", "1.5", "1.x", "x.0", "1.0 2.1 3.1 4.1 5.1 6.1 7.2", "1.0 5.4 6.2"),
 )
-"""Each sequence with its operation: 0 start, 1 append, 2 commit, 3 end, 4 ping (STR-FST-001)."""
+"""The messages of each fast batch under test, written as ``sequence.operation`` (STR-FST-001).
+
+The operation codes are 0 for start, 1 for append, 2 for commit, 3 for end of batch, and 4 for ping.
+"""
 _CONFIGS: Final[Mapping[str, Object]] = {
     "plain": {},
     "short": {"max_msgs": 2},
@@ -33,19 +40,19 @@ _FULL_LIMITS: Final[Mapping[str, Object]] = {
     "messages": {"max_msgs": 4},
     "subject": {"max_msgs": 9, "max_msgs_per_subject": 3, "discard_new_per_subject": True},
 }
-"""Limits that a batch of three just meets, with the message that is there before it."""
+"""Stream limits that are reached exactly by one existing message plus a batch of three messages."""
 _REFUSALS: Final[Mapping[str, Mapping[str, str]]] = {
     "another-stream": {"Nats-Expected-Stream": "other"},
     "another-sequence": {"Nats-Expected-Last-Subject-Sequence": "9"},
     "ttl": {"Nats-TTL": "1h"},
     "rollup": {"Nats-Rollup": "sub"},
 }
-"""Headers for which a plain stream refuses a message."""
+"""Headers that cause a stream with the default configuration to reject a message."""
 _THIRD: Final = 3
 
 
 def cases() -> Iterator[Case]:
-    """Yield every order of messages on an ordinary stream, and the plainest ones on others."""
+    """Yield a case for every batch on a default stream, and for the simplest batches on other streams."""
     for number, steps in enumerate(ATOMIC):
         yield _atomic(steps, "plain", STORAGES[number % 2])
     for number, steps in enumerate(FAST):
@@ -61,7 +68,7 @@ def cases() -> Iterator[Case]:
                 yield _fast("1.0 2.1 3.2", "fail", 10, config, storage)
                 yield _fast("1.0 2.1 3.2", "ok", 1, config, storage)
     for config, size in product(_FULL_LIMITS, (2, 3, 4)):
-        if (config, size) != ("subject", 4):  # nats-server stores a part of that batch (STR-BAT-017)
+        if (config, size) != ("subject", 4):  # nats-server stores only part of this batch (STR-BAT-017).
             yield _to_the_limit(config, size)
     yield from starmap(_refused, product(_REFUSALS, ("atomic", "fail", "ok")))
     yield _two_at_a_time()
@@ -83,7 +90,7 @@ def _end(trace: TraceBuilder) -> None:
 
 
 def publish_atomic(trace: TraceBuilder, batch: str, step: str) -> None:
-    """Publish the message of a batch that ``step`` describes, as in ``ATOMIC``."""
+    """Publish one message of an atomic batch. ``step`` uses the notation of ``ATOMIC``."""
     sequence = step.rstrip("!#x") if step != "x!" else "x"
     headers = {"Nats-Batch-Id": batch}
     if sequence:
@@ -127,7 +134,10 @@ def _to_the_limit(config: str, size: int) -> Case:
 
 
 def _refused(refusal: str, way: str) -> Case:
-    """Let the second of three messages be refused; ``way`` is ``atomic``, or what a fast batch does about gaps."""
+    """Build a case in which the second of three messages in a batch is rejected.
+
+    ``way`` is ``atomic`` for an atomic batch, or the gap mode for a fast batch.
+    """
     trace = _begin("plain", "memory", allow_atomic=True, allow_batched=True)
     for sequence, headers in enumerate(({}, _REFUSALS[refusal], {}), 1):
         if way == "atomic":

@@ -1,6 +1,7 @@
-"""Streams on disk whose messages fill several blocks: nats-server begins a new one every 32 KiB where room is short.
+"""Test cases for file streams whose messages span several storage blocks.
 
-What is removed, found or counted across blocks has been wrong in many releases.
+If a stream has a small size limit, nats-server starts a new block every 32 KiB. Many releases of nats-server had bugs
+in removing, finding or counting messages across blocks.
 """
 
 from __future__ import annotations
@@ -13,12 +14,12 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _LARGE: Final = "x" * 12_000
-"""A block has room for two such messages."""
+"""A payload so large that only two messages fit in one block."""
 _CONFIG: Final[Object] = {"storage": "file", "max_bytes": 124_000, "allow_direct": True}
 _SUBJECTS: Final = ("%.a", "%.b", "%.x.a", "%.a", "%.b", "%.x.b", "%.b", "%.c")
 _QUIET: Final = 240
 _UNDATED: Final = ("one-of-each-block", "up-to-4")
-"""nats-server then tells no time of the first message (docs/divergences.md)."""
+"""After these two removals, nats-server reports no timestamp for the first message (docs/divergences.md)."""
 
 REMOVALS: Final[Mapping[str, Sequence[tuple[str, Json]]]] = {
     "nothing": (),
@@ -48,7 +49,7 @@ _UPDATES: Final[Sequence[Object]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield every removal with reads behind it, with another removal, and with a restart and a kill."""
+    """Yield cases in which each removal is followed by reads, a second removal, a restart or a kill."""
     for name in REMOVALS:
         yield _read(name)
         yield _batches(name)

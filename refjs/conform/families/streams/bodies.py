@@ -1,4 +1,4 @@
-"""Requests with bodies that are empty, blank, broken or of another type, and streams with odd names."""
+"""Test cases for empty, blank, malformed and wrongly typed request bodies, and for unusual stream names."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ SNAPSHOTS: Final[Sequence[Json]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield every endpoint with every body, every name, and snapshots of every shape."""
+    """Yield cases for every endpoint with every body, for every stream name, and for snapshots of every shape."""
     for endpoint, rule in ENDPOINTS.items():
         for text in TEXTS:
             yield _body(endpoint, text, rule)
@@ -86,7 +86,7 @@ def _without_stream(endpoint: str, rule: str) -> Case:
 
 def _name(name: str) -> Case:
     trace = TraceBuilder()
-    shown = name if len(name) < 20 else f"%({len(name) + 9})"  # noqa: PLR2004 - what % stands for has ten
+    shown = name if len(name) < 20 else f"%({len(name) + 9})"  # noqa: PLR2004 - % expands to ten characters
     token = name if not set(name) & set(" .*>\t") else "%S"
     config: Object = {"name": name, "subjects": ["%.>"], "storage": "memory"}
     trace.ask(f"STREAM.CREATE.{token}", config)

@@ -1,4 +1,4 @@
-"""Key-value and object stores, as client libraries use streams for them."""
+"""Test cases that use streams as key-value stores and object stores, as client libraries do."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ SCENES: Final[Mapping[str, tuple[Scene, tuple[str, ...]]]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield the scenes of both kinds of stores."""
+    """Yield the cases for key-value stores and object stores."""
     for (name, (scene, rules)), history, storage in product(SCENES.items(), _HISTORIES, STORAGES):
         trace = TraceBuilder()
         _bucket(trace, storage, history)

@@ -1,4 +1,4 @@
-"""Each field of a stream's configuration with its boundary values, on create and on update."""
+"""Test cases that create and update streams with the boundary values of each configuration field."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _STORAGES: Final = ("memory", "file")
 
 
 class Field(NamedTuple):
-    """What is tried of a field: values that a stream may have, and others; the rules tell which is which."""
+    """The valid and invalid values to test for one field, and the IDs of the rules that define the field."""
 
     rules: tuple[str, ...]
     accepted: Sequence[Json]
@@ -79,7 +79,7 @@ FIELDS: Final[Mapping[str, Field]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield the cases of every field."""
+    """Yield the cases for every stream configuration field."""
     for name, field in FIELDS.items():
         for value in field.accepted:
             for storage in _STORAGES:
@@ -90,7 +90,7 @@ def cases() -> Iterator[Case]:
 
 
 def use(trace: TraceBuilder) -> None:
-    """Store, read and remove messages, and look at what is left."""
+    """Publish, read and remove messages, and then request the stream info."""
     trace.publish("%.a", "x")
     trace.publish("%.a", "hello", headers={"Nats-Msg-Id": "1"})
     trace.publish("%.b", "hello", headers={"Nats-Msg-Id": "1"})

@@ -1,4 +1,4 @@
-"""Every two options of a stream's configuration, together from the start, and one added to the other by an update."""
+"""Test cases for every pair of stream options, either set together at creation or combined by an update."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ OPTIONS: Final[Sequence[tuple[str, Json]]] = (
 )
 _COPYING: Final = ("sources", "mirror")
 _LOSES_MESSAGE_IDS: Final = ({"retention": "interest"}, {"duplicate_window": 7200 * SECOND})
-"""nats-server then forgets the IDs of messages that no consumer wanted (docs/divergences.md)."""
+"""With this update, nats-server forgets the IDs of messages that had no consumer interest (docs/divergences.md)."""
 
 
 def cases() -> Iterator[Case]:
-    """Yield each pair as a new stream, and as an update in either order."""
+    """Yield cases that create a stream with each pair of options, and that add either option by an update."""
     for number, ((first, one), (second, other)) in enumerate(combinations(OPTIONS, 2)):
         if first == second:
             continue

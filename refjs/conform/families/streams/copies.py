@@ -1,6 +1,6 @@
-"""Mirrors and sources: what they copy of which origin, from where on, and what becomes of it at either end.
+"""Test cases for mirrors and sources, covering filters, start positions and changes to either stream.
 
-Each look waits until the copy is at rest.
+Before each check, the case waits until the mirror or source has caught up with its origin.
 """
 
 from __future__ import annotations
@@ -37,7 +37,10 @@ FORMS: Final[Mapping[str, Object]] = {
     "filter-and-transform": {"filter_subject": "%.a", "subject_transforms": [{"src": "%.a", "dest": "c%.a"}]},
 }
 _BEGUN: Final = 400
-"""After so many ms a server has begun to copy: what is stored before is no new message to a copy that begins later."""
+"""The time in milliseconds after which a server has certainly started to copy from the origin.
+
+Without this wait, a copy with a future start time might not treat the next publish as a new message.
+"""
 _SHAPES: Final = ("empty", "full", "gapped", "without-first", "without-last", "purged", "went-on", "starting-at-10")
 CONFIGS: Final[Mapping[str, Object]] = {
     "max_msgs": {"max_msgs": 2},
@@ -62,7 +65,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield copies of each form, of each shape of origin, with each limit, and after each action."""
+    """Yield mirror and source cases for each origin setting, origin shape, stream limit and later action."""
     for number, (kind, form) in enumerate(product(_KINDS, FORMS)):
         for index, shape in enumerate(("full", "gapped", "starting-at-10")):
             yield _copy(kind, form, shape, STORAGES[(number + index) % 2])
@@ -76,7 +79,10 @@ def cases() -> Iterator[Case]:
 
 
 def _origin(kind: str, form: Object) -> Object:
-    """Return the fields that make a copy of ``%S``; which window sources have by default differs between releases."""
+    """Return the configuration fields that make a stream mirror or source ``%S``.
+
+    A stream with sources sets its duplicate window explicitly, because the default differs between releases.
+    """
     origin = {"name": _ORIGIN, **form}
     return {"mirror": origin} if kind == "mirror" else {"sources": [origin], "duplicate_window": 120 * SECOND}
 

@@ -1,4 +1,4 @@
-"""Counters and schedules: messages that a server computes, and those that it publishes itself."""
+"""Test cases for counters and message schedules, in which the server computes or publishes messages itself."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ INCREMENTS: Final[Sequence[Sequence[str]]] = (
     ("1.5", "1e3", "0x1", " 1", "1 ", "", "--1", "1_0"),
 )
 _FIRING: Final = 700
-"""Ms in which a schedule that is due has fired."""
+"""The time in milliseconds within which an overdue schedule fires."""
 _PAST: Final = "@at 2020-01-01T00:00:00Z"
 SCHEDULES: Final[Mapping[str, Mapping[str, str]]] = {
     "once": {},
@@ -40,7 +40,7 @@ PATTERNS: Final = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield the cases of counters and of schedules."""
+    """Yield the cases for counters and message schedules."""
     for increments, storage in product(INCREMENTS, STORAGES):
         yield _count(increments, storage)
     for storage in STORAGES:

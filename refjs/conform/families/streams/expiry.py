@@ -1,6 +1,7 @@
-"""What ends with time: old messages, those with a TTL, markers and IDs; each case lasts about a second.
+"""Test cases for ``max_age``, message TTLs, delete markers and duplicate windows.
 
-Ages are those of streams in memory: nats-server looks at files up to 300 ms late (STR-LIM-010).
+Each case runs for about a second. Most ``max_age`` cases use memory storage, because nats-server expires messages in
+file storage up to 300 ms late (STR-LIM-010).
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ _AGE: Final = 400 * MILLISECOND
 _WINDOW: Final = 1000 * MILLISECOND
 _SHORT_WINDOW: Final = 300 * MILLISECOND
 _IN_WINDOW: Final = 500
-"""More than half of the window is over then, and a busy machine still has time to ask."""
+"""A wait in milliseconds that passes the middle of the duplicate window but leaves a margin for a busy machine."""
 _SOON: Final = 150
 _OVER: Final = 900
 _TTL_OVER: Final = 1_500
@@ -49,7 +50,7 @@ _TTLS: Final = ("1", "1s", "1999ms", "2", "never")
 
 
 def cases() -> Iterator[Case]:
-    """Yield the cases of ages, TTLs, markers and duplicate windows."""
+    """Yield the cases for ``max_age``, message TTLs, delete markers and duplicate windows."""
     for retention, name in product(_RETENTIONS, _REMOVALS):
         yield _aged(retention, name)
     for config in _WITH_AGE:
@@ -139,7 +140,7 @@ def _with_ttl(ttl: str, storage: str, config: Object) -> Case:
 
 
 def _ttl_beside_age(ttl: str, location: int, storage: str) -> Case:
-    """Return the case of one message with a TTL among others, where the TTL is over long before or behind the age."""
+    """Build a case in which one of three messages has a TTL that is much shorter or longer than ``max_age``."""
     trace = TraceBuilder()
     trace.create(storage=storage, allow_msg_ttl=True, max_age=3600 * SECOND if ttl == "1s" else _AGE)
     for number, subject in enumerate(("%.a", "%.b", "%.a")):

@@ -1,4 +1,4 @@
-"""Every three things that change what a stream holds, one after the other: state goes wrong where they meet."""
+"""Test cases for every sequence of three stream operations, which expose bugs in how the operations interact."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from refjs.conform.traces.builder import Case, Object, TraceBuilder
 Change: TypeAlias = Callable[[TraceBuilder], object]
 
 _STEPS: Final = 7
-"""How many changes a case has."""
+"""The number of operations in each case."""
 _ORDER: Final = 3
 _MISCOUNTED: Final = "purge-a,purge-a,delete-4,purge-a,purge-to-4,delete-4,purge-a"
-"""nats-server has no message left on disk then, and says that the first is number 2 (docs/divergences.md)."""
+"""This history empties a file stream, yet nats-server reports a first sequence of 2 (docs/divergences.md)."""
 _CONFIG: Final[Object] = {"allow_rollup_hdrs": True, "allow_direct": True}
 
 
@@ -48,7 +48,7 @@ CHANGES: Final[Mapping[str, Change]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield histories, on either storage, in which every three changes follow each other somewhere."""
+    """Yield cases for both storage types that together contain every sequence of three operations."""
     names = list(CHANGES)
     order = [names[location] for location in every_row(len(names), _ORDER)]
     order += order[:_STEPS]
@@ -60,7 +60,10 @@ def cases() -> Iterator[Case]:
 
 
 def every_row(symbols: int, length: int) -> Iterator[int]:
-    """Yield a cycle of numbers below ``symbols`` in which each row of ``length`` comes once (a de Bruijn sequence)."""
+    """Yield a de Bruijn sequence over the integers below ``symbols``.
+
+    Read as a cycle, the result contains every possible run of ``length`` integers exactly once.
+    """
     word = [-1]
     while word:
         word[-1] += 1

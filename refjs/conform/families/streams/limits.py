@@ -1,4 +1,4 @@
-"""Each limit of a stream one below, at and one above, alone and with others, and what an update of limits removes."""
+"""Test cases for stream limits, covering values around each limit, pairs of limits and updates of limits."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _DISCARDS: Final = ("old", "new")
 _SUBJECT: Final = 12
-"""Bytes of a subject like ``%.a``: what ``%`` stands for has ten."""
+"""The length in bytes of a subject such as ``%.a``, in which ``%`` expands to a ten-byte prefix."""
 _OVERHEAD: Final = {"memory": 16, "file": 30}
-"""Bytes that a stored message counts beside its subject and payload (STR-INF-007)."""
+"""The bytes that each stored message counts in addition to its subject and payload (STR-INF-007)."""
 _BLOCK: Final = len("NATS/1.0\r\nX: y\r\n\r\n")
 _ROOMS: Final = (-1, 0, 1)
 _LIMITS: Final[Mapping[str, Sequence[Json]]] = {
@@ -38,11 +38,11 @@ _LOWERED: Final[Sequence[Mapping[str, int]]] = (
     {"max_msgs": 3, "max_msgs_per_subject": 1},
     {"max_bytes": 100, "max_msgs": 2},
 )
-"""Limits that a stream of six messages gets by an update."""
+"""The limits that an update applies to a stream that holds six messages."""
 
 
 def cases() -> Iterator[Case]:
-    """Yield the cases of every limit, of every two, and of those that come by an update."""
+    """Yield the cases for each limit, for each pair of limits, and for limits set by an update."""
     for storage, discard in product(STORAGES, _DISCARDS):
         for limit in (1, 2, 3):
             yield _count("max_msgs", limit, storage, discard)
@@ -60,14 +60,14 @@ def cases() -> Iterator[Case]:
 
 
 def _bounds(trace: TraceBuilder) -> None:
-    """Look at what is there, and at its oldest and newest messages."""
+    """Request the stream info, the oldest message, and the newest message on ``%.a``."""
     trace.look()
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": ">"})
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
 
 
 def _count(field: str, limit: int, storage: str, discard: str) -> Case:
-    """Publish one below, at and one above; room that a deletion makes is used again."""
+    """Build a case that publishes beyond a message limit, deletes a message, and reuses the freed space."""
     trace = TraceBuilder()
     trace.create(**{field: limit}, storage=storage, discard=discard)
     for number in range(limit + 1):
@@ -90,7 +90,7 @@ def _rules(field: str, discard: str) -> tuple[str, ...]:
 
 
 def _bytes(room: int, storage: str, discard: str, *, block: bool) -> Case:
-    """Leave room for two messages, a byte more or less."""
+    """Build a case in which ``max_bytes`` is the size of two messages plus ``room`` bytes."""
     trace = TraceBuilder()
     headers = {"X": "y"} if block else {}
     extra = _BLOCK + (4 if storage == "file" else 0) if block else 0
@@ -110,7 +110,7 @@ def _bytes(room: int, storage: str, discard: str, *, block: bool) -> Case:
 
 
 def _makes_room(room: int, storage: str, discard: str) -> Case:
-    """Replace the only message of a subject in a full stream by one of another size."""
+    """Build a case that replaces a subject's only message in a full stream with a message of a different size."""
     trace = TraceBuilder()
     size = _OVERHEAD[storage] + _SUBJECT + 5
     trace.create(max_bytes=2 * size, max_msgs_per_subject=1, storage=storage, discard=discard)
@@ -137,7 +137,7 @@ def _size(room: int, storage: str) -> Case:
 
 
 def _pair(config: Object) -> Case:
-    """Publish to several subjects, delete, roll up, and see what is kept after each."""
+    """Build a case that publishes to several subjects, deletes and rolls up, and checks which messages remain."""
     trace = TraceBuilder()
     name = "+".join(f"{field}={label(value)}" for field, value in config.items())
     if config.get("discard_new_per_subject"):
@@ -168,7 +168,7 @@ def _pair_rules(config: Object) -> tuple[str, ...]:
 
 
 def _updates() -> Iterator[Case]:
-    """Yield cases in which a full stream gets a limit, or a lower one, and loses it again."""
+    """Yield cases in which an update adds a limit to a populated stream and a second update removes the limit."""
     for limit, storage, discard in product(_LOWERED, STORAGES, _DISCARDS):
         trace = TraceBuilder()
         trace.create(storage=storage, discard=discard)

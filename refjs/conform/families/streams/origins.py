@@ -1,4 +1,4 @@
-"""What a stream may say of its origins, and copies that go by a consumer of one's own, have no room, or begin early."""
+"""Test cases for invalid mirror and source settings, source cycles, user-created consumers and full streams."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ _SEVERAL: Final[Mapping[str, Sequence[Object]]] = {
 }
 _CIRCLES: Final[Sequence[Object]] = ({}, {"filter_subject": "%.a"}, {"filter_subject": "c%.a"})
 _RETRIED: Final = 2_500
-"""Ms in which a copy has asked its origin again."""
+"""The time in milliseconds within which a mirror or source retries a request to its origin."""
 
 
 def cases() -> Iterator[Case]:
-    """Yield what is refused, then copies."""
+    """Yield the cases for rejected configurations, followed by the cases that copy messages."""
     for kind, origin in product(_KINDS, _REFUSED):
         yield _asked(f"{kind}/{_REFUSED.index(origin) + 1}-{label(origin)}", _copying(kind, origin))
     for name, origins in _SEVERAL.items():

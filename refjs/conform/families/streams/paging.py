@@ -1,4 +1,4 @@
-"""Pages of lists and of subjects from places that there are not; released servers have ended at some of them."""
+"""Test cases for paged responses, including out-of-range offsets that crash some released servers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _OFFSETS: Final = (0, 1, 2, 100, -1)
 
 
 def cases() -> Iterator[Case]:
-    """Yield every list from every offset, the negative ones last."""
+    """Yield a case for each paged endpoint and each offset, with the negative offsets last."""
     for offset in _OFFSETS:
         for endpoint, body in _REQUESTS.items():
             yield _page(endpoint, {**body, "offset": offset})

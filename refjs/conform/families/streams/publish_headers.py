@@ -1,4 +1,4 @@
-"""Each header of a publish with its boundary values, alone, in pairs, and in atomic and fast batches."""
+"""Test cases for the boundary values of each publish header, alone, in pairs, and in atomic and fast batches."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from refjs.types.units import SECOND
 
 
 class Header(NamedTuple):
-    """Values that are tried; the first is one that a stream may accept, and the one that pairs are made of."""
+    """The values to test for one header. The first value is a valid one, which is also used in header pairs."""
 
     rules: tuple[str, ...]
     values: Sequence[str]
@@ -66,17 +66,17 @@ STREAMS: Final[Mapping[str, Mapping[str, Json]]] = {
     "marking-last": {**MARKING, "max_msgs_per_subject": 1},
     "unwanted": UNWANTED,
 }
-"""The streams that each value is published to; a counter stream has no other messages."""
+"""The streams to which the header values are published. A counter stream contains only counter messages."""
 
 _ABOUT_SUBJECTS: Final = ("Nats-Rollup", "Nats-Expected-Last-Subject-Sequence", "Nats-Msg-Id")
 _LAST_ID: Final = "Nats-Expected-Last-Msg-Id"
-"""nats-server forgets in a fast batch that this refuses a message (docs/divergences.md)."""
+"""In a fast batch, nats-server forgets that this header caused a rejection (docs/divergences.md)."""
 _BATCHING: Final[Mapping[str, Json]] = {**ALLOWING, "allow_atomic": True}
 _FAST: Final[Mapping[str, Json]] = {**ALLOWING, "allow_batched": True}
 
 
 def cases() -> Iterator[Case]:
-    """Yield each header with each value, and every two headers."""
+    """Yield a case for each value of each header, and for each pair of headers."""
     for name, header in HEADERS.items():
         for value in header.values:
             for stream in STREAMS:
@@ -95,7 +95,7 @@ def cases() -> Iterator[Case]:
 
 
 def store_some(trace: TraceBuilder, config: Mapping[str, Json]) -> None:
-    """Create a stream that has four messages, the last ones with IDs."""
+    """Create a stream with four messages, of which the last two have IDs. A counter stream gets one message."""
     trace.create(allow_direct=True, **config)
     if "allow_msg_counter" in config:
         trace.publish("%.a", headers={"Nats-Incr": "5", "Nats-Msg-Id": "1"})
@@ -156,7 +156,7 @@ def _in_atomic_batch(name: str, value: str, location: int, rules: tuple[str, ...
         headers = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": str(sequence)}
         if sequence == location:
             headers[name] = value
-        if sequence == 3:  # noqa: PLR2004 - the last one
+        if sequence == 3:  # noqa: PLR2004 - the last message of the batch
             headers["Nats-Batch-Commit"] = "1"
         trace.publish("%.b" if sequence == 3 else "%.a", f"b{sequence}", headers=headers)  # noqa: PLR2004
     _check(trace)

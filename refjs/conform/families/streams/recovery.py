@@ -1,4 +1,7 @@
-"""Streams of every shape after a restart, and after a kill, of the server; only an oracle that owns it asks this."""
+"""Test cases that check streams of every shape after the server is restarted or killed.
+
+These cases run only if ``refjs conform`` controls the server process.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from refjs.conform.families.streams.shapes import SHAPES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _QUIET: Final = 240
-"""Ms without a request, before a restart and behind it."""
+"""The idle time before and after a restart, in milliseconds."""
 _ENDS: Final = {"restart": False, "kill": True}
 _STREAMS: Final[Mapping[str, Object]] = {
     "interest": {"retention": "interest"},
@@ -25,7 +28,7 @@ _STREAMS: Final[Mapping[str, Object]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield each shape with a restart and with a kill, and then other streams."""
+    """Yield a restart case and a kill case for each stream shape and each special stream configuration."""
     for shape, end in product(SHAPES, _ENDS):
         yield _shaped(shape, end)
     for name, end in product(_STREAMS, _ENDS):

@@ -1,4 +1,4 @@
-"""Each request that reads or removes messages, on streams of every shape, in memory and on disk."""
+"""Test cases for each request that reads or removes messages, on memory and file streams of every shape."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _LONG_AGO, _FAR_AHEAD = "2020-01-01T00:00:00Z", "2090-01-01T00:00:00Z"
 
 
 class Reading(NamedTuple):
-    """Requests that change nothing, asked one after the other."""
+    """A series of read-only requests to one endpoint."""
 
     rules: tuple[str, ...]
     endpoint: str
@@ -181,14 +181,14 @@ PURGES: Final[Sequence[Json]] = (
     {"seq": 2, "keep": 1},
 )
 _SKIPPED: Final = frozenset({("direct-multi-up-to", "one", "file")})
-"""A file stream of nats-server finds nothing up to a sequence beyond its last (STR-DIR-010)."""
+"""A file stream in nats-server finds no messages if ``up_to_seq`` is beyond its last sequence (STR-DIR-010)."""
 _SUBJECT_SEQUENCE: Final = "Nats-Expected-Last-Subject-Sequence"
 _LAST_SEQUENCE: Final = "Nats-Expected-Last-Sequence"
 _DELETED: Final = (0, 1, 2, 3, 6, 7, 99)
 
 
 def cases() -> Iterator[Case]:
-    """Yield the cases of every request on every shape."""
+    """Yield the cases for every request on every stream shape."""
     for shape in SHAPES:
         for storage in STORAGES:
             for name, reading in READINGS.items():
@@ -205,7 +205,7 @@ def cases() -> Iterator[Case]:
 
 
 def _expect(shape: str, storage: str, header: str) -> Case:
-    """Guess the last sequence until it is right; then the next guess is wrong again."""
+    """Build a case that publishes with a series of right and wrong values for an expected-sequence header."""
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     for guess in ("1", "4", "5", "6", "0", "13", "99", "7", "8"):
@@ -217,7 +217,7 @@ def _expect(shape: str, storage: str, header: str) -> Case:
 
 
 def _unchanged(shape: str, storage: str) -> Case:
-    """Ask for the stream as it is."""
+    """Build a case that creates an existing stream again and updates it with the same configuration."""
     trace = TraceBuilder()
     SHAPES[shape](trace, storage)
     trace.look()

@@ -1,4 +1,4 @@
-"""Each retention policy with each way in which messages leave: acknowledged, removed, or wanted no more."""
+"""Test cases for each retention policy, with messages that are acked, deleted or no longer of interest."""
 
 from __future__ import annotations
 
@@ -12,20 +12,23 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 Leaving: TypeAlias = Callable[[TraceBuilder, Object], object]
-"""Writes how messages leave a stream that has this configuration."""
+"""A function that adds the steps that remove messages from a stream, given the stream's configuration."""
 
 _RETENTIONS: Final = ("limits", "interest", "workqueue")
 _MESSAGES: Final = ("%.a", "%.b", "%.a", "%.x.c")
 
 
 def fetch(trace: TraceBuilder, name: str, count: int) -> None:
-    """Fetch so many messages one by one: how a larger request ends differs from release to release (CON-PUL-007)."""
+    """Fetch ``count`` messages with one pull request each.
+
+    Larger batches are avoided because their final status differs between nats-server releases (CON-PUL-007).
+    """
     for _ in range(count):
         trace.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": 1, "no_wait": True})
 
 
 def _fetched(*steps: tuple[int, str]) -> Leaving:
-    """Fetch most, and answer some deliveries."""
+    """Return an action that fetches three messages and then sends the responses in ``steps``."""
 
     def write(trace: TraceBuilder, _: Object) -> None:
         fetch(trace, "C", 3)
@@ -82,11 +85,11 @@ LEAVING: Final[Mapping[str, Leaving]] = {
     "to-workqueue": _updated(retention="workqueue"),
 }
 CONSUMERS: Final = {"one": (), "filtered": ("%.a",), "two": ("%.a", "%.b"), "none": None}
-"""The filters of the consumers that a stream has; no filter is one consumer that wants everything."""
+"""The filters of each set of consumers. An empty tuple means one unfiltered consumer, and None means no consumer."""
 
 
 def cases() -> Iterator[Case]:
-    """Yield each way of leaving under each policy, with several sets of consumers."""
+    """Yield a case for each way of removing messages, under each retention policy and each set of consumers."""
     for number, (name, leaving) in enumerate(LEAVING.items()):
         for index, (retention, consumers) in enumerate(product(_RETENTIONS, CONSUMERS)):
             yield _leave(name, leaving, retention, consumers, STORAGES[(number + index) % 2])
@@ -122,7 +125,7 @@ def _leave(name: str, leaving: Leaving, retention: str, consumers: str, storage:
     trace.look()
     trace.publish("%.a", "next")
     trace.look()
-    if consumers != "none" and name != "purge-pending":  # how far it then looked in vain is chance
+    if consumers != "none" and name != "purge-pending":  # After that purge, the scan position is nondeterministic.
         trace.ask("CONSUMER.INFO.%S.C")
     path = f"streams/retention/{retention}/{name}/{consumers}/{storage}"
     title = f"{name.capitalize()} takes messages from a stream with retention {retention} and consumers: {consumers}."
@@ -137,7 +140,10 @@ _RULES: Final = {
 
 
 def _acked_by_both(retention: str, storage: str) -> Case:
-    """Two consumers want the same messages, where the policy lets them; the second ack lets a message go."""
+    """Build a case in which two consumers ack the same messages, if the retention policy allows both consumers.
+
+    Under interest retention, a message is removed only after the second ack.
+    """
     trace = TraceBuilder()
     trace.create(storage=storage, retention=retention)
     create_consumer(trace)
@@ -155,7 +161,7 @@ def _acked_by_both(retention: str, storage: str) -> Case:
 
 
 def _late_consumer(retention: str, storage: str) -> Case:
-    """Messages are there, or not, before a consumer wants them."""
+    """Build a case in which messages are published before any matching consumer exists."""
     trace = TraceBuilder()
     trace.create(storage=storage, retention=retention)
     _publish(trace)
@@ -173,7 +179,7 @@ def _late_consumer(retention: str, storage: str) -> Case:
 
 
 def _sampled(retention: str, storage: str, policy: str) -> Case:
-    """One ack stands for all before it, or the delivery is one."""
+    """Build a case for ack policy ``all``, in which acks are cumulative, or ``none``, in which no ack is needed."""
     trace = TraceBuilder()
     trace.create(storage=storage, retention=retention)
     create_consumer(trace, {"ack_policy": policy})

@@ -1,6 +1,7 @@
-"""Streams with two dozen messages, of which many go at once, or are counted: what a store does in parts when large.
+"""Test cases that remove or count many messages at once, in streams of 24 messages.
 
-The simulator plays them with thresholds of a few messages (``scripts_small``), too.
+A large store performs these operations incrementally. The simulator scenario ``traces_small`` runs the same cases with
+thresholds of a few messages, so that the incremental code is exercised.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 Change: TypeAlias = Callable[[TraceBuilder, str], object]
-"""Writes what befalls the stream; the text is its storage."""
+"""A function that adds the steps that change the stream. The string argument is the stream's storage type."""
 
 _SUBJECTS: Final = "aabacabaaaabcaaabdaaacab"
 _GAPS: Final[Mapping[str, tuple[int, ...]]] = {"whole": (), "gapped": (1, 4, 9, 10, 11, 17, 23)}
@@ -50,7 +51,7 @@ _STARTS: Final[Mapping[str, Object]] = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield each change of each stream, with consumers that begin inside it, and streams that keep what is wanted."""
+    """Yield a case for each bulk change with a consumer that starts mid-stream, and cases for interest retention."""
     for number, (change, gaps, storage) in enumerate(product(_CHANGES, _GAPS, STORAGES)):
         starts = list(_STARTS) if change == "nothing" else [list(_STARTS)[number % len(_STARTS)]]
         yield from (_changed(change, gaps, storage, start) for start in starts)

@@ -1,4 +1,4 @@
-"""Streams in every shape that requests may find them in: empty, with gaps, purged, moved on."""
+"""The stream shapes that test cases start from, such as empty, purged, or with gaps in the sequence numbers."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 
 Shape: TypeAlias = Callable[[TraceBuilder, str], None]
-"""Writes how the stream ``%S`` came to be as it is; the text is its storage."""
+"""A function that adds the steps that give the stream ``%S`` a shape. The string argument is the storage type."""
 
 STORAGES: Final = ("memory", "file")
 MESSAGES: Final = (("%.a", "x"), ("%.b", "hello"), ("%.x.a", ""), ("%.a", "yy"), ("%.b", "x"), ("%.x.b", "z"))
-"""What is published, as sequences 1 to 6: some subjects once and some twice."""
+"""The subjects and payloads of sequences 1 to 6. Some subjects occur once and others twice."""
 
 
 def fill(trace: TraceBuilder, storage: str, /, **config: Json) -> None:
-    """Create the stream with all ``MESSAGES``."""
+    """Create the stream, and publish all of ``MESSAGES`` to it."""
     trace.create(storage=storage, allow_direct=True, **config)
     for subject, text in MESSAGES:
         trace.publish(subject, text)

@@ -1,4 +1,4 @@
-"""Which subjects streams may share, and how they rename and republish what they take."""
+"""Test cases for overlapping stream subjects, subject transforms and republishing."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ REPUBLISHING: Final[Sequence[Object]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield the cases of overlaps, transforms and republishing."""
+    """Yield the cases for subject overlaps, subject transforms and republishing."""
     for first, second in product(PATTERNS, repeat=2):
         yield _overlap(first, second)
     for number, (source, destination) in enumerate(TRANSFORMS):
@@ -78,7 +78,7 @@ def cases() -> Iterator[Case]:
 
 
 def _overlap(first: str, second: str) -> Case:
-    """Try to create, and to update, a second stream that wants what the first one takes."""
+    """Build a case that creates and updates a second stream whose subjects may overlap those of the first."""
     trace = TraceBuilder()
     trace.create(subjects=[first])
     trace.create("%T", subjects=[second])
