@@ -1,1 +1,1 @@
-"""Requests and answers of ``$JS.API.>``: JSON to records and back."""
+"""JSON decoding and encoding for the requests and responses on ``$JS.API.>``."""

@@ -1,7 +1,7 @@
-"""The answers of the API as nats-server writes them: its keys, their order, and what is left out (STR-API-023).
+"""JetStream API responses, encoded with the same JSON fields and field order as nats-server (STR-API-023).
 
-Every answer begins with its type.  What a record leaves unsaid is left out or written as zero as the rules of each
-answer have it; nothing is guessed from the record's own order of fields.
+Every response starts with its ``type`` field. The specification of each response determines whether an unset field is
+omitted or written as zero. The JSON field order does not depend on the attribute order of the Python classes.
 """
 
 from __future__ import annotations
@@ -43,14 +43,14 @@ _ZEROS: Final = {
     "consumer_reset_response": ',"reset_seq":0',
     "consumer_pause_response": ',"paused":false,"pause_until":"0001-01-01T00:00:00Z"',
 }
-"""What a refusal shows beside the error, by the kind of the answer (STR-API-030)."""
+"""The zero-valued fields that an error response includes in addition to the error, by response type (STR-API-030)."""
 
 _LONGEST: Final[Nanos] = (1 << 63) - 1
-"""The longest duration that an answer tells: clients read signed numbers of 64 bits."""
+"""The longest duration that a response can report, because clients parse durations as signed 64-bit integers."""
 
 
 class Page(NamedTuple):
-    """Which part of a list an answer shows: from ``offset`` on, of ``total``, at most ``limit`` (STR-API-014)."""
+    """The paging fields of a list response: the total count, the offset and the page size limit (STR-API-014)."""
 
     total: int
     offset: int
@@ -58,28 +58,28 @@ class Page(NamedTuple):
 
 
 NO_PAGE: Final = Page(0, 0, 0)
-"""What an answer says of a list that it does not show."""
+"""The paging fields of a response that contains no list."""
 
 
 def refusal(kind: str, error: ApiError) -> bytes:
-    """Return the refusal of a request whose answer would be of ``kind`` (ERR-GEN-001)."""
+    """Encode an error response of type ``kind`` (ERR-GEN-001)."""
     return _answer(kind, f',"error":{error.to_json()}{_ZEROS.get(kind, "")}')
 
 
 def rescue_refusal(error: ApiError, server: str, server_id: str) -> bytes:
-    """Return why a server does not go on without the others (CLU-MET-010)."""
+    """Encode the error response of a server that rejects a request to lower the metadata quorum (CLU-MET-010)."""
     named = f',"server":{quote(server)},"server_id":{quote(server_id)}'
     return _answer("meta_rescue_response", f',"error":{error.to_json()}{named}')
 
 
 def rescued(server: str, server_id: str, before: int, quorum: int) -> bytes:
-    """Return the answer of a server that goes on with fewer others than before (CLU-MET-010)."""
+    """Encode the response of a server that has lowered the metadata quorum (CLU-MET-010)."""
     members = f',"server":{quote(server)},"server_id":{quote(server_id)},"prev_quorum":{before},"new_quorum":{quorum}'
     return _answer("meta_rescue_response", members)
 
 
 def success(kind: str) -> bytes:
-    """Return the answer that says nothing but that it was done."""
+    """Encode a response that contains only its type and ``"success":true``."""
     return _answer(kind, ',"success":true')
 
 
@@ -87,13 +87,13 @@ def success(kind: str) -> bytes:
 
 
 def pub_ack_prefix(stream: str, domain: str) -> bytes:
-    """Return a publish ack up to its sequence (STR-PUB-002): the part that is the same for each message."""
+    """Return the constant prefix of a stream's publish acks, which ends before the sequence number (STR-PUB-002)."""
     where = f'"domain":{quote(domain)},' if domain else ""
     return f'{{"stream":{quote(stream)},{where}"seq":'.encode()
 
 
 def pub_refusal(stream: str, error: ApiError) -> bytes:
-    """Return the refusal of a publish to ``stream`` (ERR-GEN-002)."""
+    """Encode the error response for a rejected publish to ``stream`` (ERR-GEN-002)."""
     return f'{{"error":{error.to_json()},"stream":{quote(stream)},"seq":0}}'.encode()
 
 
@@ -101,56 +101,60 @@ def pub_refusal(stream: str, error: ApiError) -> bytes:
 
 
 def stream_create(info: StreamInfo, profile: Profile) -> bytes:
-    """Return the answer to CREATE (STR-CRT-002)."""
+    """Encode the response to a STREAM.CREATE request (STR-CRT-002)."""
     return _answer("stream_create_response", f',{_stream(info, profile)},"did_create":true')
 
 
 def stream_restored(info: StreamInfo, profile: Profile) -> bytes:
-    """Return the answer to the end of a backup that was restored (STR-RST-002)."""
+    """Encode the final response of a successful stream restore (STR-RST-002)."""
     return _answer("stream_create_response", "," + _stream(info, profile))
 
 
 def stream_snapshot(config: StreamConfig, state: StreamState) -> bytes:
-    """Return the answer to SNAPSHOT (STR-SNAP-001)."""
+    """Encode the response to a STREAM.SNAPSHOT request (STR-SNAP-001)."""
     return _answer(
         "stream_snapshot_response", f',"config":{stream_config_json(config, None)},"state":{state_json(state)}'
     )
 
 
 def stream_restore(deliver_subject: str) -> bytes:
-    """Return the answer to RESTORE: where the backup is sent to (STR-RST-001)."""
+    """Encode the STREAM.RESTORE response, which names the subject for uploading the backup (STR-RST-001)."""
     return _answer("stream_restore_response", f',"deliver_subject":{quote(deliver_subject)}')
 
 
 def stream_update(
     info: StreamInfo, profile: Profile, *, domain: str = "", kind: str = "stream_update_response"
 ) -> bytes:
-    """Return the answer to UPDATE (STR-UPD-010), or one of another ``kind`` that is like it."""
+    """Encode the STREAM.UPDATE response, or another response type with the same fields (STR-UPD-010)."""
     return _answer(kind, "," + _stream(info, profile, _domain(domain)))
 
 
 def stream_info(info: StreamInfo, page: Page, profile: Profile, *, leader: str, domain: str = "") -> bytes:
-    """Return the answer to INFO; ``page`` is that of the subjects shown (STR-INF-001)."""
+    """Encode the response to a STREAM.INFO request (STR-INF-001).
+
+    ``page`` holds the paging fields for the list of subjects.
+    """
     placed = _domain(domain) + (f',"cluster":{{"leader":{quote(leader)}}}' if info.cluster is None else "")
     alternates = _alternates(info, domain)
     return _answer("stream_info_response", f"{_page(page)},{_stream(info, profile, placed, alternates)}")
 
 
 def stream_names(page: Page, names: list[str]) -> bytes:
-    """Return one page of names; no name at all is null (STR-INF-010)."""
+    """Encode one page of stream names, with an empty page written as ``null`` (STR-INF-010)."""
     return _answer("stream_names_response", f'{_page(page)},"streams":{string_array(names) if names else "null"}')
 
 
 def stream_list_item(info: StreamInfo, profile: Profile) -> bytes:
-    """Return a stream as a list shows it, with its metadata as it is stored (STR-CFG-037)."""
+    """Encode one stream for a STREAM.LIST response, with only its stored metadata (STR-CFG-037)."""
     return f"{{{_stream(info, None if profile.versioned_assets else profile)}}}".encode()
 
 
 def stream_list(items: list[bytes], page: Page, missing: list[str], offline: dict[str, str]) -> bytes:
-    """Return one page of infos, which ``stream_list_item`` made here or on other servers (STR-INF-011).
+    """Encode one page of a STREAM.LIST response (STR-INF-011).
 
-    ``missing`` names those streams of the page of which no server told anything in time, ``offline`` says why some of
-    them are not served (STR-INF-013).
+    Each element of ``items`` was encoded by ``stream_list_item``, possibly on another server. ``missing`` lists the
+    streams on the page for which no server replied in time. ``offline`` maps each offline stream to the reason why it
+    is offline (STR-INF-013).
     """
     shown = b",".join(items).decode()
     absent = f',"missing":[{",".join([quote(name) for name in missing])}]' if missing else ""
@@ -159,12 +163,12 @@ def stream_list(items: list[bytes], page: Page, missing: list[str], offline: dic
 
 
 def stream_purge(count: int) -> bytes:
-    """Return the answer to PURGE (STR-PRG-002)."""
+    """Encode the response to a STREAM.PURGE request (STR-PRG-002)."""
     return _answer("stream_purge_response", f',"success":true,"purged":{count}')
 
 
 def stream_msg_get(message: StoredMessage, *, no_headers: bool = False) -> bytes:
-    """Return the answer to MSG.GET; what is empty is left out (STR-MGET-001)."""
+    """Encode the STREAM.MSG.GET response, omitting empty headers and an empty payload (STR-MGET-001)."""
     subject = quote(message.subject.decode(errors="replace"))
     block, payload = message.headers(), message.payload()
     headers = f',"hdrs":"{b64encode(block).decode()}"' if block and not no_headers else ""
@@ -178,33 +182,33 @@ def stream_msg_get(message: StoredMessage, *, no_headers: bool = False) -> bytes
 
 
 def consumer(kind: str, info: ConsumerInfo, profile: Profile) -> bytes:
-    """Return the answer of ``kind`` that shows a consumer: to CREATE and INFO (CON-API-011)."""
+    """Encode the response to a CONSUMER.CREATE or CONSUMER.INFO request (CON-API-011)."""
     return _answer(kind, "," + consumer_members(info, profile))
 
 
 def consumer_reset(info: ConsumerInfo, seq: Seq, profile: Profile) -> bytes:
-    """Return the answer to RESET: the consumer, and from where it goes on (CON-RST-001)."""
+    """Encode the CONSUMER.RESET response, which includes the sequence at which delivery resumes (CON-RST-001)."""
     return _answer("consumer_reset_response", f',{consumer_members(info, profile)},"reset_seq":{seq}')
 
 
 def consumer_unpinned() -> bytes:
-    """Return the answer to UNPIN (CON-PRI-004)."""
+    """Encode the response to a CONSUMER.UNPIN request (CON-PRI-004)."""
     return _answer("consumer_unpin_response", "")
 
 
 def consumer_names(page: Page, names: list[str]) -> bytes:
-    """Return one page of names (CON-API-014)."""
+    """Encode one page of consumer names (CON-API-014)."""
     return _answer("consumer_names_response", f'{_page(page)},"consumers":{string_array(names)}')
 
 
 def consumer_list(page: Page, infos: list[ConsumerInfo]) -> bytes:
-    """Return one page of infos; they show their metadata as it is stored (CON-API-015)."""
+    """Encode one page of a CONSUMER.LIST response, with only the stored metadata of each consumer (CON-API-015)."""
     shown = ",".join([f"{{{consumer_members(info)}}}" for info in infos])
     return _answer("consumer_list_response", f'{_page(page)},"consumers":[{shown}]')
 
 
 def consumer_paused(until: Nanos | None, now: Nanos) -> bytes:
-    """Return the answer to PAUSE (CON-PAU-001)."""
+    """Encode the response to a CONSUMER.PAUSE request (CON-PAU-001)."""
     shown = format_time(NEVER if until is None else until)
     if until is None or until <= now:
         return _answer("consumer_pause_response", f',"paused":false,"pause_until":"{shown}"')
@@ -216,7 +220,7 @@ def consumer_paused(until: Nanos | None, now: Nanos) -> bytes:
 
 
 def account_info(info: AccountInfo, profile: Profile) -> bytes:
-    """Return the answer to INFO of the account (STR-API-020)."""
+    """Encode the response to an account info request (STR-API-020)."""
     level = f'"level":{profile.api_level},' if profile.api_level else ""
     tiers = ",".join([f"{quote(name)}:{{{_usage(tier)}}}" for name, tier in info.tiers.items()])
     return _answer(
@@ -235,11 +239,11 @@ def _usage(info: AccountInfo) -> str:
     )
 
 
-# -- parts -----------------------------------------------------------------------------------------------------------
+# -- shared fields ---------------------------------------------------------------------------------------------------
 
 
 def _answer(kind: str, members: str) -> bytes:
-    """Return the object of ``kind`` and its members, each of them with its comma before it."""
+    """Encode a response of type ``kind`` from JSON fields that each start with a comma."""
     return f'{{"type":"{_TYPE}{kind}"{members}}}'.encode()
 
 
@@ -252,7 +256,7 @@ def _domain(domain: str) -> str:
 
 
 def _alternates(info: StreamInfo, domain: str) -> str:
-    """Return the member that says where the messages of a stream can be read as well (STR-INF-014)."""
+    """Encode the ``alternates`` field, which lists the streams that offer the same messages (STR-INF-014)."""
     if info.cluster is None or not info.alternates:
         return ""
     where = f'{_domain(domain)},"cluster":{quote(info.cluster.cluster)}'
@@ -260,7 +264,11 @@ def _alternates(info: StreamInfo, domain: str) -> str:
 
 
 def _stream(info: StreamInfo, profile: Profile | None, placed: str = "", alternates: str = "") -> str:
-    """Return a stream's members; ``placed`` are those that say where it is, ``profile`` None hides our release."""
+    """Encode the JSON fields of a stream info.
+
+    ``placed`` holds the already encoded fields that describe the stream's location. If ``profile`` is None, the server
+    version is not added to the stream's metadata.
+    """
     config = stream_config_json(info.config, profile)
     placed += _cluster(info.cluster, profile)
     return (
@@ -276,13 +284,13 @@ def _origins(info: StreamInfo) -> str:
 
 
 def _cluster(group: GroupInfo | None, profile: Profile | None) -> str:
-    """Return the member that says where something is kept, nothing on a lone server."""
+    """Encode the ``cluster`` field, or return an empty string on a standalone server."""
     shows_accounts = profile is None or profile.shows_leader_since
     return "" if group is None else f',"cluster":{group_json(group, shows_accounts=shows_accounts)}'
 
 
 def state_json(state: StreamState) -> str:
-    """Return a stream's state as JSON; counts of subjects and deletions are left out at zero (STR-INF-002)."""
+    """Encode a stream's state as JSON, omitting ``num_subjects`` and ``num_deleted`` if they are zero (STR-INF-002)."""
     subjects = f',"subjects":{{{state.subjects}}}' if state.subjects else ""
     deleted = f',"deleted":[{state.deleted}]' if state.deleted else ""
     return (
@@ -295,7 +303,11 @@ def state_json(state: StreamState) -> str:
 
 
 def consumer_members(info: ConsumerInfo, profile: Profile | None = None, *, config: bool = True) -> str:
-    """Return a consumer's members, its configuration where ``config``; ``profile`` None hides our release."""
+    """Encode the JSON fields of a consumer info.
+
+    The consumer's configuration is included if ``config`` is true. If ``profile`` is None, the server version is not
+    added to the consumer's metadata.
+    """
     placed = _cluster(info.cluster, profile)
     bound = ',"push_bound":true' if info.push_bound else ""
     paused = f',"paused":true,"pause_remaining":{min(info.pause_remaining, _LONGEST)}' if info.pause_remaining else ""

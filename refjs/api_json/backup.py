@@ -1,4 +1,4 @@
-"""Backups of streams as JSON: the requests for them, and what they say of consumers (STR-SNAP, STR-RST)."""
+"""JSON for stream backups: snapshot and restore requests, and the consumer records in a backup (STR-SNAP, STR-RST)."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ from refjs.types.units import Nanos, Seq
 
 @final
 class _Counts(Kind):
-    """A map from names to numbers, which are kept as texts."""
+    """A JSON object with unsigned integer values, which are decoded to decimal strings."""
 
     def read(self, node: Json, path: str, old: Value) -> Value:
         del old
@@ -52,7 +52,7 @@ class _Counts(Kind):
 
 @final
 class _ByName(Kind):
-    """A map from names to structures, which get their names as ``key``."""
+    """A JSON object whose values are structs, decoded to a list of records that each store their name in ``key``."""
 
     def __init__(self, element: Struct) -> None:
         super().__init__(f"map[uint64]*{element.go_type}")
@@ -119,7 +119,7 @@ _CONSUMER: Final = Struct(
 @final
 @dataclass(slots=True)
 class SnapshotRequest:
-    """SNAPSHOT: where a backup goes, and in what pieces; 0 leaves a size to the server (STR-SNAP-002)."""
+    """A STREAM.SNAPSHOT request; a chunk or window size of 0 selects the server's default (STR-SNAP-002)."""
 
     deliver_subject: str
     no_consumers: bool
@@ -130,19 +130,19 @@ class SnapshotRequest:
 @final
 @dataclass(slots=True)
 class ConsumerBackup:
-    """What a backup says of a consumer: how it is configured, and where it stands."""
+    """A consumer's configuration and delivery state, as stored in a backup."""
 
     config: ConsumerConfig
     delivered: SequenceInfo
     ack_floor: SequenceInfo
     pending: list[tuple[Seq, Seq, Nanos]] = field(default_factory=list)
-    """Messages that wait for their acks: their sequences, those of their first deliveries, and since when they wait."""
+    """The unacknowledged messages, as (stream sequence, consumer sequence of the first delivery, timestamp)."""
     redelivered: dict[Seq, int] = field(default_factory=dict)
-    """How often messages were delivered again."""
+    """The number of redeliveries of each message, by stream sequence."""
 
 
 def decode_snapshot(body: bytes, profile: Profile) -> SnapshotRequest | ApiError:
-    """Read SNAPSHOT."""
+    """Decode the body of a STREAM.SNAPSHOT request."""
     record = decode(body, _SNAPSHOT, profile)
     if isinstance(record, ApiError):
         return record
@@ -155,7 +155,10 @@ def decode_snapshot(body: bytes, profile: Profile) -> SnapshotRequest | ApiError
 
 
 def decode_restore(body: bytes, profile: Profile) -> StreamConfig | ApiError:
-    """Read RESTORE; the state that it tells is believed only where the backup says it."""
+    """Decode the stream configuration from a STREAM.RESTORE request.
+
+    The stream state in the request is ignored, because the restore uses the state that is stored in the backup.
+    """
     if is_empty_request(body):
         return BAD_REQUEST
     record = decode(body, _RESTORE, profile)
@@ -163,7 +166,7 @@ def decode_restore(body: bytes, profile: Profile) -> StreamConfig | ApiError:
 
 
 def read_last_seq(text: bytes) -> Seq | str:
-    """Return where the sequences of a stream stand whose state is ``text``, or what is wrong with that."""
+    """Return the last sequence from a JSON stream state, or an error message if the JSON is invalid."""
     record = decode_leniently(text, _STATE)
     if isinstance(record, str):
         return record
@@ -171,7 +174,7 @@ def read_last_seq(text: bytes) -> Seq | str:
 
 
 def read_consumer(text: bytes) -> ConsumerBackup | str:
-    """Return a consumer from its record, or why there is none."""
+    """Decode a consumer record from a backup, or return an error message if the record is invalid."""
     record = decode_leniently(text, _CONSUMER)
     if isinstance(record, str):
         return record
@@ -201,7 +204,7 @@ def _sequence_info(record: Record | None) -> SequenceInfo:
 
 
 def consumer_json(backup: ConsumerBackup) -> str:
-    """Return the record of a consumer."""
+    """Encode a consumer as a JSON record for a backup."""
     state = Members()
     state.raw("delivered", _sequence_json(backup.delivered))
     state.raw("ack_floor", _sequence_json(backup.ack_floor))

@@ -1,4 +1,4 @@
-"""Where streams and consumers are kept, as JSON: the member ``cluster`` of infos, and the replicas of advisories."""
+"""JSON for the ``cluster`` field of stream and consumer infos, and for the replica lists in advisories."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from refjs.types.records import DesiredInfo, GroupInfo, PeerInfo
 
 
 def group_json(group: GroupInfo, *, shows_accounts: bool = True) -> str:
-    """Return where something is kept (CLU-INF-001)."""
+    """Encode the leader and replicas of a stream or consumer as JSON (CLU-INF-001)."""
     members = Members()
     members.some_text("name", group.cluster)
     members.some_text("raft_group", group.group)
@@ -27,7 +27,7 @@ def group_json(group: GroupInfo, *, shows_accounts: bool = True) -> str:
 
 
 def replicas_json(replicas: list[PeerInfo]) -> str:
-    """Return the servers of a group (EVT-ADV-018)."""
+    """Encode the replicas of a Raft group as a JSON array (EVT-ADV-018)."""
     return array([_peer(each) for each in replicas])
 
 

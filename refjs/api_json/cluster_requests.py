@@ -1,4 +1,4 @@
-"""The requests that name a new leader, or a server that is to keep a stream no more (CLU-CHG, CLU-MET)."""
+"""Decoders for cluster administration requests, such as leader step-down and peer removal (CLU-CHG, CLU-MET)."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ _RESCUE: Final = Struct("server.JSApiMetaRescueRequest", {"quorum_needed": INT})
 @final
 @dataclass(frozen=True, slots=True)
 class MoveRequest:
-    """Which server shall keep a stream no more, any where empty, and what tags the next one must have."""
+    """A request to move a stream replica from ``server`` (any server if empty) to a server that has ``tags``."""
 
     server: str
     tags: list[str]
 
 
 def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
-    """Read which server shall lead instead; nothing said means any (CLU-CHG-006)."""
+    """Decode the new leader's placement from a step-down request; an empty body allows any server (CLU-CHG-006)."""
     record = decode_optional(body, _STEP_DOWN, profile)
     if isinstance(record, ApiError):
         return record
@@ -42,18 +42,18 @@ def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
 
 
 def decode_peer(body: bytes, profile: Profile) -> str | ApiError:
-    """Read which server shall keep a stream no more: a name or an id (CLU-CHG-005)."""
+    """Decode the name or ID of the server to remove from a stream's peer set (CLU-CHG-005)."""
     record = decode_optional(body, _PEER, profile)
     return record if isinstance(record, ApiError) else record.text("peer") or table.BAD_REQUEST
 
 
 def decode_server(body: bytes, profile: Profile) -> str | ApiError:
-    """Read which server shall leave the cluster (CLU-MET-007)."""
+    """Decode the name or ID of the server to remove from the cluster (CLU-MET-007)."""
     return _server(decode_optional(body, _REMOVE, profile))
 
 
 def decode_evacuated(body: bytes, profile: Profile) -> str | ApiError:
-    """Read which server shall keep no streams for now (CLU-CHG-007)."""
+    """Decode the name or ID of the server whose streams are to be moved to other servers (CLU-CHG-007)."""
     return _server(decode_optional(body, _EVACUATE, profile))
 
 
@@ -64,13 +64,16 @@ def _server(record: Record | ApiError) -> str | ApiError:
 
 
 def decode_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
-    """Read where a stream shall go (CLU-CHG-009); cluster and domain mean nothing in one cluster."""
+    """Decode a stream move request (CLU-CHG-009).
+
+    The ``cluster`` and ``domain`` fields are ignored, because a stream can move only within one cluster.
+    """
     record = decode_optional(body, _MOVE, profile)
     return record if isinstance(record, ApiError) else MoveRequest(record.text("server"), record.texts("tags") or [])
 
 
 def decode_rescue(body: bytes, profile: Profile) -> int | ApiError:
-    """Read how many servers shall be a quorum of the metadata (CLU-MET-010)."""
+    """Decode the requested quorum size for the metadata group from a META.RESCUE request (CLU-MET-010)."""
     if is_empty_request(body):
         return table.BAD_REQUEST
     record = decode_optional(body, _RESCUE, profile)

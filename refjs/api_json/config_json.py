@@ -1,7 +1,8 @@
-"""Configurations as answers show them: nats-server's keys and order, and what it leaves out (STR-CFG-040).
+"""JSON encoding of stream and consumer configurations for API responses (STR-CFG-040).
 
-With a profile, the metadata also tell the release and its API level; lists pass none, and show only what is stored
-(STR-CFG-037, CON-CFG-025).
+The field names, the field order and the omitted fields match nats-server. If the caller passes a version profile, the
+server version and API level are added to the metadata. List responses pass no profile, so they contain only the stored
+metadata (STR-CFG-037, CON-CFG-025).
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from refjs.types.time_text import format_time
 
 
 def stream_config_json(config: StreamConfig, profile: Profile | None) -> str:
-    """Return a stream's configuration as a JSON object."""
+    """Encode a stream configuration as a JSON object."""
     members = Members()
     members.text("name", config.name)
     members.some_text("description", config.description)
@@ -85,7 +86,7 @@ def _add_newer_functions(members: Members, config: StreamConfig) -> None:
 
 
 def consumer_config_json(config: ConsumerConfig, profile: Profile | None) -> str:
-    """Return a consumer's configuration as a JSON object."""
+    """Encode a consumer configuration as a JSON object."""
     members = Members()
     members.some_text("durable_name", config.durable_name)
     members.some_text("name", config.name)
@@ -125,7 +126,7 @@ def consumer_config_json(config: ConsumerConfig, profile: Profile | None) -> str
 
 
 def _add_newer_settings(members: Members, config: ConsumerConfig) -> None:
-    """Add what consumers have since 2.11."""
+    """Add the consumer settings that were introduced in nats-server 2.11."""
     if config.pause_until is not None:
         members.text("pause_until", format_time(config.pause_until))
     if config.priority_policy is not PriorityPolicy.NONE:
@@ -135,14 +136,14 @@ def _add_newer_settings(members: Members, config: ConsumerConfig) -> None:
 
 
 def _metadata(stored: dict[str, str], profile: Profile | None) -> dict[str, str]:
-    """Return what an answer shows of the stored metadata, with our release where ``profile`` is given."""
+    """Return the metadata for a response, adding the server version and API level if ``profile`` reports them."""
     if profile is None or not profile.versioned_assets:
         return stored
     return {**stored, "_nats.ver": profile.release, "_nats.level": str(profile.api_level)}
 
 
 def source_json(source: StreamSource) -> str:
-    """Return the origin of a mirror or of a source as a JSON object."""
+    """Encode the configuration of a mirror or source as a JSON object."""
     members = Members()
     members.text("name", source.name)
     members.some_number("opt_start_seq", source.opt_start_seq)
@@ -159,7 +160,7 @@ def source_json(source: StreamSource) -> str:
 
 
 def source_info_json(info: SourceInfo) -> str:
-    """Return how the copying from an origin goes as a JSON object (STR-MIR-006, STR-SRC-006)."""
+    """Encode the status of a mirror or source as a JSON object (STR-MIR-006, STR-SRC-006)."""
     members, source = Members(), info.source
     members.text("name", source.name)
     if source.external is not None:
@@ -175,7 +176,7 @@ def source_info_json(info: SourceInfo) -> str:
 
 
 def transform_json(transform: SubjectTransform) -> str:
-    """Return a transform as a JSON object."""
+    """Encode a subject transform as a JSON object."""
     members = Members()
     members.text("src", transform.src)
     members.text("dest", transform.dest)
@@ -183,12 +184,12 @@ def transform_json(transform: SubjectTransform) -> str:
 
 
 def transforms_json(transforms: list[SubjectTransform]) -> str:
-    """Return transforms as a JSON array."""
+    """Encode a list of subject transforms as a JSON array."""
     return "[" + ",".join([transform_json(transform) for transform in transforms]) + "]"
 
 
 def external_json(external: ExternalStream) -> str:
-    """Return how a stream elsewhere is reached as a JSON object."""
+    """Encode the API prefix and delivery prefix of an external stream as a JSON object."""
     members = Members()
     members.text("api", external.api)
     members.text("deliver", external.deliver)
@@ -211,7 +212,7 @@ def _republish(republish: Republish) -> str:
 
 
 def placement_json(placement: Placement) -> str:
-    """Return where a stream shall live, as its configuration shows it."""
+    """Encode a stream's placement (cluster and tags) as a JSON object."""
     members = Members()
     members.some_text("cluster", placement.cluster)
     members.some_texts("tags", placement.tags or [])

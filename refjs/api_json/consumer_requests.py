@@ -1,4 +1,4 @@
-"""The requests about consumers: each a table of its fields and a record of what it asks for."""
+"""Field definitions and decoders for consumer API requests."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ _PAGE: Final = Struct("server.JSApiConsumersRequest", {"offset": INT})
 
 @unique
 class Action(StrEnum):
-    """What CREATE shall do where the consumer exists, and where it does not (CON-API-008)."""
+    """Whether a CONSUMER.CREATE request may create a consumer, update an existing consumer, or both (CON-API-008)."""
 
     CREATE_OR_UPDATE = ""
     CREATE = "create"
@@ -109,7 +109,7 @@ class Action(StrEnum):
 @final
 @dataclass(slots=True)
 class ConsumerCreateRequest:
-    """CREATE and DURABLE.CREATE: the configuration as it was sent, before any default."""
+    """A CONSUMER.CREATE or CONSUMER.DURABLE.CREATE request, before defaults are applied to the configuration."""
 
     stream_name: str
     config: ConsumerConfig
@@ -118,7 +118,7 @@ class ConsumerCreateRequest:
 
 
 def decode_consumer_create(body: bytes, profile: Profile) -> ConsumerCreateRequest | ApiError:
-    """Read CREATE."""
+    """Decode the body of a CONSUMER.CREATE request."""
     record = decode(body, CREATE, profile)
     if isinstance(record, ApiError):
         return record
@@ -129,19 +129,22 @@ def decode_consumer_create(body: bytes, profile: Profile) -> ConsumerCreateReque
 
 
 def decode_consumer_page(body: bytes, profile: Profile) -> int | ApiError:
-    """Read NAMES and LIST: from which entry on."""
+    """Decode the page offset from a CONSUMER.NAMES or CONSUMER.LIST request."""
     record = decode_optional(body, _PAGE, profile)
     return record if isinstance(record, ApiError) else max(record.integer("offset"), 0)
 
 
 def decode_consumer_pause(body: bytes, profile: Profile) -> Nanos | ApiError | None:
-    """Read PAUSE: until when; None resumes, and so does whatever is no JSON (CON-PAU-001, STR-API-010)."""
+    """Decode the pause deadline from a CONSUMER.PAUSE request (CON-PAU-001, STR-API-010).
+
+    A result of None means that the consumer should resume. A request body that is not JSON also resumes the consumer.
+    """
     record = decode_optional(body, _PAUSE, profile)
     return record if isinstance(record, ApiError) else _time_or_none(record.time("pause_until"))
 
 
 def decode_consumer_unpin(body: bytes) -> str | ApiError:
-    """Read UNPIN: of which group (CON-PRI-005)."""
+    """Decode the name of the priority group from a CONSUMER.UNPIN request (CON-PRI-005)."""
     record = decode_leniently(body, _UNPIN)
     if isinstance(record, str):
         return INVALID_JSON.filled(record)
@@ -149,7 +152,7 @@ def decode_consumer_unpin(body: bytes) -> str | ApiError:
 
 
 def decode_consumer_reset(body: bytes) -> Seq | ApiError:
-    """Read RESET: from which sequence on; 0 means the ack floor (CON-RST-001)."""
+    """Decode the start sequence from a CONSUMER.RESET request; 0 resets to the ack floor (CON-RST-001)."""
     record = decode_leniently(body, _RESET) if body else Record()
     return INVALID_JSON.filled(record) if isinstance(record, str) else record.integer("seq")
 
@@ -157,10 +160,12 @@ def decode_consumer_reset(body: bytes) -> Seq | ApiError:
 def apply_create_subject(
     request: ConsumerCreateRequest, tokens: list[str], *, durable: bool = False
 ) -> ApiError | None:
-    """Apply what the subject of a CREATE says, or tell why it contradicts the request (CON-API-004 to CON-API-006).
+    """Copy the consumer name from the subject of a create request into the consumer configuration.
 
-    ``tokens`` stand behind ``CONSUMER.CREATE`` or, where ``durable``, ``CONSUMER.DURABLE.CREATE``: the stream, then
-    the name, then the tokens of a filter.  The name goes into the configuration.
+    Return an error if the request subject contradicts the request body (CON-API-004 to CON-API-006).
+
+    ``tokens`` are the subject tokens after ``CONSUMER.CREATE``, or after ``CONSUMER.DURABLE.CREATE`` if ``durable`` is
+    true. These tokens are the stream name, the consumer name and the filter subject, in that order.
     """
     stream, config = tokens[0], request.config
     if request.stream_name != stream:
@@ -174,7 +179,7 @@ def apply_create_subject(
 
 
 def _check_durable(config: ConsumerConfig, *, named: bool, durable: bool) -> ApiError | None:
-    """Check the durable name against the form of the subject (CON-API-005)."""
+    """Check that the durable name in the request body is consistent with the request subject (CON-API-005)."""
     if not named:
         return CONSUMER_EPHEMERAL_WITH_DURABLE_NAME if config.durable_name else None
     if durable and not config.durable_name:
@@ -184,7 +189,7 @@ def _check_durable(config: ConsumerConfig, *, named: bool, durable: bool) -> Api
 
 
 def _check_filter(config: ConsumerConfig, subject: str) -> ApiError | None:
-    """Check the filter against the one in the subject (CON-API-006)."""
+    """Check that the filter in the request body matches the filter in the request subject (CON-API-006)."""
     if not subject:
         return None
     if config.filter_subjects:
@@ -193,7 +198,7 @@ def _check_filter(config: ConsumerConfig, subject: str) -> ApiError | None:
 
 
 def consumer_config_of(record: Record) -> ConsumerConfig:
-    """Return the configuration that was read, before any default."""
+    """Build a consumer configuration from decoded JSON fields, without applying defaults."""
     return ConsumerConfig(
         durable_name=record.text("durable_name"),
         name=record.text("name"),
@@ -234,5 +239,5 @@ def consumer_config_of(record: Record) -> ConsumerConfig:
 
 
 def _time_or_none(time: Nanos | None) -> Nanos | None:
-    """Return ``time``, or None for the zero time, which says nothing."""
+    """Return ``time``, or None if ``time`` is Go's zero time, which means that the field is unset."""
     return None if time == NEVER else time

@@ -1,7 +1,8 @@
-"""What clients send beside the API's endpoints: pull requests, delayed naks, direct gets.
+"""Decoders for pull requests, delayed naks and direct get requests.
 
-These bodies are read leniently under every profile: unknown fields are ignored, there is one JSON value, and faults are
-worded without offsets (CON-PUL-002, CON-PUL-014, STR-DIR-003).
+These request bodies are decoded leniently, regardless of the emulated nats-server version. Unknown fields are ignored,
+the body must contain a single JSON value, and error messages do not include byte offsets (CON-PUL-002, CON-PUL-014,
+STR-DIR-003).
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ _INTEGER: Final = re.compile(rb"[+-]?[0-9]{1,18}")
 @final
 @dataclass(slots=True)
 class PullDemand:
-    """A pull request: how much, for how long; 0 says nothing, ``error`` is the reason of a 400 (CON-PUL-002)."""
+    """A decoded pull request, in which a value of 0 means that the field is unset (CON-PUL-002).
+
+    If the pull request is invalid, ``error`` holds the description for the 400 status reply.
+    """
 
     batch: int = 1
     expires: Nanos = 0
@@ -59,7 +63,10 @@ class PullDemand:
 @final
 @dataclass(slots=True)
 class DirectGetRequest:
-    """A direct get; ``refusal`` is the status line to answer instead, empty where there is none (STR-DIR-003)."""
+    """A decoded direct get request (STR-DIR-003).
+
+    ``refusal`` holds the error status line for an invalid request, and is empty for a valid request.
+    """
 
     seq: Seq = 0
     last_by_subj: str = ""
@@ -75,7 +82,10 @@ class DirectGetRequest:
 
 
 def decode_pull_request(body: bytes) -> PullDemand:
-    """Read a pull request: nothing, a number, or JSON; any other text asks for one message."""
+    """Decode a pull request, whose body is empty, a batch size or a JSON object.
+
+    Any other body is treated as a request for one message.
+    """
     text = body.strip(_BLANKS)
     if not text.startswith(b"{"):
         return PullDemand(int(text) if _INTEGER.fullmatch(text) else 1)
@@ -99,9 +109,10 @@ def decode_pull_request(body: bytes) -> PullDemand:
 
 
 def decode_nak_delay(text: bytes) -> Nanos:
-    """Return the delay behind ``-NAK``, as JSON or as a duration; what is neither is no delay, 0 (CON-ACK-005).
+    """Return the redelivery delay that follows ``-NAK``, given as JSON or as a duration string (CON-ACK-005).
 
-    One that is not positive is as short as can be, and still one.
+    Return 0 (no delay) if the text cannot be parsed. A zero or negative delay is rounded up to 1 ns, so the message
+    still counts as a delayed nak.
     """
     text = text.strip(_BLANKS)
     if not text.startswith(b"{"):
@@ -113,7 +124,7 @@ def decode_nak_delay(text: bytes) -> Nanos:
 
 
 def decode_direct_get(body: bytes) -> DirectGetRequest:
-    """Read the body of ``DIRECT.GET.<stream>``."""
+    """Decode the body of a ``DIRECT.GET.<stream>`` request."""
     if not body:
         return DirectGetRequest(refusal="408 Empty Request")
     request = _direct_get(body)
@@ -123,7 +134,7 @@ def decode_direct_get(body: bytes) -> DirectGetRequest:
 
 
 def decode_direct_last(body: bytes, subject: str) -> DirectGetRequest:
-    """Read the body of ``DIRECT.GET.<stream>.<subject>``, which may say nothing but ``no_hdr``."""
+    """Decode the body of a ``DIRECT.GET.<stream>.<subject>`` request, in which only ``no_hdr`` may be set."""
     request = _direct_get(body) if body else DirectGetRequest()
     plain = DirectGetRequest(no_hdr=request.no_hdr, refusal=request.refusal)
     if request != plain:
@@ -133,7 +144,7 @@ def decode_direct_last(body: bytes, subject: str) -> DirectGetRequest:
 
 
 def _pull_contradiction(record: Record) -> str:
-    """Return why any consumer refuses a request (CON-PUL-010)."""
+    """Return an error message if a pull request is invalid for every consumer, or an empty string (CON-PUL-010)."""
     too_large = record.integer("idle_heartbeat") * 2 > max(record.integer("expires"), 0)
     return "heartbeat value too large" if too_large else ""
 
@@ -157,7 +168,10 @@ def _direct_get(body: bytes) -> DirectGetRequest:
 
 
 def _direct_get_contradiction(request: DirectGetRequest) -> str:
-    """Return the status of a request that selects nothing or contradicts itself (STR-DIR-004), or ""."""
+    """Return the error status for a direct get request with missing or conflicting selectors (STR-DIR-004).
+
+    Return an empty string if the request is valid.
+    """
     by_time, last, following = request.start_time is not None, request.last_by_subj, request.next_by_subj
     if not (request.seq or last or following or by_time or request.multi_last):
         return "408 Empty Request"

@@ -1,8 +1,11 @@
-"""From JSON values to typed ones: every request is a table of its fields, and this reads such tables.
+"""Decoding of JSON requests into typed values, driven by a table of the fields of each request type.
 
-The rules are nats-server's (STR-API-024 to STR-API-028).  The first fault in the order of the text is the answer.
-Names match in any case.  ``null`` leaves a plain field as it is and clears a list, a map or an optional structure.
-A name that comes twice is read twice into the same field: maps and structures merge, everything else is replaced.
+The decoding rules match nats-server (STR-API-024 to STR-API-028):
+
+- If a request has several errors, the response reports the error that comes first in the JSON text.
+- Field names are case-insensitive.
+- ``null`` leaves a scalar field unchanged, and clears a list, a map or an optional struct.
+- If a field appears twice, maps and structs are merged, and values of any other type are replaced.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from refjs.types.units import Nanos
 
 @final
 class Record:
-    """The fields of a structure that a request named, by their names."""
+    """The decoded fields of one JSON object in a request, keyed by field name."""
 
     __slots__ = ("values",)
 
@@ -29,52 +32,52 @@ class Record:
         self.values: dict[str, Value] = {}
 
     def text(self, name: str, default: str = "") -> str:
-        """Return a text or an enumeration's word."""
+        """Return the value of a string or enum field."""
         value = self.values.get(name, default)
         assert isinstance(value, str), name
         return value
 
     def integer(self, name: str, default: int = 0) -> int:
-        """Return a number or a duration in ns."""
+        """Return the value of an integer field, or of a duration field in nanoseconds."""
         value = self.values.get(name, default)
         assert isinstance(value, int), name
         return value
 
     def flag(self, name: str) -> bool:
-        """Return a truth value."""
+        """Return the value of a boolean field."""
         value = self.values.get(name, False)
         assert isinstance(value, bool), name
         return value
 
     def time(self, name: str) -> Nanos | None:
-        """Return a time, or None where there is none."""
+        """Return the value of a time field, or None if the field is unset."""
         value = self.values.get(name)
         assert value is None or isinstance(value, int), name
         return value
 
     def texts(self, name: str) -> list[str]:
-        """Return a list of texts."""
+        """Return the value of a field that holds a list of strings."""
         value = self.values.get(name)
         return [item for item in value if isinstance(item, str)] if isinstance(value, list) else []
 
     def integers(self, name: str) -> list[int]:
-        """Return a list of numbers."""
+        """Return the value of a field that holds a list of integers."""
         value = self.values.get(name)
         return [item for item in value if isinstance(item, int)] if isinstance(value, list) else []
 
     def text_map(self, name: str) -> dict[str, str]:
-        """Return a map of texts."""
+        """Return the value of a field that maps strings to strings."""
         value = self.values.get(name)
         return value if isinstance(value, dict) else {}
 
     def record(self, name: str) -> Record | None:
-        """Return a structure, or None where there is none."""
+        """Return the value of a struct field, or None if the field is unset."""
         value = self.values.get(name)
         assert value is None or isinstance(value, Record), name
         return value
 
     def records(self, name: str) -> list[Record]:
-        """Return a list of structures."""
+        """Return the value of a field that holds a list of structs."""
         value = self.values.get(name)
         return [item for item in value if isinstance(item, Record)] if isinstance(value, list) else []
 
@@ -83,31 +86,34 @@ Value: TypeAlias = bool | int | str | list[str] | list[int] | list["Record"] | d
 
 
 class FieldError(ValueError):
-    """A value does not fit its field; ``str(fault)`` says so in nats-server's words."""
+    """A JSON value is invalid for its field; the error message matches the message from nats-server."""
 
 
 class Kind(ABC):
-    """What a field may hold; ``go_type`` is how nats-server names it."""
+    """The type of a request field; ``go_type`` is the Go type name that nats-server uses in error messages."""
 
     def __init__(self, go_type: str) -> None:
         self.go_type = go_type
 
     @abstractmethod
     def read(self, node: Json, path: str, old: Value) -> Value:
-        """Return the value of ``node`` for the field ``path`` that held ``old``; raise ``FieldError``."""
+        """Decode ``node`` as the new value of the field at ``path``, whose previous value is ``old``.
+
+        Raise ``FieldError`` if the JSON value is invalid for the field.
+        """
 
     def read_leniently(self, node: Json, path: str, old: Value) -> Value:
-        """Read as ``read`` does, but ignore unknown fields."""
+        """Decode a JSON value like ``read``, but ignore unknown fields."""
         return self.read(node, path, old)
 
     def mismatch(self, node: Json, path: str) -> FieldError:
-        """Return the fault of a value of another kind."""
+        """Return the error for a JSON value of the wrong type."""
         return FieldError(f"json: cannot unmarshal {node.kind} into {_location_text(path)} of type {self.go_type}")
 
 
 @final
 class Text(Kind):
-    """A string."""
+    """A string field."""
 
     def read(self, node: Json, path: str, old: Value) -> Value:
         if node.kind == "null":
@@ -119,7 +125,7 @@ class Text(Kind):
 
 @final
 class Flag(Kind):
-    """``true`` or ``false``."""
+    """A boolean field."""
 
     def read(self, node: Json, path: str, old: Value) -> Value:
         if node.kind == "null":
@@ -131,7 +137,7 @@ class Flag(Kind):
 
 @final
 class Integer(Kind):
-    """A whole number in a range; neither decimals nor exponents are read."""
+    """An integer field with a fixed range, which rejects numbers with a decimal point or an exponent."""
 
     def __init__(self, go_type: str, low: int, high: int) -> None:
         super().__init__(go_type)
@@ -158,7 +164,7 @@ class Integer(Kind):
 
 @final
 class Time(Kind):
-    """A time as RFC 3339 text; ``null`` is none."""
+    """A time field in RFC 3339 format, where ``null`` means unset."""
 
     def read(self, node: Json, path: str, old: Value) -> Value:
         del old
@@ -174,9 +180,10 @@ class Time(Kind):
 
 @final
 class Word(Kind):
-    """A word of an enumeration, written without escapes; ``refusal`` is answered to anything else.
+    """An enum field, whose value must be one of ``words``, written without JSON escapes.
 
-    Its place for the source is filled.  ``synonyms`` are words that are read as others.
+    Any other value is rejected with the error message ``refusal``. The placeholders ``{quoted}`` and ``{raw}`` in the
+    error message are replaced with the rejected JSON text. ``synonyms`` maps alternative spellings to enum values.
     """
 
     def __init__(
@@ -203,7 +210,7 @@ class Word(Kind):
 
 @final
 class CompressionWord(Kind):
-    """The word of a compression, which nats-server reads as a plain string first."""
+    """The compression algorithm field, which nats-server decodes as a plain string before validating the value."""
 
     def read(self, node: Json, path: str, old: Value) -> Value:
         del path, old
@@ -216,7 +223,7 @@ class CompressionWord(Kind):
 
 @final
 class Texts(Kind):
-    """A list of strings."""
+    """A field that holds a list of strings."""
 
     def read(self, node: Json, path: str, old: Value) -> Value:
         del old
@@ -230,7 +237,7 @@ class Texts(Kind):
 
 @final
 class Durations(Kind):
-    """A list of durations."""
+    """A field that holds a list of durations."""
 
     def read(self, node: Json, path: str, old: Value) -> Value:
         del old
@@ -244,7 +251,7 @@ class Durations(Kind):
 
 @final
 class TextMap(Kind):
-    """A map from strings to strings."""
+    """A field that maps strings to strings."""
 
     def read(self, node: Json, path: str, old: Value) -> Value:
         if node.kind == "null":
@@ -261,7 +268,7 @@ class TextMap(Kind):
 
 @final
 class Struct(Kind):
-    """A structure with fields of its own; ``null`` is none."""
+    """A field that holds a nested struct, where ``null`` means unset."""
 
     def __init__(self, go_type: str, fields: Mapping[str, Kind]) -> None:
         super().__init__(go_type)
@@ -283,7 +290,7 @@ class Struct(Kind):
         return record
 
     def read_into(self, record: Record, node: Json, path: str, *, strict: bool) -> None:
-        """Read the members of ``node``; a name that is no field is a fault where ``strict``, else ignored."""
+        """Decode the fields of a JSON object into ``record``; unknown fields are an error only in strict mode."""
         for key, item in zip(node.keys, node.items, strict=True):
             name = key if key in self.fields else _folded(key)
             kind = self.fields.get(name)
@@ -296,7 +303,7 @@ class Struct(Kind):
 
 @final
 class Structs(Kind):
-    """A list of structures."""
+    """A field that holds a list of structs."""
 
     def __init__(self, element: Struct) -> None:
         super().__init__(f"[]*{element.go_type}")
@@ -335,7 +342,7 @@ TEXT_MAP: Final = TextMap("map[string]string")
 
 
 def decode(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
-    """Return what ``body`` says about the fields of ``request``; nothing is an empty record (STR-API-008)."""
+    """Decode ``body`` using the field definitions in ``request``; an empty body gives an empty record (STR-API-008)."""
     record = Record()
     values, fault = read_values(body)
     name = request.go_type.rpartition(".")[2]
@@ -353,7 +360,11 @@ def decode(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
 
 
 def _forget_newer(record: Record, profile: Profile) -> None:
-    """Treat what came with later releases as any unknown field; raise ``FieldError`` where that is refused."""
+    """Treat fields that are newer than the emulated nats-server version as unknown fields.
+
+    Raise ``FieldError`` if the emulated version rejects unknown fields. Otherwise remove the newer fields from
+    ``record``.
+    """
     for name, value in list(record.values.items()):
         if name in profile.newer_members:
             if profile.strict_json:
@@ -365,9 +376,10 @@ def _forget_newer(record: Record, profile: Profile) -> None:
 
 
 def decode_leniently(body: bytes, request: Struct) -> Record | str:
-    """Return the fields of the only value of ``body``, or what is wrong with it; null says nothing.
+    """Decode a body that contains a single JSON value, or return an error message if the body is invalid.
 
-    Unknown fields are ignored under every profile, and faults are worded without offsets.
+    A body of ``null`` gives an empty record. Unknown fields are ignored regardless of the emulated nats-server version.
+    Error messages do not include byte offsets.
     """
     record = Record()
     try:
@@ -382,12 +394,12 @@ def decode_leniently(body: bytes, request: Struct) -> Record | str:
 
 
 def decode_optional(body: bytes, request: Struct, profile: Profile) -> Record | ApiError:
-    """Read a body that may be left out: whatever does not begin like JSON is ignored (STR-API-010)."""
+    """Decode an optional request body, ignoring a body that does not start with ``{`` or ``[`` (STR-API-010)."""
     return decode(body if body.lstrip(_BLANKS)[:1] in (b"{", b"[") else b"", request, profile)
 
 
 def is_empty_request(body: bytes) -> bool:
-    """Tell whether ``body`` asks for nothing: no bytes, or an object without members (STR-API-009)."""
+    """Return whether a request body is empty or is an empty JSON object (STR-API-009)."""
     if not body:
         return True
     stripped = body.strip(_BLANKS)
@@ -395,19 +407,19 @@ def is_empty_request(body: bytes) -> bool:
 
 
 def _invalid_json(reason: str, profile: Profile) -> ApiError:
-    """Return the refusal of a body; up to 2.10 it did not tell why (ERR-GEN-008)."""
+    """Return the "invalid JSON" error, which omits the reason in nats-server 2.10 and earlier (ERR-GEN-008)."""
     if profile.invalid_json_reason:
         return INVALID_JSON.filled(reason)
     return ApiError(INVALID_JSON.status, INVALID_JSON.code, "invalid JSON")
 
 
 def _folded(name: str) -> str:
-    """Return ``name`` as it is compared where no field bears it: without regard to case."""
+    """Case-fold a JSON key so that it can be matched against field names case-insensitively."""
     return name.lower().replace("\u017f", "s")
 
 
 def _location_text(path: str) -> str:
-    """Return nats-server's words for the place of a value: the whole, a field, or an element of a list."""
+    """Return the phrase that nats-server's error messages use for a top-level value, a field or a list element."""
     if not path:
         return "Go value"
     return path if path.rpartition(".")[2].isdigit() else f"Go struct field {path}"

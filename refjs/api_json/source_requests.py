@@ -1,4 +1,7 @@
-"""What a stream asks of the origins it copies from, and what it reads of their answers (STR-MIR-009, STR-SRC-007)."""
+"""The request that a mirror or source sends to create a consumer on its origin stream, and the decoded response.
+
+The format of the request is specified by STR-MIR-009 and STR-SRC-007.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from refjs.types.time_text import format_time
 from refjs.types.units import SECOND, Nanos, Seq
 
 HEARTBEAT_NS: Final[Nanos] = SECOND
-"""How often the origin tells that it is there while it has nothing to send."""
+"""The interval at which the consumer on the origin stream sends idle heartbeats."""
 
 _ACK_WAIT_NS: Final[Nanos] = 22 * 3600 * SECOND
 _INACTIVE_NS: Final[Nanos] = 10 * SECOND
@@ -29,7 +32,10 @@ _ANSWER: Final = Struct(
 @final
 @dataclass(slots=True)
 class CopyRequest:
-    """A consumer that copies; ``start_seq`` 0 and ``start_time`` None begin with the first message there is."""
+    """A request to create the consumer through which a mirror or source reads its origin stream.
+
+    If ``start_seq`` is 0 and ``start_time`` is None, the consumer starts at the first available message.
+    """
 
     stream: str
     name: str
@@ -39,15 +45,15 @@ class CopyRequest:
     start_time: Nanos | None = None
     metadata: dict[str, str] = field(default_factory=dict)
     knows_sourcing: bool = True
-    """Whether the origin's release has consumers made for copying; older ones refuse the field that says so."""
+    """Whether the origin server supports the ``sourcing`` consumer field, which older versions reject."""
 
     def subject(self) -> str:
-        """Return the tokens of the request behind the prefix of the API (CON-API-006)."""
+        """Return the request subject without the JetStream API prefix (CON-API-006)."""
         plain = f"CONSUMER.CREATE.{self.stream}"
         return f"{plain}.{self.name}.{self.filters[0]}" if len(self.filters) == 1 else plain
 
     def body(self) -> bytes:
-        """Return the body of the request."""
+        """Encode the JSON body of the consumer create request."""
         config = Members()
         config.text("name", self.name)
         if self.start_seq:
@@ -84,21 +90,21 @@ class CopyRequest:
 @final
 @dataclass(slots=True)
 class CopyAnswer:
-    """The origin's answer: ``error``, or how much there is to copy behind which delivery of the consumer."""
+    """The origin server's response to a consumer create request: an error, or the consumer's position and backlog."""
 
     error: ApiError | None
     name: str = ""
-    """The consumer as the origin calls it."""
+    """The name of the consumer on the origin stream."""
     consumer_seq: Seq = 0
     stream_seq: Seq = 0
-    """Up to where the origin has nothing for us."""
+    """The origin stream's sequence up to which there are no messages left to copy."""
     num_pending: int = 0
     flow_control: bool = False
-    """Whether what arrived is acknowledged by flow control."""
+    """Whether the consumer uses flow control replies to acknowledge delivered messages."""
 
 
 def decode_copy_answer(body: bytes) -> CopyAnswer:
-    """Read the answer to a ``CopyRequest``; what cannot be read is an error without a code."""
+    """Decode the response to a ``CopyRequest``; an unparsable response becomes an error with error code 0."""
     record = decode_leniently(body, _ANSWER)
     if isinstance(record, str):
         return CopyAnswer(ApiError(500, 0, record))

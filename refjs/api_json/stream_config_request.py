@@ -1,7 +1,4 @@
-"""CREATE and UPDATE of a stream: the table of their fields, and the configuration that they ask for.
-
-Fields that nats-server knows and refjs does not carry out yet are read and, where they say something, refused loudly.
-"""
+"""Field definitions and decoder for the stream configuration in STREAM.CREATE and STREAM.UPDATE requests."""
 
 from __future__ import annotations
 
@@ -112,14 +109,14 @@ STREAM_CONFIG: Final = Struct(
 @final
 @dataclass(slots=True)
 class StreamConfigRequest:
-    """CREATE or UPDATE: the configuration as it was sent, before any default (STR-CFG-039)."""
+    """A STREAM.CREATE or STREAM.UPDATE request, before defaults are applied to the configuration (STR-CFG-039)."""
 
     config: StreamConfig
     pedantic: bool
 
 
 def decode_stream_config(body: bytes, profile: Profile) -> StreamConfigRequest | ApiError:
-    """Read CREATE and UPDATE."""
+    """Decode the body of a STREAM.CREATE or STREAM.UPDATE request."""
     record = decode(body, STREAM_CONFIG, profile)
     if isinstance(record, ApiError):
         return record
@@ -127,7 +124,7 @@ def decode_stream_config(body: bytes, profile: Profile) -> StreamConfigRequest |
 
 
 def stream_config_of(record: Record) -> StreamConfig:
-    """Return the configuration that was read, before any default."""
+    """Build a stream configuration from decoded JSON fields, without applying defaults."""
     return StreamConfig(
         name=record.text("name"),
         description=record.text("description"),

@@ -1,4 +1,4 @@
-"""The requests about streams that exist: each a table of its fields and a record of what it asks for."""
+"""Field definitions and decoders for API requests that operate on existing streams."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ _STREAM_LIST: Final = Struct("server.JSApiStreamListRequest", {"offset": INT, "s
 @final
 @dataclass(slots=True)
 class PurgeRequest:
-    """PURGE: what to remove; empty and 0 say nothing (STR-PRG-001)."""
+    """A STREAM.PURGE request, in which an empty string or 0 means that the field is unset (STR-PRG-001)."""
 
     filter: str = ""
     seq: Seq = 0
@@ -58,7 +58,7 @@ class PurgeRequest:
 @final
 @dataclass(slots=True)
 class MessageGetRequest:
-    """MSG.GET: which message; exactly one selector is set (STR-MGET-001)."""
+    """A STREAM.MSG.GET request, which selects one message by sequence, subject or time (STR-MGET-001)."""
 
     seq: Seq = 0
     last_by_subj: str = ""
@@ -70,7 +70,7 @@ class MessageGetRequest:
 @final
 @dataclass(slots=True)
 class MessageDeleteRequest:
-    """MSG.DELETE: which message, and whether its data may stay on the disk (STR-MDEL-001)."""
+    """A STREAM.MSG.DELETE request; ``no_erase`` allows the message data to remain on disk (STR-MDEL-001)."""
 
     seq: Seq = 0
     no_erase: bool = False
@@ -79,7 +79,7 @@ class MessageDeleteRequest:
 @final
 @dataclass(slots=True)
 class StreamInfoRequest:
-    """INFO: which details to add to the state (STR-INF-003, STR-INF-004)."""
+    """A STREAM.INFO request, which can ask for deleted sequences and per-subject counts (STR-INF-003, STR-INF-004)."""
 
     deleted_details: bool = False
     subjects_filter: str = ""
@@ -89,14 +89,14 @@ class StreamInfoRequest:
 @final
 @dataclass(slots=True)
 class StreamPageRequest:
-    """NAMES or LIST: from which entry on, and only streams that collide with ``subject`` (STR-INF-012)."""
+    """A STREAM.NAMES or STREAM.LIST request, with a page offset and an optional subject filter (STR-INF-012)."""
 
     offset: int = 0
     subject: str = ""
 
 
 def decode_purge(body: bytes, profile: Profile) -> PurgeRequest | ApiError:
-    """Read PURGE; ``seq`` and ``keep`` exclude one another (STR-PRG-001)."""
+    """Decode a STREAM.PURGE request, in which ``seq`` and ``keep`` are mutually exclusive (STR-PRG-001)."""
     record = decode_optional(body, _PURGE, profile)
     if isinstance(record, ApiError):
         return record
@@ -105,7 +105,10 @@ def decode_purge(body: bytes, profile: Profile) -> PurgeRequest | ApiError:
 
 
 def decode_message_get(body: bytes, profile: Profile) -> MessageGetRequest | ApiError:
-    """Read MSG.GET; none or contradictory selectors, and the batch form, are a bad request (STR-MGET-002)."""
+    """Decode a STREAM.MSG.GET request (STR-MGET-002).
+
+    Return a "bad request" error if the message selectors are missing or conflicting, or if the client requests a batch.
+    """
     if is_empty_request(body):
         return BAD_REQUEST
     record = decode(body, MESSAGE_GET, profile)
@@ -123,7 +126,7 @@ def decode_message_get(body: bytes, profile: Profile) -> MessageGetRequest | Api
 
 
 def decode_message_delete(body: bytes, profile: Profile) -> MessageDeleteRequest | ApiError:
-    """Read MSG.DELETE; an empty request is a bad one (STR-MDEL-003)."""
+    """Decode a STREAM.MSG.DELETE request, returning a "bad request" error for an empty body (STR-MDEL-003)."""
     if is_empty_request(body):
         return BAD_REQUEST
     record = decode(body, _MESSAGE_DELETE, profile)
@@ -133,7 +136,7 @@ def decode_message_delete(body: bytes, profile: Profile) -> MessageDeleteRequest
 
 
 def decode_stream_info(body: bytes, profile: Profile) -> StreamInfoRequest | ApiError:
-    """Read INFO."""
+    """Decode the body of a STREAM.INFO request."""
     record = decode_optional(body, _STREAM_INFO, profile)
     if isinstance(record, ApiError):
         return record
@@ -143,12 +146,12 @@ def decode_stream_info(body: bytes, profile: Profile) -> StreamInfoRequest | Api
 
 
 def decode_stream_names(body: bytes, profile: Profile) -> StreamPageRequest | ApiError:
-    """Read NAMES."""
+    """Decode the body of a STREAM.NAMES request."""
     return _stream_page(body, _STREAM_NAMES, profile)
 
 
 def decode_stream_list(body: bytes, profile: Profile) -> StreamPageRequest | ApiError:
-    """Read LIST."""
+    """Decode the body of a STREAM.LIST request."""
     return _stream_page(body, _STREAM_LIST, profile)
 
 
@@ -160,7 +163,10 @@ def _stream_page(body: bytes, request: Struct, profile: Profile) -> StreamPageRe
 
 
 def _selects_one(request: MessageGetRequest) -> bool:
-    """Tell whether the selectors of MSG.GET name one message: ``seq`` may only join ``next_by_subj``."""
+    """Return whether a STREAM.MSG.GET request has a valid combination of message selectors.
+
+    ``last_by_subj`` must be used alone, and ``seq`` can be combined only with ``next_by_subj``.
+    """
     by_time = request.start_time is not None
     if request.last_by_subj:
         return not (request.seq or request.next_by_subj or by_time)

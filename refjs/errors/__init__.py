@@ -1,1 +1,1 @@
-"""The table of API errors."""
+"""The table of JetStream API errors."""

@@ -1,8 +1,8 @@
-"""The table of JetStream API errors: every error that a request or a publish can be answered with.
+"""Every error that the JetStream API can return for a request or a publish.
 
-One row per line, in the order of the code, under the name that NATS gives it.  An error is an ordinary value that a
-function returns; nothing raises it.  A text may hold places in braces, which ``filled`` fills (catalogue
-docs/spec/errors.md, whose table a test compares with this one).
+The errors are sorted by error code and named after the corresponding NATS errors. Functions return API errors as
+ordinary values and never raise them. An error description can contain placeholders in braces, which ``ApiError.filled``
+replaces with values. A test checks that this error table matches the table in docs/spec/errors.md.
 """
 
 from __future__ import annotations
@@ -13,25 +13,25 @@ from refjs.types.json_text import quote
 
 
 class ApiError(NamedTuple):
-    """One API error: the HTTP-like status, the code that clients match on, and the text (ERR-GEN-003)."""
+    """An API error, with an HTTP-style status, an error code for clients, and a description (ERR-GEN-003)."""
 
     status: int
     code: int
     text: str
 
     def filled(self, *values: str | int) -> ApiError:
-        """Return this error with the places of its text filled by ``values``, from left to right."""
+        """Return a copy of this error with its placeholders replaced by ``values``, from left to right."""
         first, *rest = self.text.split("{")
         assert len(rest) == len(values), f"{self.text!r} does not take {len(values)} values"
         text = first + "".join(f"{value}{part.partition('}')[2]}" for value, part in zip(values, rest, strict=True))
         return ApiError(self.status, self.code, text)
 
     def is_kind(self, row: ApiError) -> bool:
-        """Tell whether this is an error of ``row``'s code, whatever fills its text."""
+        """Return whether this error has the same error code as ``row``, regardless of the description."""
         return self.code == row.code
 
     def to_json(self) -> str:
-        """Return the error object of an answer; an empty text is left out (ERR-GEN-001)."""
+        """Encode this error as the ``error`` object of a response, omitting an empty description (ERR-GEN-001)."""
         description = f',"description":{quote(self.text)}' if self.text else ""
         return f'{{"code":{self.status},"err_code":{self.code}{description}}}'
 

@@ -1,1 +1,1 @@
-"""JetStream on one server."""
+"""The JetStream subsystem of one server."""

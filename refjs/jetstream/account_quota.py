@@ -1,7 +1,8 @@
-"""What JetStream of one account may take: bytes, streams, consumers (CFG-JS-003, PRO-AUT-010).
+"""Per-account JetStream limits on bytes, streams and consumers (CFG-JS-003, PRO-AUT-010).
 
-Bytes that a stream's ``max_bytes`` promises are reserved for it; what is stored is counted besides.  Asked by the
-leader before something is proposed: what was promised to one is not taken back because another came at the same time.
+A stream reserves ``max_bytes`` bytes of its account's quota. Stored bytes are counted separately from reserved bytes.
+The leader checks the limits before it proposes a change, so a concurrent request cannot invalidate a request that was
+already accepted.
 """
 
 from __future__ import annotations
@@ -21,15 +22,18 @@ if TYPE_CHECKING:
     from refjs.types.records import AccountLimitsInfo
 
 _OVERHEAD_MAX: Final = 256
-"""What a message takes besides its body, but for extraordinary subjects."""
+"""An upper bound on the bytes that a message uses in addition to its body, unless its subject is unusually long."""
 UNLIMITED: Final = JetStreamLimits()
 _NO_TIER: Final = JetStreamLimits(0, 0, 0, 0, 0, 0, 0)
-"""Of streams with a number of replicas for which no tier is claimed."""
+"""The limits for streams whose replica count has no configured tier."""
 
 
 @final
 class AccountQuota:
-    """The limits of one account within those of the ``server``; of its streams, some are ``kept`` here."""
+    """The JetStream limits of one account, combined with the server-wide limits.
+
+    The ``kept`` callback returns the account's streams that are hosted on this server.
+    """
 
     def __init__(
         self,
@@ -43,25 +47,25 @@ class AccountQuota:
         self._configs = configs
         self._server = server
         self.bounds_bytes = False
-        """Whether there is anything to ask before each message is stored."""
+        """Whether a byte limit must be checked before each message is stored."""
         self.is_watched = True
-        """Whether ``is_due`` has to be asked at all."""
+        """Whether any storage limit applies, so that the publish path has to call ``is_due``."""
         self.refresh()
 
     @property
     def _limits(self) -> JetStreamLimits:
-        """The limits of the account; where they are told by tier, those of streams with one replica."""
+        """The account's limits, or the limits of the R1 tier if the account has tiered limits."""
         return self._limits_of(1)
 
     def _limits_of(self, replicas: int) -> JetStreamLimits:
-        """Return the limits for streams with so many replicas."""
+        """Return the limits for streams with the given replica count."""
         if self._tiers:
             return self._tiers.get(tier_name(replicas), _NO_TIER)
         limits = self._account.config.jetstream
         return UNLIMITED if limits is None else limits
 
     def refresh(self) -> None:
-        """Follow the account's configuration."""
+        """Reload the limits from the account's configuration."""
         self._tiers = dict(self._account.config.jetstream_tiers)
         bounded = any(
             max(each.max_memory, each.max_storage) > NO_LIMIT for each in self._tiers.values() or [self._limits]
@@ -72,7 +76,10 @@ class AccountQuota:
     # -- streams --------------------------------------------------------------------------------------------------
 
     def check_new(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> ApiError | None:
-        """Return why a stream of ``config`` may not be created beside ``streams`` (also where its name is taken)."""
+        """Return an error if the account's limits do not allow a new stream in addition to ``streams``.
+
+        The limits are also checked if a stream with the same name already exists.
+        """
         if self._tiers and tier_name(config.num_replicas) not in self._tiers:
             return table.NO_LIMITS
         limits = self._limits_of(config.num_replicas)
@@ -81,7 +88,7 @@ class AccountQuota:
         return self.check_reserved(config, streams) or self.check_stream(config)
 
     def check_stream(self, config: StreamConfig) -> ApiError | None:
-        """Return why no stream may be as ``config`` says, whatever there is besides."""
+        """Return an error if a stream configuration violates one of the account's per-stream limits."""
         limits = self._limits_of(config.num_replicas)
         in_memory = config.storage is StorageKind.MEMORY
         largest = limits.memory_max_stream_bytes if in_memory else limits.storage_max_stream_bytes
@@ -94,11 +101,11 @@ class AccountQuota:
         return None
 
     def check_window(self, config: StreamConfig, asked: StreamConfig) -> ApiError | None:
-        """Bound the duplicate window of ``config`` as the server says; return why the ``asked`` one is too long."""
+        """Cap the duplicate window at the server's limit, or return an error if the requested window is longer."""
         return self._server.check_window(config, asked.duplicate_window)
 
     def check_reserved(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> ApiError | None:
-        """Return why the bytes that ``config`` asks for are not to be had; without ``max_bytes`` that is one."""
+        """Return an error if the stream's ``max_bytes`` cannot be reserved; a stream without a limit needs one byte."""
         limit = _bytes(self._limits_of(config.num_replicas), config.storage)
         peers = self._of_tier(config, streams)
         others = [each for name, each in peers.items() if name != config.name and each.storage is config.storage]
@@ -110,28 +117,28 @@ class AccountQuota:
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
 
     def _of_tier(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> dict[str, StreamConfig]:
-        """Return those of ``streams`` that share their limits with one of ``config``."""
+        """Return the streams that are in the same limits tier as a stream with the configuration ``config``."""
         if not self._tiers:
             return streams
         return {name: each for name, each in streams.items() if each.num_replicas == config.num_replicas}
 
-    # -- what the server asks ---------------------------------------------------------------------------------------
+    # -- usage for server-wide limits -------------------------------------------------------------------------------
 
     def reserved(self, storage: StorageKind, without: str) -> int:
-        """Return what is promised to streams other than ``without``."""
+        """Return the number of bytes reserved by all of the account's streams except the stream named ``without``."""
         others = [each for name, each in self._configs.items() if name != without and each.storage is storage]
         return sum(max(each.max_bytes, 0) for each in others)
 
     def used(self, storage: StorageKind) -> int:
-        """Return how many bytes are stored."""
+        """Return the number of bytes that the account stores on this server in the given storage type."""
         return sum(stream.store.bytes for stream in self._kept() if stream.store.storage is storage)
 
     # -- messages -------------------------------------------------------------------------------------------------
 
     def exceeded_by(self, config: StreamConfig, size: int) -> bool:
-        """Tell whether ``size`` bytes more in a stream of ``config`` are more than the account may keep (STR-ACC-002).
+        """Return whether storing ``size`` more bytes in a stream would exceed the account's limit (STR-ACC-002).
 
-        Each replica counts, but in a tier, whose limit is for one of them.
+        Every replica counts toward an account-wide limit. A tiered limit counts only one replica of each stream.
         """
         limit = _bytes(self._limits_of(config.num_replicas), config.storage)
         if limit == NO_LIMIT:
@@ -144,21 +151,21 @@ class AccountQuota:
         return used > limit
 
     def is_due(self, size: int) -> bool:
-        """Tell whether there is anything to ask before a message with a body of ``size`` bytes is stored."""
+        """Return whether the limits must be checked before storing a message with a body of ``size`` bytes."""
         return self._server.is_due(size + _OVERHEAD_MAX) or self.bounds_bytes
 
     def has_room(self, config: StreamConfig, size: int) -> bool:
-        """Tell whether ``size`` bytes more are no more than account and server may keep."""
+        """Return whether ``size`` more bytes fit within both the account's limit and the server's limit."""
         return not self.exceeded_by(config, size) and self._server.has_room(config.storage, size)
 
     def exhausts_server(self, storage: StorageKind, size: int) -> bool:
-        """Tell whether all accounts together store more than they may, before a message of ``size`` bytes."""
+        """Return whether the server-wide storage limit is exceeded, before storing a message of ``size`` bytes."""
         return self._server.is_exhausted(storage, size)
 
     # -- consumers ------------------------------------------------------------------------------------------------
 
     def consumers_max(self, stream: StreamConfig, default: int) -> int:
-        """Return how many consumers a stream may have; 0 for any number."""
+        """Return the maximum number of consumers for a stream, or 0 if the number is unlimited."""
         bounds = [
             limit for limit in (stream.max_consumers, self._limits_of(stream.num_replicas).max_consumers) if limit > 0
         ]
@@ -166,28 +173,28 @@ class AccountQuota:
 
     @property
     def ack_pending_max(self) -> int:
-        """How many messages of one consumer may wait for their acknowledgement; 0 or less for any number."""
+        """The maximum number of unacknowledged messages per consumer, or 0 if the number is unlimited."""
         bounds = [most for most in (self._limits.max_ack_pending, self._server.bounds.max_ack_pending) if most > 0]
         return min(bounds, default=0)
 
     @property
     def request_batch_max(self) -> int:
-        """How many messages one request may ask for; 0 for any number."""
+        """The maximum batch size of a pull request, or 0 if the batch size is unlimited."""
         return self._server.bounds.max_request_batch
 
-    # -- looking --------------------------------------------------------------------------------------------------
+    # -- queries --------------------------------------------------------------------------------------------------
 
     def shown(self) -> AccountLimitsInfo:
-        """Return the limits as ``$JS.API.INFO`` shows them (STR-API-020)."""
+        """Return the account's limits for the ``$JS.API.INFO`` response (STR-API-020)."""
         return _shown(_NO_TIER if self._tiers else self._limits)
 
     def shown_tiers(self) -> dict[str, AccountLimitsInfo]:
-        """Return the limits by tier, in order of their names; none where there are no tiers."""
+        """Return the limits of each tier, sorted by tier name, or an empty dict if the account has no tiers."""
         return {name: _shown(self._tiers[name]) for name in sorted(self._tiers)}
 
 
 def tier_name(replicas: int) -> str:
-    """Return how the limits of streams with so many replicas are called."""
+    """Return the name of the limits tier for a replica count, such as ``R3``."""
     return f"R{replicas}"
 
 
@@ -196,7 +203,7 @@ def _bytes(limits: JetStreamLimits, storage: StorageKind) -> int:
 
 
 def _shown(limits: JetStreamLimits) -> AccountLimitsInfo:
-    from refjs.types.records import AccountLimitsInfo  # noqa: PLC0415 - there once the API answers
+    from refjs.types.records import AccountLimitsInfo  # noqa: PLC0415 - loaded on first use
 
     return AccountLimitsInfo(
         limits.max_memory,

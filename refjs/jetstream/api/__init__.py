@@ -1,1 +1,1 @@
-"""The API of JetStream: ``$JS.API.>``."""
+"""The JetStream API, which is served on ``$JS.API.>``."""

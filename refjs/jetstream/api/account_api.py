@@ -1,4 +1,4 @@
-"""``$JS.API.INFO``: what an account uses and may use (STR-API-020)."""
+"""The ``$JS.API.INFO`` endpoint, which reports an account's usage and limits (STR-API-020)."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ from refjs.types.records import AccountInfo
 
 @final
 class AccountApi:
-    """The account's own endpoint."""
+    """The handler for account info requests."""
 
     def __init__(self, engine: Engine, streams: AccountStreams) -> None:
         self._engine = engine
         self._streams = streams
 
     def info(self, request: ApiRequest) -> None:
-        """Answer with the account's figures."""
+        """Collect the usage of each stream from its leader, and then reply with the account info."""
         streams = self._streams
         gather(self._engine, streams, USAGE, list(streams.configs), lambda known: self._answer(request, known))
 
     def _answer(self, request: ApiRequest, known: dict[str, bytes]) -> None:
-        """Answer, with what was told of the usage of each stream."""
+        """Reply with the account info, using the usage that each stream leader reported."""
         streams = self._streams
         info = AccountInfo(
             streams=len(streams.assignments),
@@ -49,7 +49,7 @@ class AccountApi:
 
 
 def _count(info: AccountInfo, config: StreamConfig, usage: AccountUsage) -> None:
-    """Add what all replicas of a stream store, and what one reserves."""
+    """Add a stream's usage to the totals, counting stored bytes once per replica and reserved bytes only once."""
     info.consumers += usage.consumers
     if config.storage is StorageKind.MEMORY:
         info.memory += usage.size * config.num_replicas

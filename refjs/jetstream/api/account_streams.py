@@ -1,4 +1,4 @@
-"""The streams of one account: all that are assigned anywhere, and the hosts of those kept on this server."""
+"""The streams of one account: the cluster-wide stream assignments and the replicas hosted on this server."""
 
 from __future__ import annotations
 
@@ -26,36 +26,37 @@ _LEGIBLE_MAX: Final = 100
 
 @final
 class AccountStreams:
-    """What JetStream knows of one account."""
+    """The JetStream state of one account on this server."""
 
     def __init__(self, account: Account, server: ServerQuota) -> None:
         self.account = account
         self.assignments: dict[str, AssignStream] = {}
         self.configs: dict[str, StreamConfig] = {}
         self.coming: dict[str, StreamConfig] = {}
-        """New streams that are proposed here and not agreed yet: they count already."""
+        """New streams that this server has proposed; they count toward the account's limits before they are committed.
+        """
         self.updates: dict[str, deque[Callable[[], None]]] = {}
-        """Streams of which a change is proposed here and not agreed yet, and the updates that wait for that."""
+        """For each stream with an uncommitted change proposed by this server, the updates queued behind that change."""
         self._captured: Interest[str] = Interest()
         self.hosts: dict[str, StreamHost] = {}
         self.quota = AccountQuota(account, self._kept, self.configs, server)
         self.offline: dict[str, str] = {}
-        """Why streams are not served that are kept here (STR-CFG-038)."""
+        """The reason why each offline stream on this server cannot be served, by stream name (STR-CFG-038)."""
         self.offline_consumers: dict[tuple[str, str], str] = {}
-        """Why consumers are not served, by stream and name."""
+        """The reason why each offline consumer cannot be served, by stream name and consumer name."""
         self.restored: dict[str, StreamHost] = {}
-        """The hosts of streams that are filled already, and about to be assigned, by group."""
+        """The streams that have been restored from a backup and are about to be assigned, by group name."""
         self.request_order = RequestOrder()
         self.api_total = 0
         self.api_errors = 0
 
     def is_hidden(self, name: str) -> bool:
-        """Tell whether a stream is kept here whose files cannot be used."""
+        """Return whether this server hosts the named stream but cannot use the stream's files."""
         host = self.hosts.get(name)
         return host is not None and host.log.hidden
 
     def assign(self, assignment: AssignStream, config: StreamConfig) -> None:
-        """Note that a stream exists with ``config``, or has it now."""
+        """Record a new or updated stream assignment and its configuration."""
         self._release(assignment.name)
         self.assignments[assignment.name] = assignment
         self.configs[assignment.name] = config
@@ -63,11 +64,12 @@ class AccountStreams:
             self._captured.insert(subject.encode(), assignment.name)
 
     def new_group(self, name: str, rng: Rng) -> str:
-        """Return a name that no other group has, and that any disk takes for a file's."""
-        return intern(f"{_legible(self.account.name)}/{_legible(name)}-{rng.token(8).decode()}")  # as ``Reader.text``
+        """Generate a unique group name for a stream that is also a valid file name on any file system."""
+        # Interned, like the strings that ``Reader.text`` returns.
+        return intern(f"{_legible(self.account.name)}/{_legible(name)}-{rng.token(8).decode()}")
 
     def remove(self, name: str) -> AssignStream | None:
-        """Note that a stream exists no more; return what was known of it."""
+        """Remove a stream from the account and return its assignment, or None if the stream is unknown."""
         self._release(name)
         self.offline.pop(name, None)
         for key in [key for key in self.offline_consumers if key[0] == name]:
@@ -82,32 +84,35 @@ class AccountStreams:
                 self._captured.remove(subject.encode(), name)
 
     def go_on(self, name: str, waiting: deque[Callable[[], None]]) -> None:
-        """Let those go on that waited for a change of the stream, until one of them has proposed the next."""
+        """Run the queued updates of a stream in order, stopping when an update proposes another change."""
         while waiting and name not in self.updates:
             waiting.popleft()()
         if waiting:
             self.updates[name].extend(waiting)
 
     def forget_proposals(self) -> int:
-        """Forget what is proposed and not agreed; return how many updates waited for that, and go on no more."""
+        """Discard all uncommitted proposals, and return the number of queued updates that were dropped with them."""
         late = sum([len(waiting) for waiting in self.updates.values()])
         self.coming.clear()
         self.updates.clear()
         return late
 
     def expected(self) -> dict[str, StreamConfig]:
-        """Return the configurations of all streams, those that are coming among them."""
+        """Return the configurations of all streams, including new streams that are proposed but not yet committed."""
         return {**self.coming, **self.configs} if self.coming else self.configs
 
     def overlaps(self, config: StreamConfig) -> bool:
-        """Tell whether another stream captures a subject of ``config`` (STR-CRT-005)."""
+        """Return whether the subjects in ``config`` overlap with the subjects of another stream (STR-CRT-005)."""
         known = self.configs.get(config.name)
         ours = [] if known is None else [subject.encode() for subject in known.subjects]
         colliding = (self._captured.patterns_colliding(subject.encode()) for subject in config.subjects)
         return any(pattern not in ours for patterns in colliding for pattern in patterns)
 
     def names(self, subject: str) -> list[str]:
-        """Return the names of the streams that capture something of ``subject`` (empty: all), sorted (STR-INF-012)."""
+        """Return the sorted names of the streams whose subjects overlap with ``subject`` (STR-INF-012).
+
+        An empty ``subject`` matches every stream.
+        """
         wanted = subject.encode()
         return sorted(
             name
@@ -116,7 +121,7 @@ class AccountStreams:
         )
 
     def alternates(self, name: str) -> list[str]:
-        """Return the stream and its mirrors, none where it has no mirror (STR-INF-014)."""
+        """Return the names of a stream and its mirrors, or an empty list if the stream has no mirrors (STR-INF-014)."""
         mirrors = [
             each.name
             for each in self.configs.values()
@@ -125,16 +130,16 @@ class AccountStreams:
         return [name, *mirrors] if mirrors else []
 
     def _kept(self) -> list[Stream]:
-        """Return the streams that are kept here, but for those that a restore counts itself."""
+        """Return the streams hosted on this server, except for streams being restored, which are counted separately."""
         return [host.replica.stream for host in self.hosts.values() if host.restoring is None]
 
     def consumers(self) -> int:
-        """Return how many consumers the account has on this server."""
+        """Return the number of consumers that the account has on this server."""
         return sum(len(host.replica.consumers) for host in self.hosts.values())
 
 
 def _legible(name: str) -> str:
-    """Return what of ``name`` may stand in the name of a file: clients choose it freely (STR-CFG-001)."""
+    """Sanitize a client-chosen name so that it is safe to use in a file name (STR-CFG-001)."""
     return "".join(
         char if char.isascii() and (char.isalnum() or char in "$_-") else "_" for char in name[:_LEGIBLE_MAX]
     )

@@ -1,6 +1,7 @@
-"""Requests to the API that wait for the other servers of a cluster: so many at a time, the others are dropped.
+"""Limits on the number of API requests that can wait for other servers in the cluster.
 
-What a server can answer by itself it answers at once, so that on a lone server nothing ever waits.
+Requests beyond the queue limit are dropped. A server replies immediately if it does not need other servers, so API
+requests never queue on a standalone server.
 """
 
 from __future__ import annotations
@@ -20,20 +21,23 @@ _TYPE: Final = "io.nats.jetstream.advisory.v1.api_limit_reached"
 
 @final
 class ApiQueue(Worker):
-    """Holds the requests to the limits that are configured, and tells how many were dropped in a turn (STR-API-017)."""
+    """Enforces the API queue limits and reports the number of dropped requests once per turn (STR-API-017)."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._dropped = 0
         self.late = 0
-        """How many updates wait for a change before them, and are not proposed yet."""
+        """The number of stream updates that are waiting for an earlier change and have not been proposed yet."""
 
     def admits_change(self, waiting: int) -> bool:
-        """Tell whether a request that changes something may wait beside ``waiting`` others; else it is dropped."""
+        """Return whether the queue has room for a request that modifies state; if not, count the request as dropped."""
         return self._admits(waiting + self.late, self._engine.options.bounds.request_queue_limit)
 
     def postpone(self, again: Callable[[], None], late: deque[Callable[[], None]], waiting: int) -> None:
-        """Let an update wait at the end of ``late``, where it may; it counts until it goes on."""
+        """Append a stream update to the queue ``late``, unless the API queue limit has been reached.
+
+        The update counts toward the queue limit until the update resumes.
+        """
         if self.admits_change(waiting):
             self.late += 1
             late.append(partial(self._go_on, again))
@@ -43,7 +47,7 @@ class ApiQueue(Worker):
         again()
 
     def admits_question(self, waiting: int) -> bool:
-        """Tell the same of a request that only asks for something (STR-API-018)."""
+        """Return whether the queue has room for a read-only request; if not, count it as dropped (STR-API-018)."""
         bounds = self._engine.options.bounds
         return self._admits(waiting, bounds.info_queue_limit or bounds.request_queue_limit)
 
@@ -55,7 +59,7 @@ class ApiQueue(Worker):
         return False
 
     def work(self) -> None:
-        """Tell the operator and the system account of what was dropped (EVT-ADV-017)."""
+        """Log the number of dropped requests and publish an advisory in the system account (EVT-ADV-017)."""
         engine, system = self._engine, self._engine.accounts.system
         dropped, self._dropped = self._dropped, 0
         text = f"JetStream API queue limit reached, dropping {dropped} requests"

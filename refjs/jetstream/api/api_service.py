@@ -1,7 +1,8 @@
-"""The API of one account: which request on ``$JS.API.>`` is whose business (STR-API-005, CON-API-001).
+"""Dispatch of one account's ``$JS.API.>`` requests to their handlers (STR-API-005, CON-API-001).
 
-Every server hears every request.  Those about one stream are answered by its leader, all others by the leader of the
-metadata log; the others stay silent, and a subject that no request has is never answered (ERR-GEN-006).
+Every server receives every API request, but only one server replies. The stream leader replies to requests about a
+single stream. The metadata leader replies to all other requests. A request on an unknown API subject gets no reply
+(ERR-GEN-006).
 """
 
 from __future__ import annotations
@@ -30,21 +31,24 @@ Handler: TypeAlias = "Callable[[ApiRequest], None]"
 
 _WHOLE: Final = b"$JS.API.>"
 _INFO_REQUEST: Final = b"$JS.API.INFO"
-"""Who imports this from another account imports its JetStream."""
+"""An account that imports this subject uses the JetStream API of the exporting account."""
 _PREFIX_TOKENS: Final = 2  # $JS.API
 _UNSERVED: Final = (b"$JS.API.CONSUMER.MSG.NEXT.", b"$JS.API.DIRECT.GET")
-"""What consumers and streams subscribe to themselves: where none does, there is no responder (CON-PUL-016)."""
+"""The API subject prefixes that consumers and streams subscribe to directly.
+
+If no consumer or stream is subscribed, the client gets a "no responders" status (CON-PUL-016).
+"""
 
 
 _DIRECTIVES: Final = ("META.", "SERVER.", "ACCOUNT.PURGE.", "ACCOUNT.STREAM.")
-"""How requests begin that only the system account may make."""
+"""The subject prefixes of the API requests that only the system account may send."""
 
 _ANY_NUMBER: Final = -1
 
 
 @final
 class _Endpoint:
-    """One kind of request: the words of its subject, how many tokens follow them, and who of all handles it."""
+    """An API endpoint: its fixed subject tokens, the number of argument tokens, its response type and its handler."""
 
     __slots__ = ("arguments", "handler", "kind", "words")
 
@@ -91,40 +95,40 @@ _OF_KEEPERS: Final = (
     _Endpoint("STREAM.CANCEL_MOVE", 1, "stream_cancel_move_response", lambda by: by.cluster.cancel_move),
 )
 _OF_CLUSTERS: Final = (*_OF_LEADERS, *_OF_KEEPERS)
-"""Who leads a stream, and who keeps it; a lone server refuses both."""
+"""The endpoints that change a stream's leader or peer set, which a standalone server rejects."""
 _OF_OPERATORS: Final = (
     _Endpoint("ACCOUNT.STREAM.MOVE", 2, "stream_update_response", lambda by: by.cluster.move),
     _Endpoint("ACCOUNT.STREAM.CANCEL_MOVE", 2, "stream_cancel_move_response", lambda by: by.cluster.cancel_own_move),
 )
-"""What operators have for all accounts, and each account for its own streams."""
+"""The move endpoints, which an operator can use for any account and an account can use for its own streams."""
 
 _Endpoints: TypeAlias = tuple[_Endpoint, ...]
 
 _FOR_META: Final[_Endpoints] = (_INFO, *_OF_ALL_STREAMS, *_OF_KEEPERS, *_OF_OPERATORS)
 _FOR_STREAM: Final[_Endpoints] = (*_OF_ONE_STREAM, *_OF_LEADERS)
-"""Whom a cluster's requests are for: the leader of the metadata, or that of the stream."""
+"""In a cluster, the stream leader handles these endpoints and the metadata leader handles ``_FOR_META``."""
 _FOR_META_ONLY: Final[_Endpoints] = (_INFO, *_OF_ALL_STREAMS, *_OF_CLUSTERS)
 _FOR_STREAM_ONLY: Final[_Endpoints] = _OF_ONE_STREAM
 
 
 @final
 class ApiService:
-    """The endpoints of one account; where JetStream is not ``enabled`` there, all refuse (CFG-JS-004)."""
+    """The JetStream API of one account, which rejects requests if the account has no JetStream (CFG-JS-004)."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams, *, enabled: bool = True) -> None:
         self._engine = engine
         self._hears_all = engine.profile.api_always_heard
         self._meta = meta
         self._is_standalone = engine.cluster_view.is_standalone
-        """Whether requests for clusters are refused, and no other server has to send any here."""
+        """Whether this is a standalone server, which rejects cluster requests and receives no routed requests."""
         self._streams = streams
         self._enabled = enabled
         self._request_owner = RequestOwner(engine, meta, streams)
         self._handlers: Handlers | None = None
-        """Made for the first request: in many accounts none ever comes."""
+        """The request handlers, which are created on first use because many accounts never send a request."""
         self._for_meta: _Endpoints = (_INFO,)
         self._for_stream: _Endpoints = ()
-        if streams.account is not engine.accounts.system:  # which has no streams, and refuses everything else
+        if streams.account is not engine.accounts.system:  # The system account supports only the INFO request.
             self._for_meta = _FOR_META_ONLY if self._is_standalone else _FOR_META
             newer = engine.profile.newer_requests
             known = _FOR_STREAM_ONLY if self._is_standalone else _FOR_STREAM
@@ -142,19 +146,27 @@ class ApiService:
         self._streams.account.subscribe(subscription)
 
     def close(self) -> None:
-        """Answer no more."""
+        """Unsubscribe from all API subjects."""
         for subscription in self._subscriptions:
             self._streams.account.unsubscribe(subscription)
         self._subscriptions = []
 
     def _attract(self) -> None:
-        """Let other servers send requests here, but for what is ``_UNSERVED``: they see where there is no responder."""
+        """Subscribe to the API subjects so that other servers route API requests to this server.
+
+        The subjects in ``_UNSERVED`` are excluded, so that other servers can detect when those subjects have no
+        responder.
+        """
         served = [endpoint.words for endpoint in [*self._for_meta, *self._for_stream]]
         for subject in dict.fromkeys([_attracted(words) for words in served]):
             self._subscribe(Subscription(subject, sink=_leave))
 
     def _receive_in_domain(self, message: Message) -> bool:
-        """Take a request by its domain's name (STR-API-019) which no client sent: theirs are mapped (PRO-ACC-014)."""
+        """Handle a request with a domain prefix that did not come directly from a client (STR-API-019).
+
+        Client requests never reach this method, because subject mapping has already removed their domain prefix
+        (PRO-ACC-014).
+        """
         account = self._streams.account
         subject = message.subject
         plain = subject if account.mappings is None else account.mappings.apply(subject, self._engine.rng)
@@ -163,7 +175,7 @@ class ApiService:
         return self._engine.router.publish(account, Message(plain, message.reply, message.header_size, message.body))
 
     def receive(self, message: Message) -> bool:
-        """Take a message on ``$JS.API.>``."""
+        """Dispatch a message on ``$JS.API.>`` to its handler if this server is responsible for replying."""
         subject = message.subject
         if subject.startswith(_UNSERVED):
             return self._hears_all
@@ -176,7 +188,8 @@ class ApiService:
             return self._refuse_system(tokens, message)
         for endpoint in self._for_meta:
             if _fits(endpoint, tokens):
-                if self._meta.leads() or self._engine.cluster_view.without_leader():  # for long (CLU-MET-005)
+                # Any server replies if the cluster has had no metadata leader for a long time (CLU-MET-005).
+                if self._meta.leads() or self._engine.cluster_view.without_leader():
                     refusal = None if self._meta.leads() else table.CLUSTER_NOT_AVAIL
                     self._serve(endpoint, tokens, message, refusal)
                 return True
@@ -190,29 +203,30 @@ class ApiService:
         return True
 
     def _refuse_system(self, tokens: list[str], message: Message) -> bool:
-        """Refuse whatever is no directive to the server: the system has no streams (STR-API-003, STR-API-013)."""
+        """Reject a system account request unless it is a cluster administration request (STR-API-003, STR-API-013)."""
         if not ".".join(tokens).startswith(_DIRECTIVES) and not self._streams.account.leafnodes:
-            from refjs.jetstream.api.request import ApiRequest  # noqa: PLC0415 - there with the first request
+            from refjs.jetstream.api.request import ApiRequest  # noqa: PLC0415 - loaded on first use
 
             request = ApiRequest(self._engine, self._streams, "system_response", [], message)
             request.refuse(table.NOT_ENABLED_FOR_ACCOUNT)
         return True
 
     def _is_borrowed(self) -> bool:
-        """Tell whether the account imports the API of another one in place of its own (PRO-ACC-004)."""
+        """Return whether the account imports the JetStream API of another account (PRO-ACC-004)."""
         imports = self._streams.account.config.service_imports
         return any(matches(service_name(item), _INFO_REQUEST) for item in imports)
 
     def _serve(self, endpoint: _Endpoint, tokens: list[str], message: Message, refusal: ApiError | None) -> None:
         rest = tokens[len(endpoint.words) :]
         self._engine.audit.asked(self._streams.account, f"$JS.API.{'.'.join(tokens)}", message.reply, message.payload())
-        from refjs.jetstream.api.request import ApiRequest  # noqa: PLC0415 - there with the first request
+        from refjs.jetstream.api.request import ApiRequest  # noqa: PLC0415 - loaded on first use
 
         request = ApiRequest(self._engine, self._streams, endpoint.kind, rest, message)
         if demands_too_much(request.block, self._engine.profile):
             request.refuse(table.REQUIRED_API_LEVEL)
         elif not self._enabled and endpoint not in _OF_CLUSTERS:
-            if not self._streams.account.leafnodes:  # otherwise a server behind one of them may answer (STR-API-012)
+            # With leaf node connections, a remote server may reply instead (STR-API-012).
+            if not self._streams.account.leafnodes:
                 request.refuse(table.NOT_ENABLED_FOR_ACCOUNT)
         elif refusal is not None:
             request.refuse(refusal)
@@ -220,19 +234,23 @@ class ApiService:
             request.refuse(table.CLUSTER_REQUIRED)
         else:
             if self._handlers is None:
-                from refjs.jetstream.api.handlers import Handlers  # noqa: PLC0415 - with all that streams consist of
+                from refjs.jetstream.api.handlers import Handlers  # noqa: PLC0415 - loads all stream code
 
                 self._handlers = Handlers(self._engine, self._meta, self._streams)
             endpoint.handler(self._handlers)(request)
 
 
 def _leave(_message: Message) -> bool:
-    """Leave a request to ``ApiService.receive``, which hears it as well."""
+    """Ignore a request, because ``ApiService.receive`` also receives and handles it."""
     return False
 
 
 def _attracted(words: list[str]) -> Subject:
-    """Return what to subscribe to for an endpoint: one subject for streams, several for consumers (``_UNSERVED``)."""
+    """Return the subject to subscribe to for an endpoint.
+
+    All stream endpoints share one wildcard subject. Consumer endpoints use separate subjects, so that the subscriptions
+    do not match pull requests.
+    """
     if len(words) == 1:
         return b"$JS.API." + words[0].encode()
     shared = words[:1] if words[0] == "STREAM" else words[:2]

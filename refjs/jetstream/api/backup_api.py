@@ -1,4 +1,4 @@
-"""The endpoints for backups of streams (STR-SNAP, STR-RST)."""
+"""The API endpoints that back up and restore streams (STR-SNAP, STR-RST)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from refjs.types.plain import encode_config
 
 @final
 class BackupApi:
-    """The two endpoints of one account."""
+    """The handlers for one account's STREAM.SNAPSHOT and STREAM.RESTORE requests."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams) -> None:
         self._engine = engine
@@ -35,7 +35,7 @@ class BackupApi:
         self._streams = streams
 
     def snapshot(self, request: ApiRequest) -> None:
-        """Send a backup of a stream (STR-SNAP-001)."""
+        """Start sending a backup of a stream to the client (STR-SNAP-001)."""
         host = self._streams.hosts.get(request.tokens[0])
         if is_empty_request(request.body):
             request.refuse(table.BAD_REQUEST)
@@ -61,14 +61,15 @@ class BackupApi:
         BackupSender(self._engine, host, asked, client).start()
 
     def restore(self, request: ApiRequest) -> None:
-        """Take a backup of a stream that does not exist (STR-RST-001)."""
+        """Start restoring a backup into a new stream (STR-RST-001)."""
         config = self._read_restore(request)
         if isinstance(config, ApiError):
             request.refuse(config)
             return
         client = self._engine.audit.client_of(request.account)
         subject = new_upload_subject(config.name, self._engine.rng)
-        if not self._engine.cluster_view.is_standalone:  # its log has members only once the metadata name them
+        # A Raft group has no members until the metadata log assigns them, so assign the stream first.
+        if not self._engine.cluster_view.is_standalone:
             self._assign(request, config, Upload(request.reply, subject, client))
             return
         restore_target = LocalRestore(self._engine, self._meta, self._streams, config)
@@ -87,7 +88,7 @@ class BackupApi:
         restore.start()
 
     def _assign(self, request: ApiRequest, config: StreamConfig, upload: Upload) -> None:
-        """Let a group be made for the stream, whose leader takes the backup and answers (STR-RST-004)."""
+        """Assign the stream to a new Raft group, whose leader receives the backup and replies (STR-RST-004)."""
         streams, engine = self._streams, self._engine
         refused = streams.quota.check_new(config, streams.configs)
         chosen = refused or engine.logs.choose(config, [])

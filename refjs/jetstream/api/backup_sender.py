@@ -1,4 +1,4 @@
-"""A backup on its way to the client that asked for it, no faster than its chunks are acknowledged (STR-SNAP-002)."""
+"""Delivery of a stream backup to a client, in chunks that are paced by the client's acks (STR-SNAP-002)."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ _CHUNK_MAX: Final = 1 << 20
 _WINDOW: Final = 8 << 20
 _WINDOW_MAX: Final = 32 << 20
 _PER_TURN: Final = 1 << 20
-"""How many bytes are sent at most before others have their turn."""
+"""The maximum number of bytes to send before yielding to other work."""
 _PART: Final = 1 << 15
-"""The same where others wait."""
+"""The maximum number of bytes to send before yielding to other work, if the ``incremental`` option is on."""
 
 _INTEREST_WAIT: Final[Nanos] = 2 * SECOND
 _FLOW_WAIT: Final[Nanos] = 5 * SECOND
@@ -35,7 +35,7 @@ _ID_SIZE: Final = 22
 
 @final
 class BackupSender(Worker):
-    """One backup under way; it ends by itself."""
+    """One backup transfer in progress, which cleans up after itself when it completes or fails."""
 
     def __init__(self, engine: Engine, host: StreamHost, request: SnapshotRequest, client: str) -> None:
         self._engine = engine
@@ -65,7 +65,10 @@ class BackupSender(Worker):
         self._acks = Subscription(self._prefix + b"*", sink=self._acknowledged)
 
     def start(self) -> None:
-        """Wait for a subscription on this very subject, but not long: many clients make it once they are answered."""
+        """Wait briefly for a subscription on the exact deliver subject, and then start sending.
+
+        Many clients subscribe to the deliver subject only after they receive the API response.
+        """
         self._engine.log(Level.INFO, f"Starting snapshot for stream {self._label}")
         self._account.subscribe(self._acks)
         self._engine.listen_for_interest(self._target, self)
@@ -73,7 +76,7 @@ class BackupSender(Worker):
         self._engine.wake(self)
 
     def work(self) -> None:
-        """Begin, go on, or end where no client listens any more."""
+        """Start or continue the transfer, or abort it if the deliver subject no longer has a subscriber."""
         if self._timer.dropped:
             return
         if not self._begun:
@@ -88,7 +91,7 @@ class BackupSender(Worker):
 
     def _acknowledged(self, _message: Message) -> bool:
         self._slots += 1
-        if self._engine.incremental:  # one part a turn, however many are acknowledged in it
+        if self._engine.incremental:  # Send once per turn, regardless of how many acks arrive in that turn.
             self._engine.timers.set(self._timer, self._engine.now + 1)
         else:
             self._engine.timers.set(self._timer, None)
@@ -96,7 +99,7 @@ class BackupSender(Worker):
         return True
 
     def _on_timeout(self, _now: Nanos) -> None:
-        """Time has passed: the client did not answer, none came, or others have had their turn."""
+        """Abort the transfer if the client has stopped acknowledging chunks, and otherwise send more chunks."""
         self._begun = True
         if self._slots == 0:
             self._end("408 No Flow Response")
@@ -124,7 +127,7 @@ class BackupSender(Worker):
         self._engine.timers.set(self._timer, self._engine.now + wait)
 
     def _fill(self) -> None:
-        """Read what the next chunk needs, or as much of it as is read in a turn."""
+        """Read backup data until the buffer holds a full chunk or the per-turn byte limit is reached."""
         left = self._per_turn
         while not self._read_all and len(self._buffer) < self._chunk and left > 0:
             piece = self._content.read()
@@ -135,7 +138,7 @@ class BackupSender(Worker):
             self._read_all = not piece
 
     def _finish(self) -> None:
-        """Send what is less than a chunk, which no client acknowledges, and the end."""
+        """Send the final partial chunk, which needs no ack, followed by the end-of-backup message."""
         if self._buffer:
             self._post(b"", bytes(self._buffer))
         if self._sent:

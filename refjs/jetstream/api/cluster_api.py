@@ -1,4 +1,4 @@
-"""The endpoints that change who leads a stream and who keeps it (CLU-CHG); a lone server refuses them."""
+"""The API endpoints that change a stream's leader or peer set, which a standalone server rejects (CLU-CHG)."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from refjs.types.plain import decode_stream_config
 
 @final
 class ClusterApi:
-    """What can be asked of a cluster about the streams of one account."""
+    """The handlers for one account's leader step-down, peer removal and stream move requests."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams) -> None:
         self._engine = engine
@@ -29,10 +29,10 @@ class ClusterApi:
         self._cluster_view = engine.cluster_view
         self._moves = StreamMoves(engine, meta)
 
-    # -- leading --------------------------------------------------------------------------------------------------
+    # -- leadership -----------------------------------------------------------------------------------------------
 
     def step_down(self, request: ApiRequest) -> None:
-        """Let another server lead a stream, and with it its consumers (CLU-CHG-006)."""
+        """Transfer the leadership of a stream and its consumers to another server (CLU-CHG-006)."""
         priority_options = decode_step_down(request.body, self._engine.profile)
         host = self._streams.hosts.get(request.tokens[0])
         if isinstance(priority_options, ApiError):
@@ -44,10 +44,10 @@ class ClusterApi:
         else:
             _answer(request, self._cluster_view.hand_over(host.assignment.group, priority_options))
 
-    # -- keeping --------------------------------------------------------------------------------------------------
+    # -- peer sets and moves --------------------------------------------------------------------------------------
 
     def remove_peer(self, request: ApiRequest) -> None:
-        """Let another server keep a stream in the place of one that is a member (CLU-CHG-005)."""
+        """Replace one server in a stream's peer set with another server (CLU-CHG-005)."""
         peer = decode_peer(request.body, self._engine.profile)
         known = self._streams.assignments.get(request.tokens[0])
         if isinstance(peer, ApiError):
@@ -70,7 +70,7 @@ class ClusterApi:
             self._meta.propose(entry, lambda refused: _answer(request, refused))
 
     def cancel_move(self, request: ApiRequest) -> None:
-        """Leave a stream where it was before it was told to move (CLU-CHG-004)."""
+        """Cancel a stream move and return the stream to its original servers (CLU-CHG-004)."""
         known = self._streams.assignments.get(request.tokens[0])
         if not is_empty_request(request.body):
             request.refuse(table.NOT_EMPTY_REQUEST)
@@ -79,17 +79,18 @@ class ClusterApi:
         elif isinstance(entry := moved_back(known, self._engine.now), ApiError):
             request.refuse(entry)
         else:
-            entry.reply, entry.kind = request.reply, request.kind  # the stream's leader answers when it is so
+            # The stream leader replies after the change is applied.
+            entry.reply, entry.kind = request.reply, request.kind
             self._meta.propose(entry)
 
     def move(self, request: ApiRequest) -> None:
-        """Let another server keep a stream of this account, as an operator may (CLU-CHG-009)."""
+        """Handle an account's request to move one of its own streams to another server (CLU-CHG-009)."""
         if request.tokens[0] == self._streams.account.name:
             priority_options = decode_move(request.body, self._engine.profile)
             self._moves.move(self._streams, request.tokens[1], priority_options, request.answer)
 
     def cancel_own_move(self, request: ApiRequest) -> None:
-        """Do for a stream of this account what an operator may."""
+        """Handle an account's request to cancel the move of one of its own streams."""
         if request.tokens[0] == self._streams.account.name:
             self._moves.cancel(self._streams, request.tokens[1], request.answer)
 

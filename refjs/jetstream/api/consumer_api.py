@@ -1,4 +1,4 @@
-"""The consumer endpoints of the API (catalogue CON-API)."""
+"""The consumer endpoints of the JetStream API (CON-API)."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _EPHEMERAL_NAME: Final = 8
 
 @final
 class ConsumerApi:
-    """The consumer endpoints of one account."""
+    """The handlers for one account's consumer requests."""
 
     def __init__(self, engine: Engine, streams: AccountStreams) -> None:
         self._engine = engine
@@ -47,11 +47,11 @@ class ConsumerApi:
     # -- creating -------------------------------------------------------------------------------------------------
 
     def create(self, request: ApiRequest) -> None:
-        """Create or update a consumer on ``CONSUMER.CREATE.<stream>[.<name>[.<filter>]]`` (CON-API-001)."""
+        """Create or update a consumer for a ``CONSUMER.CREATE.<stream>[.<name>[.<filter>]]`` request (CON-API-001)."""
         self._create(request, durable=False)
 
     def create_durable(self, request: ApiRequest) -> None:
-        """Create or update a consumer on ``CONSUMER.DURABLE.CREATE.<stream>.<durable>``."""
+        """Create or update a consumer for a ``CONSUMER.DURABLE.CREATE.<stream>.<durable>`` request."""
         self._create(request, durable=True)
 
     def _create(self, request: ApiRequest, *, durable: bool) -> None:
@@ -93,19 +93,22 @@ class ConsumerApi:
         if refusal is not None:
             request.refuse(refusal)
         elif known is not None and asked.action is Action.CREATE:
-            self._propose(request, stream, name, known)  # the same again changes nothing (CON-API-009)
+            self._propose(request, stream, name, known)  # An identical create request changes nothing (CON-API-009).
         else:
             self._propose(request, stream, name, config)
 
     def _comes_too_soon(self, stream: StreamHost, config: ConsumerConfig) -> bool:
-        """Tell whether what is under way may decide if there can be a consumer like ``config`` (CLU-CON-004)."""
+        """Return whether a create request must wait for uncommitted changes that could affect it (CLU-CON-004)."""
         if not stream.pending_changes.busy():
             return False
         others_matter = stream.replica.stream.config.retention is Retention.WORK_QUEUE or self._limit(stream) > 0
         return others_matter or stream.pending_changes.busy(config.name or config.durable_name)
 
     def _adapt(self, request: ApiRequest, stream: StreamHost, config: ConsumerConfig) -> ApiError | None:
-        """Make of a consumer for a mirror or a source what its stream needs, or tell why it cannot be (CON-SRC)."""
+        """Adapt the configuration of a mirror or source consumer to the origin stream (CON-SRC).
+
+        Return an error if the request was meant for an earlier stream with the same name.
+        """
         if not sourcing.is_for_servers(config):
             return None
         sourcing.adapt(config, stream.replica.stream.config, self._engine.rng.token(_EPHEMERAL_NAME).decode())
@@ -117,7 +120,7 @@ class ConsumerApi:
     def _refusal(
         self, stream: StreamHost, name: str, config: ConsumerConfig, asked: ConsumerCreateRequest
     ) -> ApiError | None:
-        """Return why the consumer may not be created or updated, or None (CON-API-004, CON-API-009, CON-API-010)."""
+        """Return an error if the consumer cannot be created or updated (CON-API-004, CON-API-009, CON-API-010)."""
         stream_config = stream.replica.stream.config
         batch_max = self._streams.quota.request_batch_max
         if 0 < batch_max < config.max_batch:
@@ -129,12 +132,13 @@ class ConsumerApi:
         if error is not None:
             return error
         known = stream.replica.consumers.get(name)
-        if known is not None:  # PAUSE alone changes it (CON-CFG-027)
+        if known is not None:  # Only a CONSUMER.PAUSE request can change ``pause_until`` (CON-CFG-027).
             config.pause_until = known.config.pause_until
             said = replace(asked.config, pause_until=config.pause_until)
             config.metadata = rules.stored_metadata(said, self._engine.profile)
         others: list[list[str]] = []
-        if stream_config.retention is Retention.WORK_QUEUE:  # only there they matter
+        # Only a work queue stream restricts overlapping consumer filters.
+        if stream_config.retention is Retention.WORK_QUEUE:
             consumers = stream.replica.consumers.values()
             others = [
                 rules.filters_of(other.config)
@@ -157,14 +161,17 @@ class ConsumerApi:
         return refused or self._check_target(known.config, config)
 
     def _check_target(self, old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
-        """Refuse to move the deliver subject while any client receives what comes there (CON-CFG-037)."""
+        """Reject a change of the deliver subject while the current deliver subject has a subscriber (CON-CFG-037)."""
         target = old.deliver_subject
         if target in ("", new.deliver_subject) or not self._streams.account.has_interest(target.encode()):
             return None
         return table.CONSUMER_NAME_EXIST
 
     def _is_full(self, stream: StreamHost) -> bool:
-        """Tell whether the stream has as many consumers as it may, those of mirrors and sources aside (STR-RET-009)."""
+        """Return whether the stream has reached its consumer limit (STR-RET-009).
+
+        The consumers of mirrors and sources do not count toward the limit.
+        """
         limit = self._limit(stream)
         consumers = stream.replica.consumers
         if limit <= 0 or len(consumers) < limit:
@@ -172,7 +179,7 @@ class ConsumerApi:
         return sum(not sourcing.is_for_servers(each.config) for each in consumers.values()) >= limit
 
     def _limit(self, stream: StreamHost) -> int:
-        """Return how many consumers a stream may have; 0 or less for any number."""
+        """Return the maximum number of consumers for a stream; 0 or less means unlimited."""
         default = self._engine.profile.default_max_consumers
         return self._streams.quota.consumers_max(stream.replica.stream.config, default)
 
@@ -183,7 +190,8 @@ class ConsumerApi:
         def answer(_: GroupOutcome) -> None:
             block = stream_identity.block(stream.assignment) if sourcing.is_for_servers(config) else b""
             info = stream.consumers[name].info()
-            info.push_bound = info.push_bound and not is_moved  # it is told from the next answer on (CON-PSH-002)
+            # After a deliver subject change, only later responses report ``push_bound`` (CON-PSH-002).
+            info.push_bound = info.push_bound and not is_moved
             request.answer(answers.consumer(request.kind, info, self._engine.profile), block)
             stream.pending_changes.end(name)
 
@@ -204,7 +212,7 @@ class ConsumerApi:
     # -- listing --------------------------------------------------------------------------------------------------
 
     def names(self, request: ApiRequest) -> None:
-        """Answer with the names, a page at a time (CON-API-014)."""
+        """Reply with one page of consumer names (CON-API-014)."""
         offset = decode_consumer_page(request.body, self._engine.profile)
         if isinstance(offset, ApiError):
             request.refuse(offset)
@@ -216,7 +224,7 @@ class ConsumerApi:
         request.answer(answers.consumer_names(page, shown))
 
     def list(self, request: ApiRequest) -> None:
-        """Answer with the infos, a page at a time (CON-API-015)."""
+        """Reply with one page of consumer infos (CON-API-015)."""
         offset = decode_consumer_page(request.body, self._engine.profile)
         if isinstance(offset, ApiError):
             request.refuse(offset)
@@ -228,7 +236,7 @@ class ConsumerApi:
         request.answer(answers.consumer_list(page, [stream.consumers[name].info() for name in shown]))
 
     def info(self, request: ApiRequest) -> None:
-        """Answer with a consumer's configuration and state (CON-API-012)."""
+        """Reply with a consumer's configuration and state (CON-API-012)."""
         host = self._consumer(request)
         if host is not None:
             request.answer(answers.consumer(request.kind, host.info(), self._engine.profile))
@@ -245,7 +253,7 @@ class ConsumerApi:
         host.delete(answer)
 
     def pause(self, request: ApiRequest) -> None:
-        """Pause a consumer until a time, or let it go on (CON-PAU-001)."""
+        """Pause a consumer until a given time, or resume a paused consumer (CON-PAU-001)."""
         until = decode_consumer_pause(request.body, self._engine.profile)
         if isinstance(until, ApiError):
             request.refuse(until)
@@ -274,7 +282,7 @@ class ConsumerApi:
             stream.pending_changes.begin(name)
             stream.propose(CreateConsumer(name, encode_config(config), stream.timestamp()), answer)
 
-    # -- finding --------------------------------------------------------------------------------------------------
+    # -- lookup ---------------------------------------------------------------------------------------------------
 
     def _consumer(self, request: ApiRequest) -> ConsumerHost | None:
         if not is_empty_request(request.body):
@@ -290,10 +298,14 @@ class ConsumerApi:
 
 
 def _listed(stream: StreamHost) -> list[str]:
-    """Return the names of the consumers that lists show (CON-API-016)."""
+    """Return the sorted consumer names for list responses, excluding direct consumers (CON-API-016)."""
     return sorted(name for name, host in stream.consumers.items() if not host.consumer.config.direct)
 
 
 def _leaves_threshold_out(asked: ConsumerConfig) -> bool:
-    """Tell whether an ephemeral consumer is asked for that never equals a stored one (CON-API-009)."""
+    """Return whether a request describes an ephemeral consumer without an inactive threshold.
+
+    A configuration without a durable name or an inactive threshold never counts as equal to an existing consumer's
+    configuration (CON-API-009).
+    """
     return not asked.durable_name and not asked.inactive_threshold

@@ -1,4 +1,4 @@
-"""The endpoints that change how a consumer serves, and not what it is: UNPIN and RESET (CON-PRI-004, CON-RST)."""
+"""The UNPIN and RESET endpoints, which change a consumer's state but not its configuration (CON-PRI-004, CON-RST)."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from refjs.types.units import Seq
 
 @final
 class ConsumerControl:
-    """These endpoints of one account."""
+    """The handlers for one account's CONSUMER.UNPIN and CONSUMER.RESET requests."""
 
     def __init__(self, engine: Engine, streams: AccountStreams) -> None:
         self._engine = engine
         self._streams = streams
 
     def unpin(self, request: ApiRequest) -> None:
-        """Let another client of a priority group be pinned (CON-PRI-004, CON-PRI-005)."""
+        """Unpin a priority group's client, so that another client can be pinned (CON-PRI-004, CON-PRI-005)."""
         group = decode_consumer_unpin(request.body)
         if isinstance(group, ApiError):
             request.refuse(group)
@@ -53,11 +53,11 @@ class ConsumerControl:
             request.answer(answers.consumer_unpinned())
 
     def reset(self, request: ApiRequest) -> None:
-        """Let a consumer go on from a sequence, or from its ack floor, as a new one would (CON-RST-001)."""
+        """Reset a consumer so that delivery restarts at a given sequence or after the ack floor (CON-RST-001)."""
         stream = self._streams.hosts.get(request.tokens[0])
         host = None if stream is None else stream.consumers.get(request.tokens[1])
         if stream is None or host is None:
-            request.ignore()  # only the consumer would answer
+            request.ignore()  # The consumer itself answers reset requests, so a missing consumer means no reply.
             return
         seq = decode_consumer_reset(request.body)
         refused = seq if isinstance(seq, ApiError) else _refusal(stream, host, seq)
@@ -74,7 +74,10 @@ class ConsumerControl:
 
 
 def _refusal(stream: StreamHost, host: ConsumerHost, seq: Seq) -> ApiError | None:
-    """Return why the consumer must not begin at ``seq`` (0: at its ack floor), or None (CON-RST-002)."""
+    """Return an error if the consumer's deliver policy does not allow a reset to ``seq`` (CON-RST-002).
+
+    A sequence of 0 resets the consumer to its ack floor, which is always allowed.
+    """
     config = host.consumer.config
     if not seq or config.deliver_policy is DeliverPolicy.ALL:
         return None

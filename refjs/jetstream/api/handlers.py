@@ -1,4 +1,4 @@
-"""What handles the requests of one account, each group of them in a class of its own."""
+"""The API request handlers of one account, with one class for each group of endpoints."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from refjs.jetstream.api.stream_api import StreamApi
 
 @final
 class Handlers:
-    """Handles the requests of one account; made for the first of them."""
+    """All API request handlers of one account, which are created when the account sends its first request."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams) -> None:
         self.account: AccountApi = AccountApi(engine, streams)

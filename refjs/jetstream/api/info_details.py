@@ -1,6 +1,7 @@
-"""The long lists in a stream's info: subjects and deleted messages.
+"""Encoding of the subject counts and deleted sequences in a STREAM.INFO response.
 
-They show the stream as it was when it was asked for, and are written in parts: others are served in between.
+Both lists reflect the state of the stream at the time of the request. The lists can be long, so the server encodes them
+incrementally and serves other clients between steps.
 """
 
 from __future__ import annotations
@@ -17,14 +18,17 @@ from refjs.types.json_text import counts_map
 from refjs.types.units import Nanos, Subject
 
 _SUBJECTS: Final = 1024
-"""How many subjects a part has."""
+"""The number of subjects to encode in one step."""
 _AT_ONCE: Final = 4096
-"""So many subjects are sorted, or sequences listed, before others have their turn; to write a subject counts twice."""
+"""The number of subjects to sort or sequences to list before yielding; encoding a subject counts as two."""
 
 
 @final
 class InfoDetails:
-    """The messages of the ``subjects`` that are ``shown``, and what is ``missing``; ``reply`` gets both as JSON."""
+    """An incremental encoder for one page of subject counts and the list of deleted sequences.
+
+    After the last step, the ``reply`` callback receives both lists as JSON.
+    """
 
     def __init__(
         self,
@@ -38,12 +42,12 @@ class InfoDetails:
         self._reply = reply
         self._subjects: list[str] = []
         self._deleted: list[str] = []
-        self._spent = 0 if subjects is None else len(subjects)  # to note them was the first part
+        self._spent = 0 if subjects is None else len(subjects)  # Collecting the subjects was the first step.
         self._parts = self._write(subjects, shown, missing)
         self._timer = Timer(self._on_timeout)
 
     def go_on(self) -> None:
-        """Write some parts, and leave others for later."""
+        """Run encoding steps until the budget for this turn is used up, and reply after the last step."""
         while (cost := next(self._parts, None)) is not None:
             self._spent += cost
             if self._spent >= _AT_ONCE and self._engine.incremental:
@@ -56,7 +60,7 @@ class InfoDetails:
         self.go_on()
 
     def _write(self, subjects: SubjectCounts | None, shown: range, missing: MissingSeqs | None) -> Iterator[int]:
-        """Write everything, and yield after each part what it has cost."""
+        """Encode both lists, yielding the cost of each step."""
         if subjects is not None:
             yield 0
             yield from subjects.sort(shown.stop)
@@ -67,7 +71,8 @@ class InfoDetails:
             yield ROWS
 
     def _write_subjects(self, ordered: list[Subject], counts: dict[Subject, int]) -> Iterator[int]:
-        if "\ufffd" in b"\n".join(ordered).decode(errors="replace"):  # what is no UTF-8 is in the order of its text
+        # If a subject is not valid UTF-8, sort the subjects by their decoded text.
+        if "\ufffd" in b"\n".join(ordered).decode(errors="replace"):
             renamed = {each.decode(errors="replace").encode(): counts[each] for each in ordered}
             ordered, counts = sorted(renamed), renamed
         for start in range(0, len(ordered), _SUBJECTS):

@@ -1,6 +1,6 @@
-"""JetStream on one server: which streams exist, which of them are kept here, and the log that decides both."""
+"""The top-level JetStream state of a server: the metadata log, the stream assignments and the local replicas."""
 
-# ruff: noqa: PLC0415 - what serves a stream is loaded with the first one
+# ruff: noqa: PLC0415 - the stream code is loaded when the first stream is created
 
 from __future__ import annotations
 
@@ -43,26 +43,29 @@ if TYPE_CHECKING:
 
 @final
 class JetStream(AccountWatcher):
-    """The streams of all accounts that have JetStream (CFG-JS-004)."""
+    """The streams of all accounts that have JetStream enabled (CFG-JS-004)."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._quota = ServerQuota(engine.options.bounds, is_placing=engine.cluster_view.is_standalone)
         self.streams: dict[str, AccountStreams] = {}
         self._dormant: dict[tuple[str, str], AssignStream] = {}
-        """Streams by account and name of accounts that do not have JetStream: kept, and not served."""
+        """Dormant streams, which are stored but not served because their account has JetStream disabled.
+
+        Each key is a tuple of the account name and the stream name.
+        """
         self._taken: dict[str, Interest[str]] = {}
-        """What those capture, by account."""
+        """The subjects of the dormant streams, by account name."""
         self._asleep: dict[str, StreamHost] = {}
-        """The hosts of such streams, by group."""
+        """The local replicas of the dormant streams, by group name."""
         self._services: dict[str, ApiService] = {}
         self._groups: dict[str, StreamHost] = {}
         self._waiting: dict[int, Done] = {}
         self.queue = ApiQueue(engine)
         self.ended = False
-        """Whether JetStream is served no more."""
+        """Whether JetStream has been shut down on this server."""
         self.fault = ""
-        """Why not, where the disk is to blame."""
+        """A description of the disk error that shut JetStream down, or an empty string."""
         self.meta: Log[MetaEntry]
         self.meta, held = engine.logs.open_meta()
         engine.accounts.watch(self)
@@ -106,37 +109,37 @@ class JetStream(AccountWatcher):
             self._services.pop(account.name).close()
 
     def shut_down(self, fault: str = "") -> None:
-        """Serve JetStream in no account any more; what is kept stays as it is (PRO-LIV-003)."""
+        """Stop serving JetStream in all accounts, leaving the stored data unchanged (PRO-LIV-003)."""
         self.ended, self.fault = True, fault
         for name in list(self.streams):
             self._disable(self.streams[name].account)
 
     def notify_shutdown(self) -> None:
-        """Tell the clients that wait for messages of a consumer that the server stops (CON-PUL-021)."""
+        """Notify clients with waiting pull requests that the server is shutting down (CON-PUL-021)."""
         for streams in self.streams.values():
             for host in streams.hosts.values():
                 for consumer in host.consumers.values():
                     consumer.service.notify_shutdown()
 
     def bound(self, bounds: JetStreamBounds) -> None:
-        """Hold all accounts together to ``bounds`` from now on (CFG-RLD-002)."""
+        """Apply new server-wide JetStream limits, which all accounts share (CFG-RLD-002)."""
         self._quota.bounds = bounds
         for streams in self.streams.values():
             streams.quota.refresh()
 
     def sleeping_accounts(self) -> list[str]:
-        """Return the accounts that have streams, and no JetStream, perhaps because they were not asked for yet."""
+        """Return the accounts that have streams but no active JetStream, possibly because they are not loaded yet."""
         return list(dict.fromkeys([account for account, _ in self._dormant]))
 
     def _refuse(self, account: Account) -> None:
-        """Answer in an account without JetStream that it has none (PRO-AUT-010)."""
+        """Reply to an account's API requests with a "JetStream not enabled" error (PRO-AUT-010)."""
         if not self.ended:
             self._services[account.name] = ApiService(
                 self._engine, self, AccountStreams(account, self._quota), enabled=False
             )
 
     def _enable(self, account: Account) -> None:
-        """Serve JetStream in ``account``, with the streams that were kept for it."""
+        """Enable JetStream for an account and resume serving the account's stored streams."""
         streams = AccountStreams(account, self._quota)
         self._quota.join(streams.quota)
         self.streams[account.name] = streams
@@ -147,7 +150,7 @@ class JetStream(AccountWatcher):
         self._taken.pop(account.name, None)
 
     def _disable(self, account: Account) -> None:
-        """Serve JetStream in ``account`` no more; its streams are kept for the day it is enabled again."""
+        """Disable JetStream for an account, keeping its streams in case JetStream is enabled again."""
         streams = self.streams.pop(account.name)
         self.queue.late -= streams.forget_proposals()
         self._quota.leave(streams.quota)
@@ -160,11 +163,11 @@ class JetStream(AccountWatcher):
             host.stop_serving()
 
     def _interest_changed(self, subscription: Subscription, _: int) -> None:
-        """Let push consumers look again whether any client listens on their deliver subject (CON-PSH-002)."""
+        """Make push consumers check again whether their deliver subject has a subscriber (CON-PSH-002)."""
         self._engine.interest_changed(subscription.subject)
 
     def _recover(self, entry: MetaEntry) -> None:
-        """Apply what the metadata log held at the start; streams in memory did not survive (STR-SEQ-004)."""
+        """Replay a metadata log entry at startup, skipping memory streams, which a restart discards (STR-SEQ-004)."""
         if isinstance(entry, AssignStream | ReassignStream):
             entry.reply = b""
         if isinstance(entry, AssignStream) and decode_stream_config(entry.config).storage is StorageKind.MEMORY:
@@ -174,13 +177,14 @@ class JetStream(AccountWatcher):
     # -- the metadata log ---------------------------------------------------------------------------------------
 
     def leads(self) -> bool:
-        """Tell whether this server answers for what no single stream can answer for."""
+        """Return whether this server is the metadata leader."""
         return self.meta.leads()
 
     def propose(self, entry: MetaEntry, done: Done | None = None) -> None:
-        """Propose ``entry``; ``done`` is called once it is applied here and this server led all the while.
+        """Propose an entry to the metadata log.
 
-        Where too many wait for that already, the request is dropped, and nothing is proposed.
+        ``done`` is called after this server applies the entry, provided that this server has remained the leader. If
+        the API queue is full, the request is dropped and the entry is not proposed.
         """
         if done is not None and not self.queue.admits_change(len(self._waiting)):
             return
@@ -199,11 +203,11 @@ class JetStream(AccountWatcher):
             self._engine.hooks.lose_disk(error)
 
     def postpone(self, again: Callable[[], None], late: deque[Callable[[], None]]) -> None:
-        """Let a request wait among ``late`` ones for the change before it; it is dropped where too many wait."""
+        """Queue a request until an earlier change is applied, or drop the request if the API queue is full."""
         self.queue.postpone(again, late, len(self._waiting))
 
     def follow_meta(self) -> None:
-        """Apply what the metadata log committed."""
+        """Apply the newly committed entries of the metadata log."""
         snapshot = self.meta.take_snapshot()
         if snapshot is not None:
             self._restore(snapshot)
@@ -227,17 +231,17 @@ class JetStream(AccountWatcher):
             committed = self.meta.take_committed()
 
     def follow_group(self, group: str) -> None:
-        """Let the stream of ``group`` follow its log."""
+        """Apply the newly committed entries of a stream's log, given the name of the stream's group."""
         host = self._groups.get(group)
         if host is not None:
             host.follow_log()
 
     def snapshot(self) -> bytes:
-        """Return all assignments as canonical bytes."""
+        """Serialize all stream assignments in a canonical encoding."""
         return write_assignments(self.assignments())
 
     def _restore(self, snapshot: bytes) -> None:
-        """Make the assignments those of ``snapshot``; a stream whose group is in none was deleted."""
+        """Replace all stream assignments with those in a metadata snapshot, deleting streams that it does not list."""
         wanted = {entry.group: entry for entry in read_assignments(snapshot)}
         for streams in self.streams.values():
             for known in list(streams.assignments.values()):
@@ -245,7 +249,8 @@ class JetStream(AccountWatcher):
                     self._remove(RemoveStream(known.account, known.name))
         for known in [each for each in self._dormant.values() if each.group not in wanted]:
             self._delete_dormant(known)
-        # A sleeping host has no dormant assignment if ``_take_up`` skipped it because of an unreadable disk.
+        # A dormant replica has no assignment in ``_dormant`` if ``_take_up`` skipped the stream because the disk was
+        # unreadable.
         for group in [group for group in self._asleep if group not in wanted]:
             self._asleep.pop(group).delete()
         self._engine.logs.drop_deleted(set(wanted))
@@ -265,17 +270,17 @@ class JetStream(AccountWatcher):
                 )
 
     def size_of(self, group: str) -> int:
-        """Return about how many bytes the state of the stream of ``group`` takes: those of its messages."""
+        """Estimate the size of a stream's state as the total number of bytes in its messages."""
         host = self._groups.get(group)
         return 0 if host is None else host.replica.stream.store.bytes
 
     def snapshot_of(self, group: str) -> bytes | None:
-        """Return the state of the stream of ``group`` as canonical bytes."""
+        """Serialize a stream's state in a canonical encoding, or return None if the stream is not served here."""
         host = self._groups.get(group)
         return None if host is None else host.replica.snapshot()
 
     def _apply(self, entry: MetaEntry) -> ApiError | None:
-        """Apply a committed entry, or return why it is refused: what was proposed before it has changed the matter."""
+        """Apply a committed metadata entry, or return an error if an earlier entry has made the entry invalid."""
         if entry.account not in self.streams:
             return self._keep_dormant(entry)
         match entry:
@@ -291,7 +296,7 @@ class JetStream(AccountWatcher):
                 assert_never(entry)
 
     def _keep_dormant(self, entry: MetaEntry) -> ApiError | None:
-        """Apply an entry of an account that has no JetStream here."""
+        """Apply a metadata entry for an account that has JetStream disabled on this server."""
         key = (entry.account, entry.name)
         known = self._dormant.get(key)
         match entry:
@@ -317,7 +322,11 @@ class JetStream(AccountWatcher):
         return None
 
     def _overlaps_dormant(self, entry: AssignStream | ReassignStream) -> bool:
-        """Tell what ``AccountStreams.overlaps`` tells where the account has JetStream: all servers must agree."""
+        """Return whether the subjects of a stream overlap with the subjects of another dormant stream.
+
+        The result must match ``AccountStreams.overlaps``, because all servers must reach the same decision, whether or
+        not they have JetStream enabled for the account.
+        """
         known, taken = self._dormant.get((entry.account, entry.name)), self._taken.get(entry.account)
         if taken is None:
             return False
@@ -326,14 +335,14 @@ class JetStream(AccountWatcher):
         return any(pattern not in ours for patterns in colliding for pattern in patterns)
 
     def _make_dormant(self, assignment: AssignStream) -> None:
-        """Keep a stream that is not served, and note what it captures."""
+        """Record the assignment and the subjects of a stream that is stored but not served."""
         self._dormant[assignment.account, assignment.name] = assignment
         taken = self._taken.setdefault(assignment.account, Interest())
         for subject in _subjects_of(assignment.config):
             taken.insert(subject, assignment.name)
 
     def _delete_dormant(self, assignment: AssignStream) -> None:
-        """Remove what this server has of a sleeping stream: a replica, or files that it has not opened."""
+        """Delete the local data of a dormant stream, which is either an open replica or unopened files."""
         host = self._asleep.pop(assignment.group, None)
         if host is None:
             self._engine.logs.drop_group(assignment)
@@ -341,7 +350,7 @@ class JetStream(AccountWatcher):
             host.delete()
 
     def _remove_dormant_replica(self, assignment: AssignStream) -> None:
-        """Remove the replica of a sleeping stream that others keep by now."""
+        """Remove the local replica of a dormant stream if the stream has moved to other servers."""
         host = self._asleep.get(assignment.group)
         if host is not None and not self._engine.logs.keeps(assignment, host.replica.revision):
             del self._asleep[assignment.group]
@@ -352,10 +361,10 @@ class JetStream(AccountWatcher):
             self._taken[assignment.account].remove(subject, assignment.name)
 
     def _why_unchanged(self, known: AssignStream | None, entry: ReassignStream) -> ApiError | None:
-        """Return why ``entry`` does not change what is ``known``, the subjects aside."""
+        """Return an error if a reassignment cannot be applied to the current assignment, ignoring subject overlap."""
         if known is None or known.group != entry.group:
             return table.STREAM_NOT_FOUND
-        if entry.basis not in (0, known.revision):  # it would undo what was decided in between
+        if entry.basis not in (0, known.revision):  # The entry is stale and would undo a newer change.
             return table.STREAM_RECONFIGURE_IN_PROGRESS
         if not entry.update:
             return table.STREAM_NAME_EXIST if known.config != entry.config else None
@@ -363,10 +372,11 @@ class JetStream(AccountWatcher):
 
         is_free = (
             self._engine.cluster_view.is_standalone or len(entry.peers) > 0
-        )  # a lone server is all the choice there is
+        )  # A standalone server is the only possible placement.
         if is_free or is_placed_alike(decode_stream_config(entry.config), decode_stream_config(known.config)):
             return None
-        return table.STREAM_RECONFIGURE_IN_PROGRESS  # it was to stay where an update before it was not applied yet
+        # The entry keeps the current peers, but an earlier update has since changed the placement or replica count.
+        return table.STREAM_RECONFIGURE_IN_PROGRESS
 
     def _assign(self, entry: AssignStream) -> ApiError | None:
         streams = self.streams[entry.account]
@@ -386,9 +396,10 @@ class JetStream(AccountWatcher):
         return None
 
     def _take_up(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
-        """Host a replica if the assignment names this server, or if the disk has one from an earlier revision.
+        """Host a replica if the assignment names this server, or if the disk has a replica from an earlier revision.
 
-        An earlier replica is opened before it is removed, because its log may show that the assignment is out of date.
+        A replica from an earlier revision is opened before it is removed, because its log may show that the assignment
+        is out of date.
         """
         logs = self._engine.logs
         if logs.keeps(assignment) or logs.has_kept(assignment):
@@ -398,7 +409,7 @@ class JetStream(AccountWatcher):
                 self._forget(streams, host)
 
     def _host(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
-        """Keep a replica of the stream on this server."""
+        """Start hosting a replica of the stream on this server."""
         host = self._asleep.pop(assignment.group, None) or streams.restored.pop(assignment.group, None)
         if host is None:
             from refjs.jetstream.streams.stream_host import StreamHost
@@ -406,12 +417,12 @@ class JetStream(AccountWatcher):
             host = StreamHost(self._engine, streams.account, assignment, config, streams.quota)
         else:
             host.assignment, host.quota = assignment, streams.quota
-            self._engine.logs.follow(assignment)  # it may have moved on while its account had no JetStream
+            self._engine.logs.follow(assignment)  # The assignment may have changed while the stream was dormant.
         streams.hosts[assignment.name] = host
         self._groups[assignment.group] = host
         reason = self._why_offline(streams, config, host)
         if host.log.fault:
-            if len(assignment.holders()) <= 1:  # else others serve it
+            if len(assignment.holders()) <= 1:  # A replicated stream is still served by its other replicas.
                 streams.offline[config.name] = host.log.fault
         elif reason:
             streams.offline[config.name] = reason
@@ -421,7 +432,7 @@ class JetStream(AccountWatcher):
             host.follow_log()
 
     def _why_offline(self, streams: AccountStreams, config: StreamConfig, host: StreamHost) -> str:
-        """Return why this release cannot serve the stream, or one of its consumers; empty where it can."""
+        """Return why the emulated version cannot serve the stream or one of its consumers, or an empty string."""
         profile = self._engine.profile
         reason = why_unsupported(config.metadata, profile)
         for name, consumer in host.replica.consumers.items():
@@ -444,7 +455,7 @@ class JetStream(AccountWatcher):
         return None
 
     def _finish_assignment(self, entry: FinalizeStream) -> ApiError | None:
-        """Note that a stream has arrived on its servers; who kept it before forgets it."""
+        """Complete a stream move, and remove the local replica if this server has left the stream's peer set."""
         streams = self.streams[entry.account]
         known = streams.assignments.get(entry.name)
         if known is None or not entry.finalizes(known):
@@ -461,7 +472,7 @@ class JetStream(AccountWatcher):
         return None
 
     def _forget(self, streams: AccountStreams, host: StreamHost) -> None:
-        """Remove the replica that this server has: others keep the stream."""
+        """Remove the local replica of a stream that has moved to other servers."""
         del streams.hosts[host.name]
         del self._groups[host.assignment.group]
         streams.offline.pop(host.name, None)
@@ -470,7 +481,10 @@ class JetStream(AccountWatcher):
     def _change(
         self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig, reply: Subject, kind: str
     ) -> None:
-        """Put an assignment into the place of the known one; ``kind`` is that of the answer to an update, or empty."""
+        """Replace the current assignment of a stream.
+
+        ``kind`` is the response type for an update, or an empty string for a repeated create request.
+        """
         self._engine.logs.count_assignment(streams.assignments[assignment.name], -1)
         self._engine.logs.count_assignment(assignment, 1)
         streams.assign(assignment, config)
@@ -495,19 +509,19 @@ class JetStream(AccountWatcher):
         if host is not None:
             del self._groups[host.assignment.group]
             host.delete()
-        else:  # files may be left from before the server was down, when it kept the stream
+        else:  # The disk may still have files from before a restart, when this server hosted the stream.
             self._engine.logs.drop_group(known)
         return None
 
-    # -- looking ------------------------------------------------------------------------------------------------
+    # -- queries ------------------------------------------------------------------------------------------------
 
     def free_space(self) -> dict[StorageKind, int]:
-        """Return how many bytes are left for new streams, by storage; ``NO_LIMIT`` where there is no bound."""
+        """Return the bytes available for new streams in each storage type, using ``NO_LIMIT`` for unlimited storage."""
         hosts = [host for streams in self.streams.values() for host in streams.hosts.values()]
         return self._quota.free_space([host.replica.stream.config for host in hosts])
 
     def know(self, account: str, about: str) -> list[tuple[str, bytes]]:
-        """Return what this server knows of the streams of ``account`` that it leads."""
+        """Answer the query ``about`` for each stream of ``account`` that this server leads."""
         streams = self.streams.get(account)
         led = [] if streams is None else [host for host in streams.hosts.values() if host.leading]
         from refjs.jetstream.api import leader_info
@@ -515,20 +529,20 @@ class JetStream(AccountWatcher):
         return [(host.name, leader_info.of(host, about)) for host in led]
 
     def host_of(self, group: str) -> StreamHost | None:
-        """Return the stream that is kept here by ``group``, unless its account has no JetStream."""
+        """Return the local replica for a group name, or None if no replica exists or the stream is dormant."""
         return self._groups.get(group)
 
     def assignments(self) -> list[AssignStream]:
-        """Return what is known of all streams, wherever they are kept, and whether they are served here or not."""
+        """Return the assignments of all streams in the cluster, including streams that this server does not serve."""
         awake = [each for streams in self.streams.values() for each in streams.assignments.values()]
         return [*awake, *self._dormant.values()]
 
     def assignment_of(self, group: str) -> AssignStream | None:
-        """Return what is known of the stream that ``group`` keeps, wherever that is."""
+        """Return the stream assignment for a group name, whether or not this server hosts the stream."""
         return next((each for each in self.assignments() if each.group == group), None)
 
     def check_invariants(self) -> None:
-        """Assert every invariant of every stream kept here."""
+        """Assert the invariants of every stream hosted on this server."""
         for streams in self.streams.values():
             for host in streams.hosts.values():
                 host.check_invariants()

@@ -1,4 +1,4 @@
-"""What only the leader of a stream knows, as it is told to the server that answers for all streams of an account."""
+"""Queries that the metadata leader sends to stream leaders to build account-wide API responses."""
 
 from __future__ import annotations
 
@@ -14,27 +14,27 @@ from refjs.storage.codec import Reader, Writer
 from refjs.types.config import ConsumerLimits
 
 ITEM: Final = "item"
-"""The stream as a list shows it (STR-INF-011)."""
+"""The query for a stream's entry in a STREAM.LIST response (STR-INF-011)."""
 
 MOVED: Final = "stream_update_response"
 MOVED_BACK: Final = "stream_cancel_move_response"
-"""The answer of that kind, for a stream that an operator has moved, or back again (CLU-CHG-009)."""
+"""The queries for the response to a stream move and to a cancelled stream move (CLU-CHG-009)."""
 
 USAGE: Final = "usage"
-"""What it stores and how many consumers it has (STR-API-020)."""
+"""The query for a stream's stored bytes and consumer count (STR-API-020)."""
 
 _BEYOND: Final = "beyond"
-"""Which of its consumers ask for more than limits allow, which follow (STR-CFG-028)."""
+"""The prefix of the query for the consumers that exceed given consumer limits (STR-CFG-028)."""
 
 
 def beyond(limits: ConsumerLimits) -> str:
-    """Return what to ask for the names of the consumers that ask for more than ``limits``."""
+    """Build the query for the names of the consumers whose configuration exceeds ``limits``."""
     return f"{_BEYOND} {limits.max_ack_pending} {limits.inactive_threshold}"
 
 
 @final
 class AccountUsage:
-    """What a stream takes: stored bytes, and consumers, those that copy it among them (STR-API-020)."""
+    """A stream's stored bytes and consumer count, including the consumers of mirrors and sources (STR-API-020)."""
 
     __slots__ = ("consumers", "size")
 
@@ -44,7 +44,7 @@ class AccountUsage:
 
 
 def of(host: StreamHost, about: str) -> bytes:
-    """Return what ``host`` knows about a matter; nothing of one that is new to this release."""
+    """Answer the query ``about`` for one stream, or return empty bytes if this version does not support the query."""
     if about == ITEM:
         return answers.stream_list_item(host.info(), host.engine.profile)
     if about in (MOVED, MOVED_BACK):
@@ -64,18 +64,19 @@ def of(host: StreamHost, about: str) -> bytes:
 
 
 def read_usage(text: bytes) -> AccountUsage:
-    """Return what ``of`` told about the usage."""
+    """Decode a stream leader's reply to a usage query."""
     reader = Reader(text)
     return AccountUsage(reader.u64(), reader.u64())
 
 
 def gather(engine: Engine, streams: AccountStreams, about: str, names: list[str], reported: ReplyCallback) -> None:
-    """Call ``reported`` with what the leaders of the streams ``names`` know; a lone server knows it all at once.
+    """Send a query to the leaders of the named streams, and call ``reported`` with the replies.
 
-    Streams whose servers are all gone are not waited for.
+    A standalone server answers the query immediately. A cluster does not wait for streams whose servers are all
+    offline.
     """
     cluster_view = engine.cluster_view
-    if cluster_view.is_standalone:  # and tells also of streams that it cannot lead
+    if cluster_view.is_standalone:  # A standalone server also reports on streams that it cannot serve.
         reported({name: of(streams.hosts[name], about) for name in names if name in streams.hosts})
         return
     there = [name for name in names if not cluster_view.all_offline(streams.assignments[name])]

@@ -1,4 +1,7 @@
-"""How a lone server restores a stream: the metadata learn of a stream when it is complete (docs/decisions/0027)."""
+"""Restoring a stream from a backup on a standalone server.
+
+The stream is added to the metadata log only after the restore is complete (docs/decisions/0027).
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ from refjs.types.records import StreamInfo
 
 @final
 class LocalRestore(RestoreTarget):
-    """Fills the log of a stream that is assigned in the end."""
+    """A restore target that writes the backup to a new stream log and then assigns the stream."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams, config: StreamConfig) -> None:
         self._engine = engine
@@ -30,7 +33,7 @@ class LocalRestore(RestoreTarget):
         self._streams = streams
         self._config = config
         self._host: StreamHost | None = None
-        """The stream, as far as it is filled."""
+        """The partially restored stream."""
 
     def store(self) -> MessageStore:
         return self._make_host().replica.stream.store
@@ -40,11 +43,12 @@ class LocalRestore(RestoreTarget):
         kept()
 
     def _make_host(self) -> StreamHost:
-        """Return the host of the stream that is to be; its log is written as the backup comes."""
+        """Return the host of the stream being restored, creating the host and its log on first use."""
         if self._host is None:
             engine, streams, config = self._engine, self._streams, self._config
             group, peers = streams.new_group(config.name, engine.rng), engine.logs.choose(config, [])
-            servers = [] if isinstance(peers, ApiError) else peers  # which is told in the end
+            # ``why_not`` reports a placement error at the end of the restore.
+            servers = [] if isinstance(peers, ApiError) else peers
             assignment = AssignStream(
                 streams.account.name, config.name, encode_config(config), group, servers, b"", engine.now
             )
@@ -53,7 +57,7 @@ class LocalRestore(RestoreTarget):
         return self._host
 
     def why_not(self, fault: str) -> ApiError | None:
-        config, streams = self._config, self._streams  # much may have happened since the request
+        config, streams = self._config, self._streams  # Other streams may have changed since the restore request.
         if config.name in streams.assignments:
             return table.STREAM_NAME_EXIST_RESTORE_FAILED
         if fault:
@@ -83,5 +87,5 @@ class LocalRestore(RestoreTarget):
 
 
 def not_added(refused: ApiError) -> ApiError:
-    """Return how a restore says that there can be no such stream beside the others."""
+    """Wrap an error from adding a stream in a "restore failed" error."""
     return table.STREAM_RESTORE.filled(f"error adding stream: {refused.text} ({refused.code})")

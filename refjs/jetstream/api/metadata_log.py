@@ -1,4 +1,4 @@
-"""The metadata log, as the API sees it, and how a lone server keeps it short."""
+"""The interface that API handlers use to access the metadata log, and log compaction on a standalone server."""
 
 from __future__ import annotations
 
@@ -14,30 +14,31 @@ from refjs.storage.log import Log
 from refjs.types.log_line import Level
 
 Done: TypeAlias = Callable[[ApiError | None], None]
-"""Told what became of a proposal: None, or why it was refused when its turn came."""
+"""A callback for the result of a proposal: None on success, or the error from applying the entry."""
 
 
 class MetadataLog(Protocol):
-    """The metadata log, seen from the API."""
+    """The metadata log operations that API handlers need."""
 
     def leads(self) -> bool:
-        """Tell whether this server answers for what no single stream can answer for."""
+        """Return whether this server is the metadata leader."""
 
     def propose(self, entry: MetaEntry, done: Done | None = None) -> None:
-        """Propose ``entry``; ``done`` is called once it is applied here and this server led all the while.
+        """Propose an entry to the metadata log.
 
-        Where too many wait for that already, the request is dropped, and nothing is proposed (STR-API-017).
+        ``done`` is called after this server applies the entry, provided that this server has remained the leader. If
+        the API queue is full, the request is dropped and the entry is not proposed (STR-API-017).
         """
 
     def postpone(self, again: Callable[[], None], late: deque[Callable[[], None]]) -> None:
-        """Let a request wait among ``late`` ones for the change before it; it is dropped where too many wait."""
+        """Queue a request until an earlier change is applied, or drop the request if the API queue is full."""
 
 
 @final
 class MetadataCompaction(Worker):
-    """Puts the state, which ``snapshot`` returns, in the place of a log that has grown long.
+    """Replaces the metadata log with a snapshot when the log grows too long.
 
-    That happens at the end of a turn, when everything that was proposed is applied.
+    Compaction runs at the end of an event loop turn, after all proposed entries have been applied.
     """
 
     def __init__(self, engine: Engine, log: Log[MetaEntry], snapshot: Callable[[], bytes]) -> None:
@@ -46,12 +47,12 @@ class MetadataCompaction(Worker):
         self._snapshot = snapshot
 
     def look(self) -> None:
-        """See whether there is something to do."""
+        """Schedule a compaction if the metadata log is too long."""
         if self._log.is_long():
             self._engine.wake(self)
 
     def work(self) -> None:
-        """Compact the log; where the disk does not let us, it stays as it is until there is more."""
+        """Compact the metadata log; after a disk error, leave the log unchanged and retry when the log grows."""
         try:
             self._log.compact(self._snapshot())
         except DiskError as error:

@@ -1,6 +1,7 @@
-"""What the system account may ask of a whole cluster (CLU-MET).
+"""Cluster administration requests that only the system account may send (CLU-MET).
 
-Another leader, a member less, streams elsewhere, and to go on without a quorum.
+The system account can make the metadata leader step down, remove or evacuate a server, move a stream, and lower the
+metadata quorum.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from refjs.types.log_line import Level
 from refjs.types.message import Message
 
 _Answer: TypeAlias = Callable[[ApiError | None], None]
-"""Says that a request is granted, or why not."""
+"""A callback that replies to a request with success (None) or with an error."""
 _Asked: TypeAlias = Callable[[bytes, _Answer], None]
 
 _Moved: TypeAlias = Callable[[AccountStreams, str, bytes, Post], None]
@@ -38,7 +39,10 @@ _Moved: TypeAlias = Callable[[AccountStreams, str, bytes, Post], None]
 
 @final
 class MetadataRequests:
-    """Every server hears these requests, and the leader of the metadata answers (EVT-REQ-007)."""
+    """The handlers for cluster administration requests.
+
+    Every server receives a cluster administration request, and the metadata leader replies (EVT-REQ-007).
+    """
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: Mapping[str, AccountStreams]) -> None:
         self._engine = engine
@@ -70,7 +74,7 @@ class MetadataRequests:
         system.subscribe(Subscription(subject.encode(), sink=receive))
 
     def _serve_moves(self, action: str, kind: str, act: _Moved) -> None:
-        """Move the streams of whatever account is named (CLU-CHG-009)."""
+        """Subscribe to requests that move a stream in any account or cancel such a move (CLU-CHG-009)."""
         system = self._engine.accounts.system
 
         def receive(message: Message) -> bool:
@@ -97,14 +101,14 @@ class MetadataRequests:
         self._moves.cancel(streams, stream, post)
 
     def _quorum_override(self, message: Message) -> bool:
-        """Answer for this server, as every other does that is reached (CLU-MET-010)."""
+        """Handle a META.RESCUE request, to which every reachable server replies (CLU-MET-010)."""
         if message.reply:
             text = self._rescued(message.payload())
             self._engine.router.post(self._engine.accounts.system, message.reply, b"", 0, text)
         return True
 
     def _rescued(self, body: bytes) -> bytes:
-        """Go on with fewer servers, where there is no other way, and return the answer."""
+        """Lower the metadata quorum if the cluster cannot otherwise make progress, and return the encoded response."""
         engine, name = self._engine, self._engine.options.server_name
         server_id = engine.options.server_id or name
         quorum = decode_rescue(body, engine.profile)
@@ -126,7 +130,7 @@ class MetadataRequests:
         )
 
     def _remove(self, body: bytes, answer: _Answer) -> None:
-        """Answer once the removal is committed (CLU-MET-007)."""
+        """Remove a server from the cluster, and reply after the removal is committed (CLU-MET-007)."""
         server = decode_server(body, self._engine.profile)
         member = "" if isinstance(server, ApiError) else self._cluster_view.find(server)
         if isinstance(server, ApiError):

@@ -1,4 +1,4 @@
-"""Long lists in answers: a page at a time (STR-API-014)."""
+"""Pagination of list responses (STR-API-014)."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ from typing import Final
 from refjs.api_json.answers import Page
 
 NAMES_PAGE: Final = 1024
-"""How many names an answer shows."""
+"""The maximum number of names in one NAMES response."""
 
 LIST_PAGE: Final = 256
-"""How many infos an answer shows."""
+"""The maximum number of streams or consumers in one LIST response."""
 
 
 def page_of(names: list[str], offset: int, limit: int) -> tuple[Page, list[str]]:
-    """Return the page of ``names`` that begins at ``offset``, which is cut to the end, and the names on it."""
+    """Return the paging fields and the names for the page at ``offset``, which is clamped to the list length."""
     offset = min(offset, len(names))
     return Page(len(names), offset, limit), names[offset : offset + limit]

@@ -1,4 +1,4 @@
-"""One API request on its way through the server: what was asked, by whom, and how it is answered (STR-API-001)."""
+"""A JetStream API request, with methods for sending its response (STR-API-001)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @final
 class ApiRequest:
-    """A request; ``kind`` names its answer's type."""
+    """One API request, whose response has the type ``kind``."""
 
     __slots__ = ("_audit", "_router", "_streams", "account", "block", "body", "client", "kind", "reply", "tokens")
 
@@ -28,35 +28,38 @@ class ApiRequest:
         self.account: Account = streams.account
         self.kind = kind
         self.tokens = tokens
-        """The tokens of the subject behind those that name the request."""
+        """The subject tokens that follow the endpoint name, such as the stream and consumer names."""
         self.client = message.origin
         self.reply = message.reply
         self.block = message.headers()
-        """The header block."""
+        """The raw header block of the request."""
         self.body = message.payload()
 
     def answer(self, text: bytes, block: bytes = b"") -> None:
-        """Send the answer, with the header block ``block``, and count it (STR-API-016)."""
+        """Send a response with optional headers, and count the request in the API statistics (STR-API-016)."""
         self._streams.api_total += 1
         self._send(text, block)
 
     def ignore(self) -> None:
-        """Say nothing: what would answer is not there."""
+        """Drop the request without a reply, because the entity that would reply does not exist."""
         self._audit.forget(self.account, self.reply)
 
     def answer_uncounted(self, text: bytes) -> None:
-        """Send the answer, and neither count nor tell it: a message that was found (STR-API-016, EVT-ADV-001)."""
+        """Send a response without updating the API statistics or publishing an audit advisory.
+
+        Only a successful STREAM.MSG.GET response is exempt from statistics and auditing (STR-API-016, EVT-ADV-001).
+        """
         self._audit.forget(self.account, self.reply)
         self._send(text)
 
     def refuse(self, error: ApiError) -> None:
-        """Send an error in the shape of the request's answer (ERR-GEN-001)."""
+        """Send an error response of the type that matches the request (ERR-GEN-001)."""
         self._streams.api_total += 1
         self._streams.api_errors += 1
         self._send(answers.refusal(self.kind, error))
 
     def find_stream(self) -> StreamHost | None:
-        """Return the stream that the subject names.  If there is none, refuse the request and return None."""
+        """Return the stream named in the request subject, or reply with "stream not found" and return None."""
         host = self._streams.hosts.get(self.tokens[0])
         if host is None:
             self.refuse(STREAM_NOT_FOUND)

@@ -1,6 +1,6 @@
-"""Requests that wait because their client has asked for something before that is answered in parts.
+"""Queuing of a client's API requests while the response to an earlier request is being built incrementally.
 
-nats-server takes the requests of a client one after the other, so its answers come in their order.
+nats-server processes each client's requests sequentially, so clients receive responses in request order.
 """
 
 from __future__ import annotations
@@ -15,17 +15,23 @@ from refjs.types.message import Client, Message
 
 @final
 class RequestOrder:
-    """The requests to one account; those that other servers have passed on count as those of one client."""
+    """The queued API requests of one account, by client.
+
+    All requests that other servers have forwarded are treated as coming from a single client.
+    """
 
     def __init__(self) -> None:
         self._waiting: dict[Client | None, deque[Callable[[], None]]] = {}
 
     def hold(self, client: Client | None) -> None:
-        """Let what ``client`` asks wait from now on."""
+        """Start queuing the API requests of ``client``."""
         self._waiting.setdefault(client, deque())
 
     def holds(self, router: Router, message: Message, take: Callable[[Message], object]) -> bool:
-        """Tell whether a request has to wait; ``take`` is called with it later, as if its client asked then."""
+        """Queue a request if its client is waiting for an earlier response, and return whether the request was queued.
+
+        A queued request is later passed to ``take`` as if the client had just sent it.
+        """
         if message.origin not in self._waiting:
             return False
         speaker, requester = router.speaker, router.requester
@@ -39,7 +45,7 @@ class RequestOrder:
         return True
 
     def release(self, client: Client | None) -> None:
-        """Take the requests of ``client`` that wait, if any do, until one of them is answered in parts itself."""
+        """Process a client's queued requests in order, stopping if a request starts another incremental response."""
         waiting = self._waiting.pop(client, None)
         while waiting and client not in self._waiting:
             waiting.popleft()()

@@ -1,7 +1,8 @@
-"""Which server answers a request about a stream, and what it must refuse (CLU-RD).
+"""Selection of the server that replies to a request about a stream, and of the errors it returns (CLU-RD).
 
-That is the server that leads the stream.  Where none does, because most of its servers are gone, those that are left
-show it and refuse the rest; where all of them are gone, or there is no such stream, the leader of the metadata says so.
+Normally the stream leader replies. If a stream has lost its quorum, the remaining replicas answer STREAM.INFO and
+reject all other requests. If all replicas are offline or the stream does not exist, the metadata leader replies with an
+error.
 """
 
 from __future__ import annotations
@@ -16,12 +17,12 @@ from refjs.jetstream.api.metadata_log import MetadataLog
 
 _SHOWN: Final = "STREAM.INFO"
 _GONE: Final = {"CONSUMER.INFO": table.CONSUMER_OFFLINE, "CONSUMER.CREATE": table.INSUFFICIENT_RESOURCES}
-"""What else than that the stream is offline is said where all of its servers are gone."""
+"""The requests that get an error other than "stream is offline" when all replicas of the stream are offline."""
 
 
 @final
 class RequestOwner:
-    """The duties of this server towards the streams of one account."""
+    """Decides which of an account's stream requests this server must answer."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams) -> None:
         self._engine = engine
@@ -29,7 +30,7 @@ class RequestOwner:
         self._streams = streams
 
     def answers_for(self, stream: str) -> bool:
-        """Tell whether it is this server that answers for ``stream``."""
+        """Return whether this server must reply to requests about ``stream``."""
         cluster_view, host = self._engine.cluster_view, self._streams.hosts.get(stream)
         if host is not None and host.leading:
             return True
@@ -40,13 +41,17 @@ class RequestOwner:
         return speaks_for_all and (known is None or cluster_view.all_offline(known))
 
     def _answers_for_unusable(self, stream: str) -> bool:
-        """Tell whether this server leads, or alone keeps, a stream that it cannot serve (STR-INF-015)."""
+        """Return whether this server is the leader or only replica of a stream that it cannot serve (STR-INF-015)."""
         leader = self._engine.cluster_view.leader_of(self._streams.assignments[stream])
         is_ours = self._streams.is_hidden(stream) or leader == self._engine.options.server_name
         return is_ours and stream in self._streams.offline
 
     def why_unable(self, words: str, stream: str, last: str) -> ApiError | None:
-        """Return why the request ``words`` about ``stream``, or its consumer ``last``, is refused here."""
+        """Return an error if this server cannot serve a request about a stream or consumer.
+
+        ``words`` is the endpoint name. ``last`` is the final subject token, which is the consumer name in a consumer
+        request.
+        """
         host = self._streams.hosts.get(stream)
         if host is None:
             return self._why_not_here(words, stream)
@@ -54,7 +59,8 @@ class RequestOwner:
         if lacking is not None:
             return table.CONSUMER_OFFLINE_REASON.filled(lacking)
         if host.leading:
-            return None if host.restoring is None else table.STREAM_NOT_FOUND  # yet (STR-RST-004)
+            # A stream does not exist for clients until its restore completes (STR-RST-004).
+            return None if host.restoring is None else table.STREAM_NOT_FOUND
         reason = self._streams.offline.get(stream)
         if reason is None and not self._engine.cluster_view.damaged(host.assignment):
             return None if words == _SHOWN else table.CLUSTER_NOT_AVAIL

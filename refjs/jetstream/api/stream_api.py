@@ -1,4 +1,4 @@
-"""The stream endpoints of the API (catalogue STR)."""
+"""The stream endpoints of the JetStream API (STR)."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ SUBJECTS_PAGE: Final = 100_000
 
 @final
 class StreamApi:
-    """The stream endpoints of one account."""
+    """The handlers for one account's stream requests."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams) -> None:
         self._engine = engine
@@ -54,7 +54,7 @@ class StreamApi:
     # -- creating, updating, deleting -----------------------------------------------------------------------------
 
     def create(self, request: ApiRequest) -> None:
-        """Create a stream, or answer for the equal one that exists (STR-CRT)."""
+        """Create a stream, or reply with the existing stream if it has an identical configuration (STR-CRT)."""
         config = self._read_create(request)
         if isinstance(config, ApiError):
             request.refuse(config)
@@ -75,9 +75,10 @@ class StreamApi:
             self._assign(request, config, known)
 
     def update(self, request: ApiRequest, violators: bytes | None = None) -> None:
-        """Replace a stream's configuration (STR-UPD), once the change before it is decided.
+        """Update a stream's configuration after any earlier change to the stream has been applied (STR-UPD).
 
-        Which consumers ask for more than new limits allow, only the stream's leader knows: None is not asked yet.
+        ``violators`` lists the consumers that exceed the new consumer limits. Only the stream leader can compute that
+        list, so ``violators`` is None until the stream leader has been queried.
         """
         late = self._streams.updates.get(request.tokens[0])
         if late is not None:
@@ -100,7 +101,7 @@ class StreamApi:
             self._assign(request, config, self._streams.assignments[config.name])
 
     def _ask_for_violators(self, request: ApiRequest, config: StreamConfig) -> None:
-        """Go on with an update when it is known which consumers its limits would be too low for (STR-CFG-028)."""
+        """Ask the stream leader which consumers exceed the new limits, and then resume the update (STR-CFG-028)."""
 
         def on_leader_reply(known: dict[str, bytes]) -> None:
             self.update(request, known.get(config.name, b""))
@@ -108,7 +109,7 @@ class StreamApi:
         gather(self._engine, self._streams, beyond(config.consumer_limits), [config.name], on_leader_reply)
 
     def _read_create(self, request: ApiRequest) -> StreamConfig | ApiError:
-        """Return the configuration of a new stream, or why it can be none (STR-CRT-001)."""
+        """Decode and validate the configuration in a STREAM.CREATE request (STR-CRT-001)."""
         profile = self._engine.profile
         asked = decode_stream_config(request.body, profile)
         if isinstance(asked, ApiError):
@@ -121,7 +122,7 @@ class StreamApi:
         return self._streams.quota.check_window(config, asked.config) or self._check_peers(config) or config
 
     def _read_update(self, request: ApiRequest) -> StreamConfig | ApiError:
-        """Return what an existing stream shall become, or why it cannot (STR-UPD-001)."""
+        """Decode and validate the configuration in a STREAM.UPDATE request (STR-UPD-001)."""
         profile, name = self._engine.profile, request.tokens[0]
         asked = decode_stream_config(request.body, profile)
         if isinstance(asked, ApiError):
@@ -143,7 +144,7 @@ class StreamApi:
         return refused or rules.with_update(known, config, profile)
 
     def _check_peers(self, config: StreamConfig) -> ApiError | None:
-        """Tell whether there are too few servers for the replicas that are asked for."""
+        """Return an error if there are too few suitable servers for the requested number of replicas."""
         known = self._streams.assignments.get(config.name)
         chosen = self._engine.logs.choose(config, [] if known is None else known.peers)
         return chosen if isinstance(chosen, ApiError) else None
@@ -157,20 +158,23 @@ class StreamApi:
             entry = ReassignStream(
                 account, name, encoded, known.group, reply, update=update, peers=peers, timestamp=self._engine.now
             )
-            if update and not self._engine.cluster_view.is_standalone:  # another one may be committed before this
+            # Another update may be committed before this update.
+            if update and not self._engine.cluster_view.is_standalone:
                 entry.basis = known.revision
         else:
             chosen = self._engine.logs.choose(config, [])
-            assert not isinstance(chosen, ApiError), "this was asked before"
+            assert not isinstance(chosen, ApiError), (
+                "the placement must have been validated before the stream is assigned"
+            )
             entry = AssignStream(
                 account, name, encoded, self._streams.new_group(name, self._engine.rng), chosen, reply, self._engine.now
             )
 
         def done(refused: ApiError | None) -> None:
             if refused is None:
-                self._streams.api_total += 1  # the stream's leader answers
+                self._streams.api_total += 1  # The stream leader sends the response.
             elif refused is table.STREAM_RECONFIGURE_IN_PROGRESS and self._streams.assignments.get(name) is not known:
-                self.update(request)  # another one was applied in between: this is about what has become of it
+                self.update(request)  # A concurrent update was applied first, so retry against the new configuration.
             else:
                 request.refuse(refused)
 
@@ -185,7 +189,7 @@ class StreamApi:
             request.refuse(table.STREAM_NOT_FOUND)
         elif (
             self._streams.is_hidden(name) and self._engine.cluster_view.is_standalone
-        ):  # its files would stay on the disk
+        ):  # Deleting a stream with unusable files would leave the files on disk.
             request.refuse(table.STREAM_OFFLINE_REASON.filled(self._streams.offline[name]))
         else:
 
@@ -200,7 +204,7 @@ class StreamApi:
     # -- listing --------------------------------------------------------------------------------------------------
 
     def names(self, request: ApiRequest) -> None:
-        """Answer with the names, a page at a time (STR-INF-010)."""
+        """Reply with one page of stream names (STR-INF-010)."""
         asked = decode_stream_names(request.body, self._engine.profile)
         if isinstance(asked, ApiError):
             request.refuse(asked)
@@ -210,7 +214,7 @@ class StreamApi:
         request.answer(answers.stream_names(page, shown))
 
     def list(self, request: ApiRequest) -> None:
-        """Answer with the infos, a page at a time (STR-INF-011)."""
+        """Reply with one page of stream infos (STR-INF-011)."""
         asked = decode_stream_list(request.body, self._engine.profile)
         if isinstance(asked, ApiError):
             request.refuse(asked)
@@ -226,7 +230,7 @@ class StreamApi:
         gather(self._engine, self._streams, ITEM, names, on_leader_reply)
 
     def info(self, request: ApiRequest) -> None:
-        """Answer with a stream's configuration and state (STR-INF)."""
+        """Reply with a stream's configuration and state (STR-INF)."""
         asked = decode_stream_info(request.body, self._engine.profile)
         if isinstance(asked, ApiError):
             request.refuse(asked)
@@ -236,7 +240,7 @@ class StreamApi:
             return
         info = host.info()
         page, subjects = _subjects(host, asked) if asked.subjects_filter else (answers.NO_PAGE, None)
-        if not self._engine.cluster_view.is_standalone:  # nats-server shows them in clusters only
+        if not self._engine.cluster_view.is_standalone:  # nats-server reports alternates only in a cluster.
             info.alternates = self._streams.alternates(info.config.name)
         order, client, options = self._streams.request_order, request.client, self._engine.options
 
@@ -258,7 +262,7 @@ class StreamApi:
     # -- messages -------------------------------------------------------------------------------------------------
 
     def purge(self, request: ApiRequest) -> None:
-        """Remove many messages (STR-PRG)."""
+        """Purge messages from a stream (STR-PRG)."""
         asked = decode_purge(request.body, self._engine.profile)
         if isinstance(asked, ApiError):
             request.refuse(asked)
@@ -276,7 +280,7 @@ class StreamApi:
         purge(host, Purge(asked.filter.encode(), asked.seq, asked.keep, host.timestamp()), answer)
 
     def get_message(self, request: ApiRequest) -> None:
-        """Answer with one stored message (STR-MGET)."""
+        """Reply with one stored message (STR-MGET)."""
         asked = decode_message_get(request.body, self._engine.profile)
         if isinstance(asked, ApiError):
             request.refuse(asked)
@@ -296,7 +300,7 @@ class StreamApi:
             request.answer_uncounted(answers.stream_msg_get(message, no_headers=asked.no_hdr))
 
     def delete_message(self, request: ApiRequest) -> None:
-        """Remove one message (STR-MDEL)."""
+        """Delete one message from a stream (STR-MDEL)."""
         asked = decode_message_delete(request.body, self._engine.profile)
         if isinstance(asked, ApiError):
             request.refuse(asked)
@@ -311,14 +315,14 @@ class StreamApi:
                 request.answer(answers.success(request.kind))
             elif config.sealed or config.deny_delete:
                 request.refuse(outcome.error)
-            else:  # what the store refuses is counted as served (STR-API-016)
+            else:  # An error from the message store is not counted as an API error (STR-API-016).
                 request.answer(answers.refusal(request.kind, outcome.error))
 
         host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=not asked.no_erase), answer)
 
 
 def _subjects(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:
-    """Return which page is shown, and the subjects that match the filter, unless it has none of them (STR-INF-004)."""
+    """Return the paging fields and the subjects that match the filter, or None for an empty page (STR-INF-004)."""
     subjects = SubjectCounts(host.replica.stream.store, asked.subjects_filter.encode())
     if not len(subjects):
         return answers.NO_PAGE, None

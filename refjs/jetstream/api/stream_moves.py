@@ -1,4 +1,4 @@
-"""Taking streams to other servers: which ones keep a stream, and which ones are to keep it (CLU-CHG)."""
+"""Moving stream replicas between the servers of a cluster (CLU-CHG)."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from refjs.types.plain import decode_stream_config, encode_config
 from refjs.types.units import Nanos
 
 Post: TypeAlias = Callable[[bytes], None]
-"""Sends an answer to the client that waits for it."""
+"""A callback that sends an encoded response to the requesting client."""
 
 
 def moved(known: AssignStream, config: bytes, peers: list[str], timestamp: Nanos) -> ReassignStream:
-    """Return the entry by which ``peers`` keep a stream from now on, for which no request waits."""
+    """Build a metadata entry that reassigns a stream to ``peers`` and has no reply subject."""
     entry = ReassignStream(
         known.account, known.name, config, known.group, b"", update=True, peers=peers, timestamp=timestamp
     )
@@ -33,7 +33,7 @@ def moved(known: AssignStream, config: bytes, peers: list[str], timestamp: Nanos
 
 
 def moved_back(known: AssignStream, timestamp: Nanos) -> ReassignStream | ApiError:
-    """Return the entry that leaves a stream where it was before it was told to move (CLU-CHG-004)."""
+    """Build the metadata entry that cancels a move and returns the stream to its original servers (CLU-CHG-004)."""
     if known.move is None:
         return table.STREAM_RECONFIGURE_NOT_IN_PROGRESS
     before = decode_stream_config(known.move.config)
@@ -42,7 +42,10 @@ def moved_back(known: AssignStream, timestamp: Nanos) -> ReassignStream | ApiErr
 
 
 def why_it_stays(assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
-    """Return why an update to ``wanted`` is refused; one that names no placement moves nothing."""
+    """Return an error if a stream update both moves and scales the stream, or conflicts with a change in progress.
+
+    An update without a placement does not count as a move.
+    """
     known = decode_stream_config(assignment.config)
     moves = wanted.placement is not None and wanted.placement != known.placement
     scales = wanted.num_replicas != known.num_replicas
@@ -57,13 +60,13 @@ def why_it_stays(assignment: AssignStream, wanted: StreamConfig) -> ApiError | N
 
 
 def is_placed_alike(one: StreamConfig, other: StreamConfig) -> bool:
-    """Tell whether two configurations ask for the same number and kind of servers."""
+    """Return whether two stream configurations have the same replica count and placement."""
     return (one.num_replicas, one.placement) == (other.num_replicas, other.placement)
 
 
 @final
 class StreamMoves:
-    """Moves streams on behalf of an operator, who may be of another account than they."""
+    """Moves streams on behalf of an operator, who may belong to a different account than the streams."""
 
     def __init__(self, engine: Engine, meta: MetadataLog) -> None:
         self._engine = engine
@@ -71,7 +74,7 @@ class StreamMoves:
         self._cluster_view = engine.cluster_view
 
     def move(self, streams: AccountStreams, name: str, priority_options: MoveRequest | ApiError, post: Post) -> None:
-        """Let another server keep a stream in the place of the one that is named, or of any (CLU-CHG-009)."""
+        """Move one replica of a stream from the named server, or from any server if none is named (CLU-CHG-009)."""
         known = streams.assignments.get(name)
         found: ReassignStream | ApiError = table.STREAM_NOT_FOUND
         if isinstance(priority_options, ApiError):
@@ -81,18 +84,22 @@ class StreamMoves:
         self._carry_out(streams, name, found, leader_info.MOVED, post)
 
     def cancel(self, streams: AccountStreams, name: str, post: Post) -> None:
-        """Leave a stream where it was before it was told to move."""
+        """Cancel a stream move and return the stream to its original servers."""
         known = streams.assignments.get(name)
         found = table.STREAM_NOT_FOUND if known is None else moved_back(known, self._engine.now)
         self._carry_out(streams, name, found, leader_info.MOVED_BACK, post)
 
     def evacuate(self, streams: AccountStreams, server: str) -> None:
-        """Let others keep what ``server`` keeps: one less where there is no other; the last one stays (CLU-CHG-007)."""
+        """Move all of an account's stream replicas from ``server`` to other servers (CLU-CHG-007).
+
+        If no replacement server is available, the stream continues with one replica fewer. The last replica of a stream
+        is never removed.
+        """
         for name in list(streams.assignments):
             self._take_from(streams, name, server)
 
     def _take_from(self, streams: AccountStreams, name: str, server: str) -> None:
-        """Let others keep what ``server`` keeps of a stream; decide anew where that has changed in between."""
+        """Move a stream's replica off ``server``, retrying if the stream's assignment changes concurrently."""
         known = streams.assignments.get(name)
         if known is None or server not in known.peers:
             return
@@ -100,7 +107,7 @@ class StreamMoves:
         leaves = [] if known.move is None else [peer for peer in known.move.origin if peer not in known.peers]
         config = decode_stream_config(known.config)
         chosen = self._engine.logs.choose(config, left, without=(server, *leaves))
-        if isinstance(chosen, ApiError):  # better back to who is just being left than one less
+        if isinstance(chosen, ApiError):  # Reusing a server that the stream is leaving is better than losing a replica.
             chosen = self._engine.logs.choose(config, left, without=(server,))
         peers = left if isinstance(chosen, ApiError) else chosen
 
@@ -132,14 +139,14 @@ class StreamMoves:
         return moved(known, known.config, left + chosen, self._engine.now)
 
     def _least_needed(self, known: AssignStream) -> str:
-        """Return a server that does not lead the stream, if there is one."""
+        """Return one of the stream's peers, preferring a server that is not the leader."""
         leader = self._cluster_view.leader_of(known)
         return next((peer for peer in known.peers if peer != leader), known.peers[0])
 
     def _carry_out(
         self, streams: AccountStreams, name: str, found: ReassignStream | ApiError, kind: str, post: Post
     ) -> None:
-        """Propose the move; the answer shows the stream as its leader knows it then."""
+        """Propose a stream move, and then reply with the stream info from the stream leader."""
 
         def done(refused: ApiError | None) -> None:
             if refused is not None:
@@ -158,6 +165,9 @@ class StreamMoves:
 
 
 def _one_more(config: StreamConfig, tags: list[str]) -> StreamConfig:
-    """Return what asks for one server with ``tags`` besides those of the placement, which the others need not have."""
+    """Return a stream configuration for selecting one additional server that has ``tags``.
+
+    The new server must also have the stream's placement tags. The existing peers do not need to have ``tags``.
+    """
     placement = config.placement or Placement()
     return replace(config, num_replicas=1, placement=replace(placement, tags=[*(placement.tags or []), *tags]))

@@ -1,4 +1,4 @@
-"""The subjects of a stream with their numbers of messages: noted at one moment, and sorted in parts (STR-INF-004)."""
+"""The per-subject message counts of a stream, captured at one instant and sorted incrementally (STR-INF-004)."""
 
 from __future__ import annotations
 
@@ -10,14 +10,17 @@ from refjs.stream.store import MessageStore
 from refjs.types.units import Subject
 
 _RUN: Final = 2048
-"""How many subjects are sorted at once."""
+"""The number of subjects to sort in one step."""
 _SAMPLED: Final = 64
-"""One in so many subjects of each run helps to tell where the parts of the whole order end."""
+"""The sampling interval within each sorted run; the sampled subjects divide the merge into steps."""
 
 
 @final
 class SubjectCounts:
-    """The subjects that match a pattern when this is made; ``ordered`` and ``counts`` are filled by ``sort``."""
+    """The subjects that match a pattern at construction time, with their message counts.
+
+    ``ordered`` and ``counts`` are empty until ``sort`` fills them.
+    """
 
     def __init__(self, store: MessageStore, pattern: Subject) -> None:
         chains = store.subjects.values
@@ -34,7 +37,7 @@ class SubjectCounts:
         return len(self._subjects)
 
     def sort(self, wanted: int) -> Iterator[int]:
-        """Order the first ``wanted`` subjects at least; yield after each part how many it has dealt with."""
+        """Sort at least the first ``wanted`` subjects, yielding the number of subjects processed in each step."""
         runs: list[list[Subject]] = []
         for start in range(0, len(self._subjects), _RUN):
             run = self._subjects[start : start + _RUN]

@@ -1,1 +1,1 @@
-"""Backups of streams, made and restored."""
+"""Creating and restoring stream backups."""

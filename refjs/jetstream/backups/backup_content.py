@@ -1,7 +1,7 @@
-"""What a backup of a stream holds: its state, its consumers, its messages (STR-SNAP-005).
+"""The contents of a stream backup: the stream's state, consumers and messages (STR-SNAP-005).
 
-Written piece by piece, in the order of sequences, so that a large stream never is in memory twice.  What is removed
-while a backup is under way is missing in it, and what is stored meanwhile too.
+A backup is written incrementally in sequence order, so a large stream is never duplicated in memory. A backup omits
+messages that are removed before the writer reaches them, and messages that are stored after the backup starts.
 """
 
 from __future__ import annotations
@@ -30,16 +30,19 @@ from refjs.types.units import Nanos, Seq
 
 _STATE: Final = b"state.json"
 _NOT_IN_SUBJECT: Final = b" \t\r\n"
-"""What would end a subject on the wire; an empty token may be there, for transforms make some (STR-TRF-006)."""
+"""The bytes that terminate a subject on the wire and are therefore invalid in a restored subject.
+
+Empty subject tokens are allowed, because subject transforms can produce them (STR-TRF-006).
+"""
 _CONSUMERS: Final = b"consumers/"
 _PIECE: Final = 1 << 18
 _PART: Final = 1 << 20
-"""How many bytes of messages an entry of the log takes, or one message more."""
+"""The target number of message bytes per log entry during a restore; an entry can exceed the target."""
 
 
 @final
 class BackupWriter:
-    """The bytes of one backup; ``state`` is that of the stream as it is now."""
+    """Generates the bytes of one backup, given the current ``state`` of the stream."""
 
     def __init__(self, replica: Replica, state: StreamState, now: Nanos, *, consumers: bool) -> None:
         self._store = replica.stream.store
@@ -53,12 +56,12 @@ class BackupWriter:
         self._pending = head
         self._marked = False
         self.piece = _PIECE
-        """How many bytes are read at a time, or one message more."""
+        """The target number of bytes for each call to ``read``, which may be exceeded by one message."""
         self.losses: list[LostMessage] = []
-        """What the disk has lost, and the backup therefore does not have."""
+        """The messages that were omitted from the backup because they could not be read from disk."""
 
     def read(self) -> bytes:
-        """Return the next piece; nothing behind the last one."""
+        """Return the next piece of the backup, or empty bytes after the last piece."""
         if self._ended:
             return b""
         pieces, size = self._pending, 0
@@ -104,12 +107,15 @@ def _consumer_json(replica: Replica, consumer: Consumer) -> str:
 
 @final
 class BackupReader:
-    """Reads a backup that comes in pieces; ``fault`` says what is wrong with it, in nats-server's words."""
+    """An incremental parser for a stream backup.
+
+    If the backup is invalid, ``fault`` holds an error message in nats-server's wording.
+    """
 
     def __init__(self, config: StreamConfig, profile: Profile) -> None:
         self.fault = ""
         self.bytes = 0
-        """How much its messages take."""
+        """The total size in bytes of the messages that have been parsed so far."""
         self._config = config
         self._profile = profile
         self._frames = S2Reader()
@@ -119,10 +125,10 @@ class BackupReader:
         self._consumers: list[tuple[str, ConsumerBackup]] = []
         self._messages: list[StoredMessage] = []
         self._size = 0
-        """How large the bodies of the messages are that were not taken yet."""
+        """The total body size of the parsed messages that ``take_part`` has not returned yet."""
 
     def feed(self, data: bytes) -> None:
-        """Take the next piece; nothing is done behind a fault, or behind the end."""
+        """Parse the next piece of the backup, ignoring any data after an error or after the end marker."""
         if self.fault or self._archive.ended:
             return
         try:
@@ -132,7 +138,7 @@ class BackupReader:
             self.fault = str(error)
 
     def end(self) -> None:
-        """Note a fault where the backup is not complete."""
+        """Record an error if the backup is truncated."""
         try:
             if not self.fault and not self._archive.ended:
                 self._frames.end()
@@ -177,25 +183,29 @@ class BackupReader:
         for position in (backup.delivered, backup.ack_floor):
             _check_reach(max(position.consumer_seq, position.stream_seq))
         _check_reach(max(backup.redelivered.values(), default=0))
-        if not rules.may_have_replicas(backup.config, self._config):  # the stream was scaled, or is restored to others
+        # The stream was scaled, or is being restored with a different replica count.
+        if not rules.may_have_replicas(backup.config, self._config):
             backup.config.num_replicas = 0
         config = rules.with_defaults(backup.config, self._config, self._profile, pedantic=False)
         refused = config if isinstance(config, ApiError) else rules.check(config, self._config)
         if refused is not None:
             raise CorruptData(f"consumer {name}: {refused.text}")
-        assert not isinstance(config, ApiError), "that was refused"
+        assert not isinstance(config, ApiError), "an invalid consumer configuration must have raised CorruptData"
         backup.config = config
         self._consumers.append((name, backup))
 
     def take_part(self, now: Nanos) -> RestorePart | None:
-        """Return, once, messages for the new stream, as soon as there are enough for an entry of its log."""
+        """Remove and return the parsed messages if there are enough for one log entry, and otherwise return None."""
         if self._size < _PART:
             return None
         messages, self._messages, self._size = self._messages, [], 0
         return RestorePart(messages, messages[-1].seq, [], now, more=True)
 
     def last_part(self, store: MessageStore, now: Nanos) -> RestorePart:
-        """Return what is left, and the consumers of the stream that has all before in its ``store``."""
+        """Return the final log entry of a restore, which holds the remaining messages and all consumers.
+
+        ``store`` must already contain the messages from all earlier entries.
+        """
         stored = {message.seq for message in self._messages}
         consumers = [_encoded(name, backup, store, stored, now) for name, backup in self._consumers]
         return RestorePart(self._messages, self._last_seq, consumers, now, more=False)
@@ -207,7 +217,7 @@ def _check_reach(seq: Seq) -> None:
 
 
 def _encoded(name: str, backup: ConsumerBackup, store: MessageStore, more: set[Seq], now: Nanos) -> bytes:
-    """Return the consumer of a backup; what waits in it for an ack, and is stored nowhere, does not wait any more."""
+    """Serialize a consumer from a backup, dropping pending acks for messages that are not in the restored stream."""
     consumer = Consumer(name, backup.config, now, Start(backup.delivered.stream_seq + 1, 0, []))
     consumer.delivered = backup.delivered
     floor = backup.ack_floor

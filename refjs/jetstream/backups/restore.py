@@ -1,4 +1,8 @@
-"""A backup on its way in: each chunk is a request, an empty one ends it, and then there is the stream (STR-RST-002)."""
+"""Receiving a backup from a client and restoring it as a new stream (STR-RST-002).
+
+The client sends each chunk of the backup as a request. An empty request ends the upload, and the server then creates
+the stream.
+"""
 
 from __future__ import annotations
 
@@ -33,47 +37,53 @@ _KIND: Final = "stream_create_response"
 
 
 def new_upload_subject(stream: str, rng: Rng) -> str:
-    """Return a subject on which no server listens yet, for the chunks of a backup (STR-RST-001)."""
+    """Generate a unique subject on which the client uploads the chunks of a backup (STR-RST-001)."""
     return f"$JS.SNAPSHOT.RESTORE.{stream}.{rng.token(_ID_SIZE).decode()}"
 
 
 OnDone: TypeAlias = Callable[[], None]
-"""Called once it is so, at once or later."""
+"""A completion callback, which may be called immediately or later."""
 
 
 class RestoreTarget(ABC):
-    """What a restore asks of the stream that it fills, which no client sees before it is complete (STR-RST-002)."""
+    """The stream that a restore writes to, which clients cannot see until the restore is complete (STR-RST-002)."""
 
     @abstractmethod
     def store(self) -> MessageStore:
-        """Return what was kept so far."""
+        """Return the message store that holds the messages restored so far."""
 
     @abstractmethod
     def take(self, part: RestorePart, kept: OnDone) -> None:
-        """Keep a part of the backup; ``kept`` is called once that is safe."""
+        """Store one part of the backup, and call ``kept`` after the part is safely stored."""
 
     @abstractmethod
     def why_not(self, fault: str) -> ApiError | None:
-        """Return why there can be no such stream now; ``fault`` is what is wrong with the backup, or empty."""
+        """Return an error if the restored stream cannot be created.
+
+        ``fault`` is the error message from parsing the backup, or an empty string if the backup is valid.
+        """
 
     @abstractmethod
     def finish(self, last: RestorePart, on_done: Callable[[ApiError | None], None]) -> None:
-        """Let the stream be, with the ``last`` part; ``on_done`` gets None then, or why it cannot be."""
+        """Store the last part of the backup and create the stream, and then call ``on_done`` with None or an error."""
 
     @abstractmethod
     def drop(self, dropped: OnDone) -> None:
-        """Keep nothing; ``dropped`` is called once nothing is left."""
+        """Discard the partially restored stream, and call ``dropped`` after all of its data is removed."""
 
     @abstractmethod
     def info(self) -> StreamInfo:
-        """Return the stream that was born."""
+        """Return the info of the restored stream."""
 
 
 @final
 class Restore:
-    """One stream that is restored into its ``restore_target`` from what comes on ``subject``; it ends by itself."""
+    """One restore in progress, which writes the chunks that arrive on ``subject`` to ``restore_target``.
 
-    def __init__(  # noqa: PLR0913 - all that a restore is about
+    The restore cleans up after itself when it completes, fails or times out.
+    """
+
+    def __init__(  # noqa: PLR0913 - a restore needs all of these arguments
         self,
         engine: Engine,
         account: Account,
@@ -96,25 +106,25 @@ class Restore:
         self._received = 0
         self._backup = BackupReader(config, engine.profile)
         self._open = 0
-        """How many parts are on their way into the restore target."""
+        """The number of backup parts that have been passed to the restore target but are not yet stored."""
         self._replies: list[Subject] = []
-        """Where the chunks are waited for that are not kept yet."""
+        """The reply subjects of the chunks that have not been acknowledged yet."""
         self._end: Subject = b""
-        """Where the end is waited for."""
+        """The reply subject of the empty request that ended the upload."""
         self._refused: ApiError | None = None
         self._listening = False
         self._timer = Timer(self._give_up)
         self._chunks = Subscription(subject.encode(), sink=self._receive)
 
     def start(self) -> None:
-        """Wait for the first chunk."""
+        """Subscribe to the upload subject and wait for the first chunk."""
         self._engine.log(Level.INFO, f"Starting restore for stream {self._label}")
         self._listening = True
         self._account.subscribe(self._chunks)
         self._engine.timers.set(self._timer, self._engine.now + _TIMEOUT)
 
     def close(self) -> None:
-        """Wait for nothing any more."""
+        """Unsubscribe from the upload subject and cancel the timeout."""
         if self._listening:
             self._listening = False
             self._engine.timers.drop(self._timer)
@@ -139,7 +149,7 @@ class Restore:
         return True
 
     def _take(self, chunk: bytes) -> None:
-        """Read on, but no more than the account, and the server, may keep."""
+        """Parse and store a chunk, and reject the restore if it exceeds the account's or the server's storage limit."""
         if self._refused is not None:
             return
         self._backup.feed(chunk)
@@ -158,9 +168,9 @@ class Restore:
         self._go_on()
 
     def _go_on(self) -> None:
-        """Ask for more once all that came is kept, and wait for it; or finish."""
+        """Acknowledge the chunks after they are stored, and then wait for more chunks or finish the restore."""
         if self._open:
-            self._engine.timers.set(self._timer, None)  # it is not the client that lets us wait
+            self._engine.timers.set(self._timer, None)  # The client is not causing the delay, so suspend the timeout.
             return
         replies, self._replies = self._replies, []
         for reply in replies:
@@ -188,7 +198,7 @@ class Restore:
         self._engine.router.post(self._account, reply, b"", 0, text)
 
     def _give_up(self, _now: Nanos) -> None:
-        """Wait no longer for a chunk."""
+        """Abort the restore and discard the partially restored stream."""
         self.close()
         self._restore_target.drop(lambda: None)
 

@@ -1,1 +1,1 @@
-"""Streams as their leader serves them."""
+"""The code that runs on a stream's leader to serve clients."""

@@ -1,4 +1,4 @@
-"""The API levels that requests and stored configurations demand of a server (STR-API-011, STR-CFG-038)."""
+"""Checks for the JetStream API level that a request or a stored configuration requires (STR-API-011, STR-CFG-038)."""
 
 from __future__ import annotations
 
@@ -12,13 +12,16 @@ _LEVEL: Final = b"Nats-Required-Api-Level"
 
 
 def demands_too_much(block: bytes, profile: Profile) -> bool:
-    """Tell whether the header block of a request demands a level that ``profile`` does not have."""
+    """Return whether a request's headers require an API level that the emulated version does not support."""
     level = (headers.get(block, _LEVEL) or b"") if block else b""
     return bool(level) and profile.refuses_api_level(level)
 
 
 def without_level(message: Publish) -> Publish:
-    """Return ``message`` as a batch keeps it: the API level was its publisher's question (STR-BAT-010, STR-FST-012)."""
+    """Return a batch message without its ``Nats-Required-Api-Level`` header (STR-BAT-010, STR-FST-012).
+
+    The required API level applies only to the publish request, so the header is not stored.
+    """
     block = message.body[: message.header_size]
     if not block or not headers.get(block, _LEVEL):
         return message
@@ -27,7 +30,7 @@ def without_level(message: Publish) -> Publish:
 
 
 def why_unsupported(metadata: dict[str, str], profile: Profile) -> str:
-    """Return why ``profile`` cannot serve what was configured with ``metadata``; empty where it can."""
+    """Return an error message if ``metadata`` requires an unsupported API level, and otherwise an empty string."""
     level = metadata.get("_nats.req.level", "")
     if not level.isdecimal() or int(level) <= profile.api_level:
         return ""

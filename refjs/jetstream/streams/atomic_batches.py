@@ -1,7 +1,7 @@
-"""Atomic batches on their way in: gathered here until the last message commits them (STR-BAT, ADR-50).
+"""Atomic batch publishing, which buffers the messages of a batch until the publisher commits it (STR-BAT, ADR-50).
 
-Nothing of a batch is in the stream before it is committed, then it is one entry of the log.  What is gathered is the
-leader's alone: with the leader it is gone, and the publisher begins again.
+A committed batch is written to the stream as a single log entry. Only the stream leader buffers an uncommitted batch.
+After a leader change, the uncommitted batch is lost and the publisher must start again.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ MESSAGES_MAX: Final = 1_000
 IDLE_MAX: Final[Nanos] = 10 * SECOND
 
 Commit: TypeAlias = Callable[[bytes, list[Publish], Subject], None]
-"""Proposes the messages of the batch with this id as one entry; the reply subject gets the answer."""
+"""A callback that takes a batch ID, messages and a reply subject, and proposes the messages as one log entry."""
 Post: TypeAlias = Callable[[Subject, bytes], None]
 
 
@@ -51,7 +51,7 @@ class _Batch:
 
 @final
 class AtomicBatches:
-    """The batches of one stream that are not committed yet."""
+    """The uncommitted atomic batches of one stream."""
 
     def __init__(self, engine: Engine, stream: str, advisories: Advisories, commit: Commit, post: Post) -> None:
         self._engine = engine
@@ -68,13 +68,16 @@ class AtomicBatches:
         self._idle_max = bound(limits.idle, IDLE_MAX)
 
     def close(self) -> None:
-        """Forget every batch: this server does not lead the stream any more, or it takes no batches now."""
+        """Discard all open batches, because this server is no longer the leader or atomic publishing was disabled."""
         self._engine.batches_open -= len(self._open)
         self._open = {}
         self._engine.timers.set(self._timer, None)
 
     def receive(self, config: StreamConfig, message: Publish, reply: Subject) -> None:
-        """Take a message whose headers name a batch (STR-BAT-001); the checks come in the order of STR-BAT-005."""
+        """Handle a message that has a ``Nats-Batch-Id`` header (STR-BAT-001).
+
+        The message is validated in the order that STR-BAT-005 specifies.
+        """
         block = message.body[: message.header_size]
         batch_id = headers.get(block, ID) or b""
         error = self._check(config, message, block, batch_id)
@@ -96,7 +99,7 @@ class AtomicBatches:
         self._answer(reply, b"")
 
     def _answer(self, reply: Subject, text: bytes) -> None:
-        """Answer a message; an empty answer says that it was taken and more may come (STR-BAT-002)."""
+        """Reply to a batch message; an empty reply means that the message was accepted into the batch (STR-BAT-002)."""
         if reply:
             self._post(reply, text)
 
@@ -120,7 +123,10 @@ class AtomicBatches:
         return self._check_sequence(block, batch_id, sequence, commit)
 
     def _check_first(self, sequence: int, commit: bytes | None) -> ApiError | None:
-        """Check whether a message of an unknown batch may begin it; its sequence alone tells the size (STR-BAT-016)."""
+        """Return an error if a message with an unknown batch ID cannot start a new batch.
+
+        The batch size limit is checked against the message's batch sequence alone (STR-BAT-016).
+        """
         if _count(sequence, commit) > self._messages_max:
             return table.ATOMIC_PUBLISH_TOO_LARGE_BATCH.filled(self._messages_max)
         if sequence != 1:
@@ -130,7 +136,7 @@ class AtomicBatches:
         return None
 
     def _check_sequence(self, block: bytes, batch_id: bytes, sequence: int, commit: bytes | None) -> ApiError | None:
-        """Check what ends a batch that breaks it."""
+        """Validate a message against its batch, and discard the whole batch if the message is invalid."""
         if commit is not None and commit not in (_STORED, _END):
             self._drop(batch_id)
             return table.ATOMIC_PUBLISH_INVALID_BATCH_COMMIT
@@ -163,7 +169,7 @@ class AtomicBatches:
         self._advisories.batch_abandoned(batch_id.decode(errors="replace"), reason)
 
     def _set_timer(self) -> None:
-        """Wake when the batch that waits longest was idle for too long (STR-BAT-011)."""
+        """Set the timer to the earliest idle deadline of any open batch (STR-BAT-011)."""
         deadlines = [batch.deadline for batch in self._open.values() if batch.deadline]
         self._engine.timers.set(self._timer, min(deadlines) if deadlines else None)
 
@@ -174,14 +180,14 @@ class AtomicBatches:
 
 
 def _count(sequence: int, commit: bytes | None) -> int:
-    """Return how many messages a batch has with the one at ``sequence``; an ``eob`` at 0 counts as endless."""
+    """Return the size of a batch that ends at ``sequence``; an ``eob`` marker at sequence 0 counts as infinite."""
     if commit != _END:
         return sequence
     return sequence - 1 if sequence else U64_MAX
 
 
 def _sealed(messages: list[Publish], *, by_end: bool) -> list[Publish]:
-    """Return the batch as it is stored: its last message tells that it is the last (STR-BAT-010)."""
+    """Return the messages of a batch for storage, with the commit header set on the last message (STR-BAT-010)."""
     if not by_end:
         return messages
     last = messages[-1]

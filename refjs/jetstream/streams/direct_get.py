@@ -1,4 +1,4 @@
-"""Direct get: messages read straight from a replica, headers and all (STR-DIR)."""
+"""The direct get API, which replies with stored messages and their headers straight from a replica (STR-DIR)."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ _TURN_BYTES: Final = 8 << 20
 
 
 _READERS: Final = b"_sys_"
-"""The queue group of all who have a stream's messages: one of them answers (STR-DIR-001)."""
+"""The queue group for direct get requests, which ensures that only one replica or mirror replies (STR-DIR-001)."""
 
 
 def read_directly(stream: str, receive: Receiver) -> list[Subscription]:
-    """Return what ``receive`` has to hear of to answer the direct reads of ``stream``."""
+    """Return the subscriptions that deliver direct get requests for ``stream`` to ``receive``."""
     prefix = f"$JS.API.DIRECT.GET.{stream}".encode()
     return [Subscription(subject, _READERS, sink=receive) for subject in (prefix, prefix + b".>")]
 
 
 @final
 class DirectGet:
-    """The direct reads of one stream."""
+    """The handler for one stream's direct get requests."""
 
     def __init__(self, engine: Engine, account: Account, stream: Stream, lose: Callable[[LostMessage], None]) -> None:
-        """Read from ``stream``; ``lose`` is told of what its disk has lost."""
+        """Serve reads from ``stream``, calling ``lose`` for each message that cannot be read from disk."""
         self._engine = engine
         self._account = account
         self._stream = stream
@@ -49,10 +49,10 @@ class DirectGet:
         self._timer = Timer(self._on_timeout)
         self._turn: Nanos = 0
         self._turn_bytes = 0
-        """How much went out in answers of many messages at the time of ``_turn``."""
+        """The number of message bytes sent in multi-message responses during the current turn."""
 
     def receive(self, message: Message) -> bool:
-        """Answer a request on ``$JS.API.DIRECT.GET.<stream>[.<subject>]``."""
+        """Handle a request on ``$JS.API.DIRECT.GET.<stream>[.<subject>]``."""
         reply = message.reply
         if not reply:
             return True
@@ -72,7 +72,8 @@ class DirectGet:
         elif request.multi_last or request.batch:
             if self._turn != self._engine.now:
                 self._turn, self._turn_bytes = self._engine.now, 0
-            if self._waiting or self._turn_bytes >= _TURN_BYTES:  # until what went out before is written
+            # Queue the request until earlier responses have been written.
+            if self._waiting or self._turn_bytes >= _TURN_BYTES:
                 self._waiting.append((reply, request))
                 self._engine.timers.set(self._timer, self._engine.now + 1)
             else:
@@ -94,7 +95,7 @@ class DirectGet:
             self._answer_batch(reply, request)
 
     def _on_timeout(self, now: Nanos) -> None:
-        """Answer the next waiting request, if its reply subject still has a subscriber."""
+        """Serve the queued requests up to the per-turn byte limit, skipping requests whose client has unsubscribed."""
         self._turn, self._turn_bytes = now, 0
         if self._stream.store.is_gone:
             self._waiting.clear()
@@ -108,7 +109,7 @@ class DirectGet:
     # -- batches --------------------------------------------------------------------------------------------------
 
     def _answer_batch(self, reply: Subject, request: DirectGetRequest) -> None:
-        """Answer with messages from a place on (STR-DIR-006)."""
+        """Reply with a batch of messages, starting at the requested sequence or time (STR-DIR-006)."""
         store = self._stream.store
         start = request.seq if request.start_time is None else seq_at(store, request.start_time)
         patterns = [_bytes(request.next_by_subj)] if request.next_by_subj else []
@@ -126,7 +127,7 @@ class DirectGet:
             message = next_matching(self._stream.store, patterns, message.seq + 1)
 
     def _answer_last_of_many(self, reply: Subject, request: DirectGetRequest) -> None:
-        """Answer with the last message of each subject that matches (STR-DIR-010)."""
+        """Reply with the last message on each matching subject (STR-DIR-010)."""
         store = self._stream.store
         limit = request.up_to_seq or store.last_seq
         if request.up_to_time is not None:
@@ -139,7 +140,7 @@ class DirectGet:
         else:
             skipped = sum(1 for message in found if message.seq < request.seq)
             up_to = [(b"Nats-UpTo-Sequence", b"%d" % limit)]
-            request.no_hdr = False  # which has no meaning here
+            request.no_hdr = False  # A ``multi_last`` request ignores ``no_hdr``.
             self._send_series(reply, request, iter(found[skipped:]), len(found) - skipped, up_to)
 
     def _last_up_to(self, patterns: list[Subject], limit: Seq) -> list[StoredMessage]:
@@ -151,7 +152,7 @@ class DirectGet:
                     message = self._stream.store.older_than(message)
                 if message is not None:
                     found[message.seq] = message
-                if len(found) > _SUBJECTS_MAX:  # more are refused, however many there are
+                if len(found) > _SUBJECTS_MAX:  # The request will be rejected, so stop collecting messages.
                     return list(found.values())
         return [found[seq] for seq in sorted(found)]
 
@@ -163,12 +164,12 @@ class DirectGet:
         pending: int,
         end: list[tuple[bytes, bytes]],
     ) -> None:
-        """Send as many as asked for, then the end of the batch with where it stands (STR-DIR-009)."""
+        """Send messages up to the requested limits, followed by an end-of-batch status message (STR-DIR-009)."""
         left = request.batch if request.batch > 0 else pending
         room = request.max_bytes if request.max_bytes > 0 else _BYTES_MAX
         last: Seq = 0
         for message in messages:
-            pending -= 0 if request.no_hdr else 1  # they are counted in headers
+            pending -= 0 if request.no_hdr else 1  # The pending count is updated only if headers are sent.
             if self._is_lost(message):
                 continue
             self._send(reply, message, request, _progress(pending, last))
@@ -209,7 +210,7 @@ class DirectGet:
 
 
 def _progress(pending: int, last: Seq) -> list[tuple[bytes, bytes]]:
-    """Return the headers that say how many messages follow and which one came before (STR-DIR-006)."""
+    """Return the headers with the number of remaining messages and the previous message's sequence (STR-DIR-006)."""
     return [(b"Nats-Num-Pending", b"%d" % pending), (b"Nats-Last-Sequence", b"%d" % last)]
 
 

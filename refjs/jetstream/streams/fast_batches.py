@@ -1,7 +1,8 @@
-"""Fast ingest: a stream of messages with few acknowledgements, driven by the reply subject (STR-FST, ADR-50).
+"""Fast ingest batches, which carry their control data in the reply subject and need few acks (STR-FST, ADR-50).
 
-Each message is stored as it comes; an acknowledgement comes only every so many messages, the more the longer it goes
-well.  What is known of a batch is the leader's alone: with the leader it is gone, and the publisher begins again.
+The stream stores each message of a fast batch on arrival, but sends only one ack per window of messages. The ack window
+grows as the batch progresses. Only the stream leader tracks the state of a batch. After a leader change, the batch
+state is lost and the publisher must start a new batch.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from refjs.types.digits import read_u64
 from refjs.types.units import SECOND, Nanos, Seq, Subject
 
 SUFFIX: Final = b".$FI"
-"""How the reply subject of such a message ends (STR-FST-001)."""
+"""The suffix of the reply subject that identifies a fast batch message (STR-FST-001)."""
 
 _START: Final = 0
 _APPEND: Final = 1
@@ -46,13 +47,16 @@ IDLE_MAX: Final[Nanos] = 10 * SECOND
 Post: TypeAlias = Callable[[Subject, bytes], None]
 Propose: TypeAlias = Callable[[Publish, Answer], None]
 Acknowledge: TypeAlias = Callable[[Subject, bytes, Seq, int, bool], None]
-"""Acknowledges a whole batch to a reply subject: its id, the last stored sequence, how many messages it had, and
-whether the last was a duplicate."""
+"""A callback that sends the final ack of a batch.
+
+The callback takes the reply subject, the batch ID, the last stored sequence, the message count, and whether the last
+message was a duplicate.
+"""
 
 
 @final
 class _Step:
-    """What the reply subject of one message says."""
+    """The control data that is encoded in the reply subject of one fast batch message."""
 
     __slots__ = ("batch_id", "fails", "flow", "operation", "seq")
 
@@ -65,7 +69,7 @@ class _Step:
 
 
 def read_step(reply: Subject) -> _Step | None:
-    """Return what ``reply`` says, or None where it is not of the pattern (STR-FST-001, STR-FST-002)."""
+    """Parse the reply subject of a fast batch message, or return None if it is malformed (STR-FST-001, STR-FST-002)."""
     tokens = reply.rsplit(b".", _PATTERN_TOKENS)
     if len(tokens) <= _PATTERN_TOKENS:
         return None
@@ -82,10 +86,14 @@ def read_step(reply: Subject) -> _Step | None:
 
 @final
 class _Batch:
-    """One batch: ``seq`` is its last message's, ``acked`` the one acknowledged last, ``window`` how far the next is.
+    """The state of one fast batch.
 
-    ``undecided`` counts the messages whose outcome is not known yet, ``passed`` is the place to which a ping took the
-    batch, and ``end`` the reply subject of what ended it.
+    - ``seq`` is the batch sequence of the most recent message.
+    - ``acked`` is the most recently acknowledged batch sequence.
+    - ``window`` is the number of messages between the last ack and the next ack.
+    - ``undecided`` is the number of proposed messages that have not been applied yet.
+    - ``passed`` is the batch sequence to which a ping has advanced the batch.
+    - ``end`` is the reply subject of the message that ended the batch.
     """
 
     __slots__ = (
@@ -108,7 +116,7 @@ class _Batch:
 
 @final
 class FastBatches:
-    """The batches of one stream that are under way."""
+    """The open fast batches of one stream."""
 
     def __init__(self, engine: Engine, stream: str, propose: Propose, post: Post, acknowledge: Acknowledge) -> None:
         self._engine = engine
@@ -124,13 +132,13 @@ class FastBatches:
         self._idle_max = bound(limits.idle, IDLE_MAX)
 
     def close(self) -> None:
-        """Forget every batch: this server does not lead the stream any more, or it takes no batches now."""
+        """Discard all open batches, because this server is no longer the leader or batch publishing was disabled."""
         self._engine.fast_batches_open -= len(self._open)
         self._open = {}
         self._engine.timers.set(self._timer, None)
 
     def receive(self, config: StreamConfig, message: Publish, reply: Subject) -> None:
-        """Take a message whose reply subject says that it belongs to a batch."""
+        """Handle a message whose reply subject identifies it as part of a fast batch."""
         step = read_step(reply)
         error = self._check(config, message, step)
         if error is not None or step is None:
@@ -170,10 +178,10 @@ class FastBatches:
             return table.REQUIRED_API_LEVEL
         return None
 
-    # -- one message ----------------------------------------------------------------------------------------------
+    # -- message handling -----------------------------------------------------------------------------------------
 
     def _begin(self, step: _Step, reply: Subject, *, silent: bool) -> _Batch:
-        """Begin a batch, and tell its publisher how far it may go, unless the stream never answers (STR-FST-009)."""
+        """Open a batch and send the initial ack window to the publisher, unless ``no_ack`` is set (STR-FST-009)."""
         batch = _Batch(step, alone=not self._open)
         self._open[step.batch_id] = batch
         self._engine.fast_batches_open += 1
@@ -182,7 +190,10 @@ class FastBatches:
         return batch
 
     def _is_in_sequence(self, batch: _Batch, step: _Step, reply: Subject) -> bool:
-        """Tell of a gap; one that the publisher does not want, or a step back, ends the batch (STR-FST-006)."""
+        """Report any gap in the batch sequence to the publisher, and return whether the batch continues (STR-FST-006).
+
+        A gap ends the batch if the gap mode is ``fail``. A batch sequence that goes backwards always ends the batch.
+        """
         actual = step.seq + 1 if step.operation == _PING else step.seq
         expected = batch.seq + 1
         if actual == expected or (step.operation == _PING and actual < expected):
@@ -207,7 +218,10 @@ class FastBatches:
             self._propose(without_level(message), lambda outcome: self._decided(batch, step, reply, outcome))
 
     def _ping(self, batch: _Batch, seq: Seq, reply: Subject) -> None:
-        """Say how far the batch is; a ping ahead has taken it there, whatever is missing (STR-FST-006)."""
+        """Reply to a ping with the latest flow control ack (STR-FST-006).
+
+        A ping with a higher sequence advances the batch to that sequence, even if messages are missing.
+        """
         if seq > batch.seq:
             batch.seq = batch.passed = seq
         if not batch.undecided:
@@ -215,7 +229,7 @@ class FastBatches:
         self._send_reply(reply, batch)
 
     def _decided(self, batch: _Batch, step: _Step, reply: Subject, outcome: GroupOutcome) -> None:
-        """Go on with what became of a message; if the batch has ended meanwhile, all is said."""
+        """Process the result of storing a batch message, unless the batch has already been closed."""
         if self._open.get(batch.batch_id) is not batch:
             return
         batch.undecided -= 1
@@ -236,7 +250,10 @@ class FastBatches:
             self._end(batch, batch.end)
 
     def _failed(self, batch: _Batch, step: _Step, reply: Subject, error: ApiError) -> None:
-        """Tell why a message was not stored: the end of a batch that wants no gaps, or had no more (STR-FST-007)."""
+        """Send the publisher the error for a batch message that could not be stored (STR-FST-007).
+
+        The error ends the batch if the gap mode is ``fail`` or if the failed message was the last message of the batch.
+        """
         if batch.fails and step.seq == 1:
             self._drop(batch)
             self._post(reply, answers.pub_refusal(self._stream, error))
@@ -248,10 +265,10 @@ class FastBatches:
         elif batch.end:
             self._end(batch, batch.end)
 
-    # -- flow -----------------------------------------------------------------------------------------------------
+    # -- flow control ---------------------------------------------------------------------------------------------
 
     def _advance(self, batch: _Batch, seq: Seq) -> bool:
-        """Return whether an acknowledgement is due at ``seq``; the next is twice as far on, up to what is asked for."""
+        """Return whether an ack is due at ``seq``; each ack doubles the window, up to the requested maximum."""
         if seq < batch.acked + batch.window:
             return False
         batch.acked += (seq - batch.acked) // batch.window * batch.window
@@ -262,13 +279,13 @@ class FastBatches:
         self._post(reply, b'{"type":"ack","seq":%d,"msgs":%d}' % (batch.acked, batch.window))
 
     def _end(self, batch: _Batch, reply: Subject) -> None:
-        """End a batch as soon as it is known of each message what became of it (STR-FST-010)."""
+        """End a batch as soon as all of its proposed messages have been applied (STR-FST-010)."""
         batch.end = reply
         if not batch.undecided:
             self._finish(batch, reply)
 
     def _finish(self, batch: _Batch, reply: Subject) -> None:
-        """Acknowledge what a batch has stored, and forget it (STR-FST-005)."""
+        """Send the final ack for a batch and discard the batch's state (STR-FST-005)."""
         self._drop(batch)
         self._acknowledge(reply, batch.batch_id, batch.stored, batch.seq, False)  # noqa: FBT003 - a callback
 
@@ -277,10 +294,10 @@ class FastBatches:
         self._engine.fast_batches_open -= 1
         self._set_timer()
 
-    # -- idle -----------------------------------------------------------------------------------------------------
+    # -- idle timeout ---------------------------------------------------------------------------------------------
 
     def _touch(self, batch: _Batch) -> None:
-        """Move ``batch`` to the end of those that wait, which are in the order of their deadlines."""
+        """Extend the idle deadline of a batch, keeping the open batches sorted by deadline."""
         batch.deadline = self._engine.now + self._idle_max
         self._open[batch.batch_id] = self._open.pop(batch.batch_id)
         self._set_timer()

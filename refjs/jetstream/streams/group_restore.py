@@ -1,9 +1,12 @@
-"""A stream that a group of servers keeps, filled from a backup by its first leader (STR-RST-004).
+"""Restoring a stream from a backup in a cluster, on the first leader of the stream's Raft group (STR-RST-004).
 
-The metadata know of it from the beginning on, so that no other stream takes its name.  What came of the backup is in
-the log of the group; its birth is the first ``Adopt`` in there.  A leader that finds a part of a backup cannot go on
-with it, since only the one before knew what had come: it lets the metadata forget the stream, as it does where a backup
-is broken or does not come.
+The stream is added to the metadata log before the upload starts, so that no other stream can take its name. The leader
+appends the backup to the group's log in parts. The stream becomes visible to clients when the first ``Adopt`` entry is
+applied.
+
+A new leader cannot resume a partial restore, because only the previous leader knew how much of the upload had arrived.
+A new leader that finds a partial restore therefore removes the stream from the metadata. The leader also removes the
+stream if the backup is corrupt or the upload times out.
 """
 
 from __future__ import annotations
@@ -29,22 +32,22 @@ from refjs.types.records import StreamInfo
 from refjs.types.units import SECOND, Nanos
 
 _RETRY_INTERVAL: Final[Nanos] = SECOND
-"""How often the metadata are asked to forget the stream, until they do."""
+"""The interval between attempts to remove the stream of a failed restore from the metadata."""
 
 
 class RestoringGroup(SourcingGroup):
-    """What a restore asks of the group that keeps the stream."""
+    """The operations that a restore needs from the stream's Raft group."""
 
     assignment: AssignStream
 
     @abstractmethod
     def info(self) -> StreamInfo:
-        """Return the stream as its info shows it."""
+        """Return the stream's configuration and state for an API response."""
 
 
 @final
 class GroupRestore(RestoreTarget):
-    """The time before the birth of a stream, on the server that leads its group."""
+    """A restore in progress on the leader of the stream's Raft group."""
 
     def __init__(
         self, engine: Engine, account: Account, quota: AccountQuota, group: RestoringGroup, upload: Upload
@@ -66,7 +69,10 @@ class GroupRestore(RestoreTarget):
         )
 
     def start(self) -> None:
-        """Ask for the backup once the group has agreed to take it, unless it has a part of one already."""
+        """Request the backup from the client after the Raft group commits the start of the restore.
+
+        If the replica already contains part of a backup, abort the restore instead.
+        """
         replica = self._group.replica
         if replica.restoring or replica.consumers or len(replica.stream.store):
             label = f"'{self._account.name} > {self._group.name}'"
@@ -78,7 +84,7 @@ class GroupRestore(RestoreTarget):
             )
 
     def _invite(self) -> None:
-        """Tell the client where the backup is awaited."""
+        """Send the client the subject on which to upload the backup."""
         self._restore.start()
         text, reply = answers.stream_restore(self._upload.subject), self._upload.reply
         if reply:
@@ -87,7 +93,7 @@ class GroupRestore(RestoreTarget):
         self._group.advisories.restore_create(self._upload.client)
 
     def stop(self) -> None:
-        """Do nothing more: this server leads the group no more, or the stream is gone, or born."""
+        """Stop the restore because it has completed, the stream was deleted, or this server is no longer the leader."""
         self._restore.close()
         self._engine.timers.drop(self._timer)
         if self._dropped is not None:
@@ -121,12 +127,12 @@ class GroupRestore(RestoreTarget):
 
     def info(self) -> StreamInfo:
         info = self._group.info()
-        info.cluster = None  # which nats-server does not tell here
+        info.cluster = None  # nats-server omits the cluster info from the restore response.
         return info
 
 
 def begin_restore(engine: Engine, account: Account, quota: AccountQuota, group: RestoringGroup) -> GroupRestore | None:
-    """Begin to fill the stream that ``group`` keeps, on its leader; return None where it was born already."""
+    """Start a restore on the stream leader, or return None if the stream is not waiting for a backup."""
     upload = group.assignment.upload
     if upload is None or group.replica.revision:
         return None

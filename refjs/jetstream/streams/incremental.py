@@ -1,23 +1,23 @@
 """Incremental work on a stream's leader: large removals and counts, done in short steps.
 
 A server handles one event at a time, so removing a million messages with one log entry would block every client.
-The leader therefore does most of the work in advance, one step per turn, and proposes the requested entry last.  That
-entry applies the normal rule, finds little left to do, and produces the response (docs/decisions/0030).
+The leader therefore removes most of the messages in advance, one step per event loop turn, and proposes the requested
+entry last. The final log entry removes the few remaining messages and produces the response (docs/decisions/0030).
 
 =============================  =========================================  ==================
 request                        steps                                      last entry
 =============================  =========================================  ==================
 purge                          ``PurgeRange``                             ``Purge``
 lower a limit                  ``TrimRange``, ``TrimPerSubject``          ``Adopt``
-change to interest retention   ``RemoveUnneeded``                                  ``Adopt``
+change to interest retention   ``RemoveUnneeded``                         ``Adopt``
 delete a consumer              ``ReleaseForConsumer``                     ``DeleteConsumer``
 expire messages                ``Expire`` with an earlier timestamp       ``Expire``
 create a filtered consumer     a ``Tally``, which needs no log entry      ``CreateConsumer``
 =============================  =========================================  ==================
 
-Each removal step is a log entry, so the replicas agree after every step.  A crash between two steps leaves a stream
-that lacks some of the messages that were to be removed, and no others.  If the option ``incremental`` is off, or if
-there is little to do, there are no steps.
+Each removal step is a log entry, so the replicas agree after every step.  A crash between two steps leaves the
+removal incomplete, but never removes a message that should be retained. If the ``incremental`` option is off or few
+messages are affected, the leader proposes the requested entry directly.
 """
 
 from __future__ import annotations
@@ -47,18 +47,18 @@ from refjs.types.units import Nanos, Seq
 PART: Final = 512
 """The number of messages that one step examines."""
 _DENSE_PART: Final = 192
-"""The smaller number for a step that removes most of what it examines.
+"""The number of messages that one step examines if most of the examined messages are being removed.
 
-A cluster does not use it, because each step there also waits for replication.
+A cluster does not use this smaller step size, because each step in a cluster also waits for replication.
 """
 FEW: Final = 2048
-"""Up to this many messages are removed by a single entry."""
+"""The maximum number of messages to remove with a single log entry instead of incrementally."""
 _STARTS_INSIDE: Final = (DeliverPolicy.BY_START_SEQUENCE, DeliverPolicy.BY_START_TIME)
 _EVERY_SUBJECT: Final = frozenset({b"", b">"})
 
 
 class SweptStream(RestoringGroup):
-    """The part of a stream's host that incremental work uses."""
+    """The operations that incremental removals and counts need from a stream's host."""
 
     engine: Engine
     leading: bool
@@ -66,11 +66,11 @@ class SweptStream(RestoringGroup):
 
 @final
 class Sweep:
-    """One large removal, which proposes one entry per step.
+    """An incremental removal of many messages, which proposes one log entry per step.
 
-    ``make`` returns the entry for the range ``[start, end)``.  ``left`` returns how many more messages may be removed.
-    ``finish`` receives the number of removed messages.  The sweep stops before the sequence ``end``; 0 means the
-    current end of the stream.
+    The ``make`` callback returns the log entry for the sequence range ``[start, end)``. The ``left`` callback returns
+    how many more messages may be removed. The ``finish`` callback receives the number of removed messages. The sweep
+    stops before the sequence ``end``, or at the current end of the stream if ``end`` is 0.
     """
 
     def __init__(
@@ -92,11 +92,11 @@ class Sweep:
         self._dense_part = _DENSE_PART if stream.engine.cluster_view.is_standalone else PART
         self._part = self._dense_part
         self._span = 0
-        """The number of sequences in the last step."""
+        """The number of sequences that the previous step covered."""
         self._timer = Timer(self.step)
 
     def step(self, _now: Nanos) -> None:
-        """Propose the next step, unless this server no longer leads the stream."""
+        """Propose the next removal step, unless this server no longer leads the stream."""
         stream, store = self._stream, self._stream.replica.stream.store
         if not stream.leading:
             return
@@ -112,15 +112,19 @@ class Sweep:
     def _swept(self, outcome: GroupOutcome) -> None:
         if isinstance(outcome, Removed):
             self._count += outcome.count
-            if self._span >= _DENSE_PART:  # The short rest of a page is too small a sample.
+            # A step that stopped early at a page boundary is too small a sample for choosing the next step size.
+            if self._span >= _DENSE_PART:
                 self._part = self._dense_part if 2 * outcome.count >= _DENSE_PART else PART
             self._stream.engine.timers.set(self._timer, self._stream.engine.now + 1)
-        else:  # The step was refused, and the last entry will be refused too.
+        else:  # The stream rejected this step and will also reject the final log entry.
             self._finish(self._count)
 
 
 def purge(stream: SweptStream, entry: Purge, answer: Answer) -> None:
-    """Propose ``entry``, after steps if it removes many messages.  ``answer`` receives the total that was removed."""
+    """Purge a stream, incrementally if the purge removes many messages.
+
+    The ``answer`` callback receives the total number of removed messages.
+    """
     store = stream.replica.stream.store
     is_filtered = entry.subject not in _EVERY_SUBJECT
     if stream.engine.incremental and is_filtered and not entry.seq and 0 < entry.keep <= FEW:
@@ -130,7 +134,8 @@ def purge(stream: SweptStream, entry: Purge, answer: Answer) -> None:
         stream.propose(entry, answer)
         return
 
-    end = entry.seq if entry.seq or entry.keep else store.last_seq + 1  # Messages published from now on stay.
+    # Messages that are published after the purge starts are not removed.
+    end = entry.seq if entry.seq or entry.keep else store.last_seq + 1
 
     def finish(count: int) -> None:
         def notify(outcome: GroupOutcome) -> None:
@@ -145,13 +150,13 @@ def purge(stream: SweptStream, entry: Purge, answer: Answer) -> None:
 
 
 def _up_to_kept(store: MessageStore, entry: Purge) -> Purge:
-    """Turn a filtered purge with ``keep`` into an equivalent purge up to the oldest message that it keeps."""
+    """Convert a filtered purge with ``keep`` into an equivalent purge that stops at the oldest retained message."""
     newest = nlargest(entry.keep, [chain.newest_seq for _, chain in store.subjects.items_matching(entry.subject)])
     ahead, seq = [-each for each in newest], 0
     heapify(ahead)
     for _ in range(entry.keep):
         if not ahead:
-            return entry  # The purge keeps every message that matches.
+            return entry  # The purge retains every message that matches the filter.
         seq = -ahead[0]
         older = store.older_than(store.must_get(seq))
         if older is None:
@@ -162,7 +167,7 @@ def _up_to_kept(store: MessageStore, entry: Purge) -> Purge:
 
 
 def _are_few(store: MessageStore, entry: Purge) -> bool:
-    """Return whether a purge removes few messages, or has a ``keep`` that steps cannot honour."""
+    """Return whether a purge should run in one step, because it is small or its ``keep`` option requires one step."""
     if entry.keep and (entry.seq or entry.subject not in _EVERY_SUBJECT):
         return True
     if entry.subject in _EVERY_SUBJECT:
@@ -176,7 +181,7 @@ def _are_few(store: MessageStore, entry: Purge) -> bool:
 
 
 def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
-    """Propose ``DeleteConsumer``, after steps if an interest stream keeps many messages for that consumer alone."""
+    """Delete a consumer, first removing messages incrementally if an interest stream retains many only for it."""
     replica = stream.replica
 
     def finish(_count: int) -> None:
@@ -206,7 +211,10 @@ def expiry_step(swept: SweptStream, now: Nanos) -> Nanos:
 
 
 def prepare_update(stream: SweptStream, config: StreamConfig, finish: Callable[[], None]) -> None:
-    """Remove in steps the messages that ``config`` will remove, and then call ``finish`` to propose the update."""
+    """Incrementally remove the messages that a new configuration does not allow, and then call ``finish``.
+
+    The ``finish`` callback proposes the stream update.
+    """
     if stream.engine.incremental:
         _trim(stream, config, list(ENFORCEMENT_ORDER), finish)
     else:
@@ -214,7 +222,7 @@ def prepare_update(stream: SweptStream, config: StreamConfig, finish: Callable[[
 
 
 def _trim(stream: SweptStream, config: StreamConfig, limits: list[Limit], finish: Callable[[], None]) -> None:
-    """Approach each of ``limits`` in turn.  Retention comes after the limits, as it does in ``Replica``."""
+    """Enforce each new limit incrementally and then the retention policy, in the same order as ``Replica``."""
     if not limits:
         _release_unneeded(stream, config, finish)
         return
@@ -225,7 +233,7 @@ def _trim(stream: SweptStream, config: StreamConfig, limits: list[Limit], finish
             return TrimPerSubject(start, end, config.max_msgs_per_subject, stream.timestamp())
         return TrimRange(start, end, stream.timestamp())
 
-    def left() -> int:  # The excess of a subject can be anywhere in the stream.
+    def left() -> int:  # Messages that exceed the per-subject limit can be anywhere in the stream.
         return len(store) if limit is Limit.PER_SUBJECT else _excess(stream, config, limit, PART)
 
     def next_limit(_count: int) -> None:
@@ -238,7 +246,7 @@ def _trim(stream: SweptStream, config: StreamConfig, limits: list[Limit], finish
 
 
 def _release_unneeded(stream: SweptStream, config: StreamConfig, finish: Callable[[], None]) -> None:
-    """Prepare a change to interest retention if there are many messages that no consumer needs."""
+    """Before a change to interest retention, incrementally remove a large backlog that no consumer needs."""
     replica, store = stream.replica, stream.replica.stream.store
     changes = becomes_interest(replica.stream.config.retention, config.retention)
     if changes and len(unneeded(replica.stream, replica.interested, FEW, unwanted=not replica.consumers)) > FEW:
@@ -248,7 +256,7 @@ def _release_unneeded(stream: SweptStream, config: StreamConfig, finish: Callabl
 
 
 def _excess(stream: SweptStream, config: StreamConfig, limit: Limit, most: int) -> int:
-    """Return how many messages exceed ``limit`` under ``config``.  Counting may stop once it reaches ``most``."""
+    """Return the number of messages that exceed ``limit`` under ``config``; counting may stop at ``most``."""
     store = stream.replica.stream.store
     match limit:
         case Limit.SIZE:
@@ -265,7 +273,8 @@ def _excess(stream: SweptStream, config: StreamConfig, limit: Limit, most: int) 
 def _too_old(stream: SweptStream, config: StreamConfig, most: int) -> int:
     """Return how many of the oldest messages exceed the ``max_age`` of ``config``, up to ``most``.
 
-    The result is 0 with per-message TTLs or delete markers, because a ``TrimRange`` honours neither.
+    The result is 0 if the stream uses per-message TTLs or delete markers, because a ``TrimRange`` entry supports
+    neither feature.
     """
     now, replica = stream.engine.now, stream.replica.stream
     if not config.max_age or config.allow_msg_ttl or replica.config.allow_msg_ttl or config.subject_delete_marker_ttl:
@@ -278,7 +287,10 @@ def _too_old(stream: SweptStream, config: StreamConfig, most: int) -> int:
 
 
 def _over_size(store: MessageStore, config: StreamConfig) -> int:
-    """Return how many of the oldest messages exceed ``max_msgs`` or ``max_bytes``; a lower bound above ``FEW``."""
+    """Return the number of messages that must be removed to satisfy ``max_msgs`` and ``max_bytes``.
+
+    A result greater than ``FEW`` is only a lower bound.
+    """
     count = len(store) - config.max_msgs if config.max_msgs > 0 else 0
     size = store.bytes - config.max_bytes if config.max_bytes > 0 else 0
     message = store.first()
@@ -292,10 +304,11 @@ def _over_size(store: MessageStore, config: StreamConfig) -> int:
 
 
 def count_ahead(stream: SweptStream, config: ConsumerConfig, finish: Callable[[], None]) -> None:
-    """Compute the ``num_pending`` of a new consumer in steps, and then call ``finish`` to propose the consumer.
+    """Compute the ``num_pending`` of a new consumer incrementally, and then call ``finish`` to propose the consumer.
 
-    Only a filtered consumer that starts inside a large stream needs this.  Its ``CreateConsumer`` entry finds the
-    result in the store.  Followers count after they apply the entry (``replica.incremental``).
+    Only a filtered consumer that starts in the middle of a large stream needs an incremental count. The message store
+    caches the count for the ``CreateConsumer`` entry. Followers compute their own count after they apply the entry (see
+    ``replica.incremental``).
     """
     store, patterns = stream.replica.stream.store, patterns_of(config)
     if stream.engine.incremental and config.deliver_policy in _STARTS_INSIDE and patterns:
@@ -308,7 +321,7 @@ def count_ahead(stream: SweptStream, config: ConsumerConfig, finish: Callable[[]
 
 @final
 class _CountAhead:
-    """One count in progress, which calls ``finish`` after its last step."""
+    """An incremental count of pending messages, which calls ``finish`` after the last step."""
 
     def __init__(self, stream: SweptStream, tally: Tally, finish: Callable[[], None]) -> None:
         self._stream = stream
@@ -317,7 +330,7 @@ class _CountAhead:
         self._timer = Timer(self.step)
 
     def step(self, now: Nanos) -> None:
-        """Count the next few pages, unless this server no longer leads the stream."""
+        """Count the messages in the next few pages of the store, unless this server no longer leads the stream."""
         if not self._stream.leading:
             return
         if count_step(self._stream.replica.stream.store, self._tally):

@@ -1,7 +1,8 @@
-"""Who leads now, and what has lost its quorum, as advisories say it (EVT-ADV-012 to EVT-ADV-015).
+"""Advisories for leader elections and lost quorums (EVT-ADV-012 to EVT-ADV-015).
 
-What concerns a stream is told in its account, and in the system account, which is told of which account it is.  Of what
-a single server keeps nothing is said: no other server could lead it.
+A stream advisory is published in both the stream's account and the system account. The advisory in the system account
+also names the stream's account. A stream with a single replica produces no leader advisories, because no other server
+could become its leader.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _TYPE: Final = "io.nats.jetstream.advisory.v1."
 
 
 def publish_metadata_leader(engine: Engine, leader: str, replicas: list[PeerInfo]) -> None:
-    """Say that the metadata has a new leader (EVT-ADV-015)."""
+    """Publish the advisory for the election of a new metadata leader (EVT-ADV-015)."""
     subject, system = f"{_PREFIX}DOMAIN.LEADER_ELECTED".encode(), engine.accounts.system
     if not system.has_interest(subject):
         return
@@ -37,7 +38,7 @@ def publish_metadata_leader(engine: Engine, leader: str, replicas: list[PeerInfo
 
 
 def publish_rescue(engine: Engine, before: int, quorum: int) -> None:
-    """Say that this server decides on the metadata with fewer others than before (EVT-ADV-016)."""
+    """Publish the advisory that this server has lowered the metadata quorum (EVT-ADV-016)."""
     subject, system, options = f"{_PREFIX}SERVER.META_RESCUE".encode(), engine.accounts.system, engine.options
     if not system.has_interest(subject):
         return
@@ -53,7 +54,7 @@ def publish_rescue(engine: Engine, before: int, quorum: int) -> None:
 
 @final
 class LeaderAdvisories:
-    """The advisories of one stream and its consumers, which are one group of servers; ``group`` is its name."""
+    """Publishes the leader advisories for a stream and its consumers, which share the Raft group named ``group``."""
 
     def __init__(self, engine: Engine, account: Account, replica: Replica, group: str) -> None:
         self._engine = engine
@@ -62,9 +63,9 @@ class LeaderAdvisories:
         self._group = group
 
     def won(self) -> None:
-        """Say that this server leads the stream from now on, and with it its consumers.
+        """Announce that this server is now the leader of the stream and of all its consumers.
 
-        The log has one line for all, however many consumers there are: they are led together.
+        The server logs a single line for the stream and its consumers, because they always have the same leader.
         """
         if self._replica.stream.config.num_replicas > 1:
             self._engine.log(Level.INFO, f"JetStream cluster new stream leader for {self._called()}")
@@ -73,14 +74,14 @@ class LeaderAdvisories:
             self.won_consumer(consumer)
 
     def won_consumer(self, consumer: Consumer) -> None:
-        """Say that this server leads a consumer (EVT-ADV-014)."""
+        """Publish the advisory that this server is now the leader of a consumer (EVT-ADV-014)."""
         if self._is_replicated(consumer):
             self._publish("CONSUMER", "leader_elected", consumer.name, self._engine.options.server_name)
 
     def lost_quorum(self, *, again: bool) -> None:
-        """Say that stream and consumers have no majority of their servers (EVT-ADV-013, EVT-ADV-014).
+        """Publish advisories that the stream and its consumers have lost their quorum (EVT-ADV-013, EVT-ADV-014).
 
-        The operator is told once, clients ``again`` and again.
+        The advisories are published on every call, but the warning is logged only if ``again`` is false.
         """
         if not again:
             self._engine.log(Level.WARN, f"JetStream cluster stream {self._called()} has NO quorum, stalled")
@@ -93,7 +94,7 @@ class LeaderAdvisories:
         return f"'{self._account.name} > {self._replica.stream.config.name}'"
 
     def _is_replicated(self, consumer: Consumer) -> bool:
-        """Tell whether a consumer asks for several servers: nothing is said of others."""
+        """Return whether a consumer has more than one replica; only replicated consumers get leader advisories."""
         return replicas_of(consumer.config, self._replica.stream.config) > 1
 
     def _publish(self, what: str, event: str, consumer: str, leader: str) -> None:

@@ -1,6 +1,6 @@
-"""What is owed to those who asked for a stream, or for a change of it, until its group has come so far.
+"""Responses to stream create and update requests, deferred until the stream's Raft group has applied the change.
 
-Every replica notes it, and the leader of that time says it.
+Every replica queues the pending responses, but only the current leader sends them.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _Say: TypeAlias = Callable[[], None]
 
 @final
 class PendingAnswers:
-    """The answers that one stream owes; ``info`` returns the stream as they show it."""
+    """The deferred responses of one stream; the ``info`` callback supplies the stream info for each response."""
 
     def __init__(
         self, engine: Engine, account: Account, advisories: Advisories, info: Callable[[], StreamInfo]
@@ -32,7 +32,7 @@ class PendingAnswers:
         self._pending_answers: list[_Say] = []
 
     def created(self, reply: Subject) -> None:
-        """Owe the news that the stream exists, and an answer to the request that created it."""
+        """Queue the "create" advisory and the response to the request that created the stream."""
 
         def say() -> None:
             self._advisories.stream_action("create")
@@ -41,11 +41,11 @@ class PendingAnswers:
         self._pending_answers.append(say)
 
     def shown(self, reply: Subject) -> None:
-        """Owe an answer to a request to create what exists already (STR-CRT-003)."""
+        """Queue the response to a create request for a stream that already exists (STR-CRT-003)."""
         self._pending_answers.append(lambda: self._show(reply))
 
     def updated(self, reply: Subject, kind: str) -> None:
-        """Owe the news that the stream has changed, and an answer of ``kind`` to the request for that."""
+        """Queue the "modify" advisory and a response of type ``kind`` to the request that updated the stream."""
 
         def say() -> None:
             self._advisories.stream_action("modify")
@@ -55,7 +55,7 @@ class PendingAnswers:
         self._pending_answers.append(say)
 
     def flush(self, *, leading: bool) -> None:
-        """Say everything that is owed, where this replica is ``leading``; elsewhere the leader does."""
+        """Send all queued responses and advisories if this replica is the leader, and otherwise discard them."""
         pending_answers, self._pending_answers = self._pending_answers, []
         if leading:
             for say in pending_answers:

@@ -1,6 +1,7 @@
-"""When the schedules of a stream are due, as its leader sees it (STR-SCH-005).
+"""The timer that fires a stream's message schedules on the stream leader (STR-SCH-005).
 
-Nothing of it is state: it is made anew by each leader, from the schedules that are stored and when they fired last.
+The scheduler has no replicated state. Each new leader rebuilds the scheduler from the stored schedules and the times
+when they last fired.
 """
 
 from __future__ import annotations
@@ -21,14 +22,16 @@ from refjs.types.units import MILLISECOND, Nanos, Seq, Subject
 from refjs.wire.headers import has, replaced
 
 _PACE: Final = 250 * MILLISECOND
-"""How soon after they were last looked at schedules fire at the earliest (STR-SCH-006)."""
+"""The minimum delay between setting the scheduler's timer and firing a schedule (STR-SCH-006)."""
 
 
 @final
 class Scheduler:
-    """The schedules of one stream; ``propose`` lets one fire at a ``timestamp``, ``stored_as`` is its transform.
+    """Fires the message schedules of one stream.
 
-    ``lose`` is told of a message that the disk has lost.
+    The ``propose`` callback appends the log entry that fires a schedule, and ``timestamp`` supplies the time for that
+    entry. The ``stored_as`` callback applies the stream's subject transform. The ``lose`` callback is called for each
+    message that cannot be read from disk.
     """
 
     def __init__(
@@ -46,12 +49,12 @@ class Scheduler:
         self._stored_as = stored_as
         self._due: list[tuple[Nanos, Seq]] = []
         self._waits_for: Nanos = 0
-        """The time for which the alarm is set; 0: it is not."""
+        """The due time for which the timer is set, or 0 if the timer is not set."""
         self._timer = Timer(self._on_timeout)
         self._stream: Stream | None = None
 
     def start_serving(self, stream: Stream) -> None:
-        """Serve the schedules of ``stream``."""
+        """Load the schedules of ``stream`` and set the timer for the earliest schedule."""
         self._stream = stream
         self._due = []
         for seq in stream.schedules.fired:
@@ -60,28 +63,29 @@ class Scheduler:
         self._wait()
 
     def with_known_zone(self, block: bytes) -> bytes:
-        """Return headers with an empty name for a time zone that is unknown: that is refused on every replica."""
+        """Replace an unknown time zone in the headers with an empty name, so that every replica rejects the message."""
         zone = zone_of(block) if has(block, ZONE) else ""
         if not zone or self._engine.zones.offset(zone, self._engine.now) is not None:
             return block
         return replaced(block, ZONE, b"")
 
     def stop_serving(self) -> None:
-        """Let nothing fire any more."""
+        """Stop firing schedules and cancel the timer."""
         self._stream = None
         self._due = []
         self._waits_for = 0
         self._engine.timers.set(self._timer, None)
 
     def stored(self, message: StoredMessage) -> None:
-        """Note a schedule that was just stored, or fired."""
+        """Queue the next firing of a schedule that was just stored or has just fired."""
         if self._stream is not None and message.seq in self._stream.schedules.fired:
             self._add(message)
             self._wait()
 
     def _add(self, message: StoredMessage) -> None:
         assert self._stream is not None
-        if message.find_loss() is not None:  # which is told when it is due
+        # Make an unreadable schedule due immediately, so that ``_fire`` reports the loss.
+        if message.find_loss() is not None:
             heappush(self._due, (0, message.seq))
             return
         block = message.headers()
@@ -94,12 +98,12 @@ class Scheduler:
             heappush(self._due, (due, message.seq))
 
     def _offset_of(self, block: bytes) -> Offset:
-        """Return the clock of a schedule; a zone that is not known any more is UTC."""
+        """Return the UTC offset function for a schedule's time zone, using UTC if the zone is no longer known."""
         zone, zones = zone_of(block), self._engine.zones
         return lambda time: (zones.offset(zone, time) or 0) if zone else 0
 
     def _wait(self) -> None:
-        """Set the alarm where something is due earlier than it rings."""
+        """Set the timer for the earliest schedule, unless the timer is already set to fire by then."""
         stream = self._stream
         while self._due and stream is not None and self._due[0][1] not in stream.schedules.fired:
             heappop(self._due)
@@ -123,11 +127,13 @@ class Scheduler:
         loss = find_loss(store, schedule)
         if loss is not None:
             self._lose(loss)
-            if loss.seq == schedule.seq or self._stream is None:  # else it publishes the message before, or its own
+            # If only the source message was lost, the schedule publishes the previous source message or its own
+            # payload.
+            if loss.seq == schedule.seq or self._stream is None:
                 return
         block = schedule.headers()
         pattern, offset = pattern_of(block), self._offset_of(block)
-        assert pattern is not None, "only what has a pattern is due"
+        assert pattern is not None, "a schedule that is due must have a valid pattern"
         timestamp = self._timestamp()
         following = pattern.next_after(timestamp, offset)
         ahead = 0 if following is None else offset(following)

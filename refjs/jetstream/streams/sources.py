@@ -1,9 +1,10 @@
-"""All that one stream copies from others, as a mirror or by sources, while its replica here leads (STR-MIR, STR-SRC).
+"""Mirrors and sources, through which a stream's leader copies messages from origin streams (STR-MIR, STR-SRC).
 
-A ``SourceReader`` is an internal client of one origin's API (docs/decisions/0025).  It asks the origin for a consumer,
-wherever the origin is, and proposes what arrives to the log of its own stream; how far that came is part of the
-stream's state, so that the next leader goes on from there.  Silence, a gap, a refusal and a full stream all have the
-same cure: to ask again, later.
+A ``SourceReader`` is an internal JetStream client for one origin stream (docs/decisions/0025). The reader creates a
+consumer on the origin stream, which may be on any server, and proposes each delivered message to the log of the
+destination stream. The position in the origin stream is replicated state, so a new leader resumes from the same
+position. After a timeout, a sequence gap, an error response or a full destination stream, the reader recovers by
+requesting a new consumer.
 """
 
 from __future__ import annotations
@@ -41,9 +42,9 @@ from refjs.types.units import SECOND, Nanos, Seq, Subject
 from refjs.wire import headers
 
 _LAG_MAX: Final = 10
-"""How many messages a mirror may lack, less one, and answer in the place of its origin (STR-MIR-012)."""
+"""A mirror answers direct get requests for its origin only if its lag is below this many messages (STR-MIR-012)."""
 IDENTITY: Final = b"Nats-Stream-Identity"
-"""The header that tells an origin from an older one of its name (STR-SRC-008)."""
+"""The header that distinguishes an origin stream from an earlier stream with the same name (STR-SRC-008)."""
 
 _SILENCE_MAX: Final[Nanos] = 10 * SECOND
 _ANSWER_MAX: Final[Nanos] = 5 * SECOND
@@ -52,29 +53,33 @@ _RETRY_MAX: Final[Nanos] = 60 * SECOND
 _TOKEN: Final = 8
 _UNKNOWN: Final = 1 << 62
 _LEVELS: Final = (b"5", b"4", b"")
-"""What an origin must know: identities, consumers made for copying, or nothing that is newer than mirrors."""
+"""The API levels to request from an origin server, from newest to oldest.
+
+API level 5 adds stream identities, and API level 4 adds sourcing consumers. The empty level works with any server that
+supports mirrors.
+"""
 
 
 def _known_level(profile: Profile) -> int:
-    """Return the place of the highest level that a release itself has."""
+    """Return the index in ``_LEVELS`` of the highest API level that the emulated version supports."""
     return next(index for index, level in enumerate(_LEVELS) if int(level or b"0") <= profile.api_level)
 
 
 class SourcingGroup(StreamGroup):
-    """What a copier asks of the stream that it copies into, beside what consumers ask."""
+    """The operations that a mirror or source needs from its destination stream, beyond those that consumers need."""
 
     @abstractmethod
     def stored_as(self, subject: Subject) -> Subject:
-        """Return the subject under which the stream stores a message."""
+        """Return the subject under which a message is stored, after applying the stream's subject transform."""
 
     @abstractmethod
     def why_not_copied(self, message: Publish) -> ApiError | None:
-        """Return why the stream cannot store ``message`` now, or None."""
+        """Return an error if the stream cannot currently store ``message``, and otherwise None."""
 
 
 @unique
 class _Phase(Enum):
-    """What is waited for."""
+    """The event that a source reader is waiting for."""
 
     NOTHING = 0
     RETRY = 1
@@ -84,7 +89,7 @@ class _Phase(Enum):
 
 @final
 class SourceReader(Worker):
-    """Copies one origin; ``key`` is ``MIRROR``, or that of the source."""
+    """Copies messages from one origin stream; ``key`` identifies the source, or is ``MIRROR`` for a mirror."""
 
     def __init__(self, engine: Engine, account: Account, group: SourcingGroup, source: StreamSource, key: str) -> None:
         self.source = source
@@ -102,37 +107,40 @@ class SourceReader(Worker):
         self._phase = _Phase.NOTHING
         self._subscriptions: list[Subscription] = []
         self._unheard: Subject = b""
-        """What was asked without a receiver; the reader is woken when there is one."""
+        """The API subject of a request that had no responder; the reader retries when the subject gets a subscriber."""
         self._made = ""
-        """The consumer that the origin made for us; empty while there is none."""
+        """The name of this reader's consumer on the origin stream, or an empty string if no consumer exists."""
         self._identity = b""
-        self._is_new_origin = False  # the origin is another one than the one that was copied so far
+        self._is_new_origin = False  # Whether the origin stream has been deleted and recreated.
         self._failures = 0
         self._error: ApiError | None = None
         self._heard: Nanos | None = None
         self._lag = 0
         self._delivery: Seq = 0
-        """The last delivery of the consumer that was taken."""
+        """The consumer sequence of the last accepted delivery."""
         self._seq: Seq = 0
-        """The origin's message that was proposed last, or copied before."""
+        """The origin stream's sequence of the last message that was proposed or already copied."""
         self._early: list[Message] = []
-        """What arrived before the answer that says where it stands."""
+        """The messages that arrived before the response to the consumer request."""
         self._in_flight: deque[Seq] = deque()
         self._held: Publish | None = None
-        """The message for which there was no room."""
+        """The copied message that the destination stream had no room to store."""
         self._held_until: Nanos = 0
-        """When the origin is asked again all the same: it may not have the message any more."""
-        self._flow: Subject = b""
-        """Where the origin wants to hear how far we are, once everything proposed is stored."""
+        """The time at which to request a new consumer even if the blocked message still does not fit.
 
-    # -- coming and going ---------------------------------------------------------------------------------------
+        The retry is needed because the origin stream may have removed the blocked message by then.
+        """
+        self._flow: Subject = b""
+        """The flow control subject to reply to after all proposed messages have been stored."""
+
+    # -- lifecycle ----------------------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Begin, or go on where the stream's log left off."""
+        """Start copying messages, resuming from the position recorded in the stream's log."""
         self._wait(_Phase.RETRY, 0)
 
     def stop(self, *, for_good: bool = False) -> None:
-        """Stop copying; ``for_good`` lets the origin forget us, too."""
+        """Stop copying messages; if ``for_good`` is true, also delete the consumer that this reader created."""
         self._hang_up()
         self._phase = _Phase.NOTHING
         self._engine.timers.set(self._timer, None)
@@ -143,7 +151,7 @@ class SourceReader(Worker):
         self._made = ""
 
     def info(self) -> SourceInfo:
-        """Return how the copying goes (STR-MIR-006, STR-SRC-006)."""
+        """Return the status of this mirror or source for a stream info response (STR-MIR-006, STR-SRC-006)."""
         position = self._group.replica.positions.find(self.key)
         active = -1 if self._heard is None else self._engine.now - self._heard
         reports_origin = position is not None and self.key != MIRROR and self._engine.profile.sources_report_origin
@@ -152,7 +160,7 @@ class SourceReader(Worker):
         return SourceInfo(self.source, self._lag, active, seq, error)
 
     def lag(self) -> int:
-        """Return how many messages of the origin are missing here, as far as it is known."""
+        """Return the known number of messages in the origin stream that have not been copied yet."""
         return _UNKNOWN if self._heard is None else self._lag + len(self._in_flight)
 
     def _hang_up(self) -> None:
@@ -166,7 +174,7 @@ class SourceReader(Worker):
             self._unheard = b""
 
     def work(self) -> None:
-        """Ask again at once where there is a receiver now."""
+        """Retry the consumer request immediately if the origin's API subject now has a subscriber."""
         if self._unheard and self._account.has_interest(self._unheard):
             self._again()
 
@@ -175,12 +183,12 @@ class SourceReader(Worker):
         self._engine.timers.set(self._timer, self._engine.now + duration)
 
     def _again(self, duration: Nanos = 0) -> None:
-        """Leave the consumer that there is, and ask for another one after ``duration``."""
+        """Abandon the current consumer and request a new consumer after ``duration``."""
         self._hang_up()
         self._wait(_Phase.RETRY, duration)
 
     def _fail(self, error: ApiError | None) -> None:
-        """Note why there is nothing to copy, and ask again, ever later (STR-MIR-010)."""
+        """Record an error and retry the consumer request with exponential backoff (STR-MIR-010)."""
         self._error = error
         self._wait(_Phase.RETRY, min(_RETRY_FIRST << self._failures, _RETRY_MAX))
         self._failures = min(self._failures + 1, 16)
@@ -203,7 +211,7 @@ class SourceReader(Worker):
                 pass
 
     def _watch(self) -> None:
-        """See whether the origin was silent for too long."""
+        """Request a new consumer if no message or heartbeat has arrived from the origin for too long."""
         heard = self._engine.now if self._heard is None else self._heard
         left = heard + _SILENCE_MAX - self._engine.now
         if left > 0:
@@ -211,10 +219,10 @@ class SourceReader(Worker):
         else:
             self._again()
 
-    # -- asking -------------------------------------------------------------------------------------------------
+    # -- requesting a consumer ----------------------------------------------------------------------------------
 
     def _ask(self) -> None:
-        """Ask the origin for a consumer that begins behind what is copied."""
+        """Request a consumer on the origin stream that starts after the last copied message."""
         self._hang_up()
         self._held = None
         position = self._group.replica.positions.find(self.key)
@@ -235,7 +243,9 @@ class SourceReader(Worker):
         else:
             request = self._copy_request(deliver)
             request.knows_sourcing = level != b""
-            if not request.knows_sourcing:  # there the last one may still be, and does not begin elsewhere
+            # Use a new name, because an older server may still have the previous consumer and cannot change its start
+            # position.
+            if not request.knows_sourcing:
                 request.name += f"-{self._engine.rng.token(_TOKEN).decode()}"
             self._request(request.subject(), inbox, block, request.body())
         self._wait(_Phase.ANSWER, _ANSWER_MAX)
@@ -258,7 +268,7 @@ class SourceReader(Worker):
         return b"%b.%b.%b" % (prefix, self._kind[:1].encode(), self._engine.rng.token(_TOKEN))
 
     def _request(self, tokens: str, reply: Subject, block: bytes, body: bytes) -> None:
-        """Send a request to the API that answers for the origin."""
+        """Send a request to the JetStream API that serves the origin stream."""
         external = self.source.external
         prefix = external.api if external is not None and external.api else "$JS.API"
         subject = f"{prefix}.{tokens}".encode()
@@ -287,7 +297,7 @@ class SourceReader(Worker):
         return True
 
     def _refused(self, error: ApiError) -> None:
-        """See what an origin's refusal asks for: an older form, another beginning, or patience."""
+        """Handle an error from the origin by restarting the copy, lowering the API level, or retrying later."""
         if error.is_kind(table.CONSUMER_STREAM_IDENTITY_MISMATCH) and not self._is_new_origin:
             text = f'JetStream source stream "{self.source.name}" for stream {self._label()} was recreated'
             self._engine.log(Level.WARN, text)
@@ -320,7 +330,7 @@ class SourceReader(Worker):
     # -- copying ------------------------------------------------------------------------------------------------
 
     def _receive(self, message: Message) -> bool:
-        """Take what the origin sends."""
+        """Handle a delivery or control message from the consumer on the origin stream."""
         if self._phase is _Phase.ANSWER:
             self._early.append(message)
             return True
@@ -340,7 +350,7 @@ class SourceReader(Worker):
         return True
 
     def _copy(self, copied: Message, seq: Seq, ts: Nanos) -> None:
-        """Propose a message as it is to be stored."""
+        """Convert a message from the origin to its stored form and propose it to the stream's log."""
         subject, header_size, body = copied.subject, copied.header_size, copied.body
         previous, self._seq = self._seq, seq
         if self.key == MIRROR:
@@ -369,7 +379,7 @@ class SourceReader(Worker):
         return subject
 
     def _hold_up(self, message: Publish, refused: ApiError) -> None:
-        """Wait until ``message`` can be stored; whatever follows it waits with it (STR-SRC-010)."""
+        """Pause copying until the destination stream can store ``message`` (STR-SRC-010)."""
         text = f"Stream {self._label()} cannot store what it copies from {self.source.name}: {refused.text}"
         self._engine.log_rate_limited(Level.WARN, text)
         self._held = message
@@ -377,7 +387,7 @@ class SourceReader(Worker):
         self._again(_RETRY_FIRST)
 
     def _applied(self, outcome: GroupOutcome) -> None:
-        """Learn what became of the oldest proposal, unless it is another copier's concern by now."""
+        """Handle the result of the oldest in-flight proposal, unless this reader has been stopped."""
         if not self._in_flight:
             return
         seq = self._in_flight.popleft()
@@ -390,7 +400,7 @@ class SourceReader(Worker):
     # -- flow control -------------------------------------------------------------------------------------------
 
     def _control(self, reply: Subject, block: bytes) -> None:
-        """Answer what the origin says beside its messages (CON-PSH-003, CON-PSH-004)."""
+        """Handle a heartbeat or flow control request from the origin (CON-PSH-003, CON-PSH-004)."""
         last = read_u64(headers.get(block, b"Nats-Last-Consumer") or b"")
         if last is not None and last > self._delivery:
             self._again()
@@ -401,12 +411,15 @@ class SourceReader(Worker):
             self._confirm_soon()
 
     def _confirm_soon(self) -> None:
-        """Answer in a turn of its own, once all is stored: an origin on this server goes on at once."""
+        """Schedule the flow control reply for a separate turn, after all proposed messages have been stored.
+
+        The reply is deferred because an origin stream on the same server would resume delivery synchronously.
+        """
         if self._flow and not self._in_flight:
             self._engine.timers.set(self._answering, self._engine.now)
 
     def _confirm(self, _: Nanos) -> None:
-        """Tell the origin how far we are: what it kept for us may go (CON-PSH-007)."""
+        """Send a flow control reply, which allows the origin to release the copied messages (CON-PSH-007)."""
         flow, self._flow = self._flow, b""
         if not flow or self._in_flight:
             self._flow = flow
@@ -418,7 +431,7 @@ class SourceReader(Worker):
 
 @final
 class Sources:
-    """The readers of one stream's origins."""
+    """The readers for all origin streams of one mirror or sourcing stream."""
 
     def __init__(self, engine: Engine, account: Account, group: SourcingGroup) -> None:
         self._engine = engine
@@ -427,7 +440,7 @@ class Sources:
         self._readers: dict[str, SourceReader] = {}
 
     def follow(self, config: StreamConfig) -> None:
-        """Copy what ``config`` names, and nothing else."""
+        """Start and stop readers to match the mirror or sources in ``config``."""
         wanted = _origins(config)
         for key in [key for key, reader in self._readers.items() if wanted.get(key) != reader.source]:
             self._readers.pop(key).stop(for_good=key not in wanted)
@@ -438,13 +451,13 @@ class Sources:
                 reader.start()
 
     def stop(self, *, for_good: bool = False) -> None:
-        """Copy nothing any more; ``for_good`` lets the origins forget the stream."""
+        """Stop all readers; if ``for_good`` is true, also delete the consumers that the readers created."""
         for reader in self._readers.values():
             reader.stop(for_good=for_good)
         self._readers = {}
 
     def stand_in(self, config: StreamConfig, receive: Receiver) -> list[Subscription]:
-        """Return what a mirror has to hear of to answer the direct reads of its origin (STR-MIR-012)."""
+        """Return the subscriptions with which a mirror answers direct get requests for its origin (STR-MIR-012)."""
 
         def receive_where_current(message: Message) -> bool:
             reader = self._readers.get(MIRROR)
@@ -457,9 +470,10 @@ class Sources:
         return read_directly(mirror.name, receive_where_current)
 
     def show(self, info: StreamInfo) -> None:
-        """Tell how the copying goes; a replica that does not lead knows nothing of it.
+        """Add the status of the mirror or sources to a stream info.
 
-        The answer to the creation of a mirror comes before the copying, and tells nothing of its filter (STR-MIR-006).
+        A follower has no readers, so it reports a default status. The response to creating a mirror is sent before
+        copying starts, and omits the mirror's filter subject (STR-MIR-006).
         """
         for key, source in _origins(info.config).items():
             reader = self._readers.get(key)
@@ -474,13 +488,13 @@ class Sources:
 
 
 def _is_whole(mirror: StreamSource) -> bool:
-    """Tell whether a mirror has all that its origin has, and under the same subjects."""
+    """Return whether a mirror copies every message of a local origin stream without changing subjects."""
     begins = mirror.opt_start_seq or mirror.opt_start_time is not None
     return not (begins or mirror.filter_subject or mirror.subject_transforms or mirror.external is not None)
 
 
 def _origins(config: StreamConfig) -> dict[str, StreamSource]:
-    """Return the origins of a stream by their keys."""
+    """Return the mirror or sources of a stream, keyed by source key."""
     if config.mirror is not None:
         return {MIRROR: config.mirror}
     return {source_key(source): source for source in config.sources}

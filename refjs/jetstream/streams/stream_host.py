@@ -1,4 +1,4 @@
-"""A stream as this server hosts it: its replica and its log, and, where this replica leads, its service to clients."""
+"""A stream hosted on this server: the replica, its log, and the client-facing logic that runs on the leader."""
 
 from __future__ import annotations
 
@@ -80,16 +80,16 @@ from refjs.types.units import MILLISECOND, Nanos, Seq, Subject
 from refjs.wire import headers
 
 _EXPIRY_PACE: Final = 250 * MILLISECOND
-"""How often at most messages are looked for that grew too old (STR-LIM-010)."""
+"""The minimum interval between checks for expired messages (STR-LIM-010)."""
 _FILE_RECORD_MAX: Final = 32 << 20
-"""How much a message may take in a file, as it counts against limits (STR-PUB-007)."""
+"""The maximum size of a message in file storage, measured the same way as for stream limits (STR-PUB-007)."""
 _PLAIN_MAX: Final = 31 << 20
-"""Larger messages may be too large."""
+"""Messages with a body above this size need an exact check against the file storage size limit."""
 
 
 @final
 class StreamHost(SweptStream):
-    """One hosted stream."""
+    """One stream hosted on this server."""
 
     def __init__(
         self, engine: Engine, account: Account, assignment: AssignStream, config: StreamConfig, quota: AccountQuota
@@ -103,15 +103,18 @@ class StreamHost(SweptStream):
         self.consumers: dict[str, ConsumerHost] = {}
         self.leading = False
         self.restoring: GroupRestore | None = None
-        """What fills the stream before its birth, where this replica leads then."""
+        """The restore that this replica is running as leader, or None if no restore is in progress."""
         self._scheduler = Scheduler(engine, self.propose, self.timestamp, self.stored_as, self.lose)
         self._expired_at: Nanos = 0
-        self._expiring = False  # that time has passed is proposed, and not yet committed
+        self._expiring = False  # Whether an ``Expire`` entry has been proposed but not yet committed.
         self._timer = Timer(self._on_timeout)
         self._must_spill = Timer(self._spill_to_disk)
         self._counting = Timer(self._count_on)
         self._is_count_stuck = False
-        """Whether a count has met a lost part of the index; a group sees to such damage only while it is followed."""
+        """Whether an incremental count was interrupted by an unreadable part of the index.
+
+        The count is retried in ``follow_log``, because a Raft group handles disk damage only during that call.
+        """
         self._subscriptions: list[Subscription] = []
         self._listening_to = config
         self._mapping = map_subjects(engine, account, config)
@@ -129,20 +132,22 @@ class StreamHost(SweptStream):
         self.log: Log[GroupEntry]
         self.log, self.replica = engine.logs.open_group(assignment, config, engine.profile)
         self._forgotten = [each.name for each in self.replica.consumers.values() if each.config.mem_storage]
-        """Consumers that were there before the server was restarted, but not on disk (CON-CFG-024)."""
+        """The memory-storage consumers that existed before a server restart and must now be deleted (CON-CFG-024)."""
 
-    # -- leading ------------------------------------------------------------------------------------------------
+    # -- leadership ---------------------------------------------------------------------------------------------
 
     def follow_log(self) -> None:
-        """Apply what was committed, and serve as long as this replica leads.
+        """Apply newly committed entries, and start or stop serving clients if leadership has changed.
 
-        Leadership is asked for first: what another leader committed must not answer those who wait for our proposals.
+        Leadership is checked before entries are applied. Otherwise an entry from another leader could be mistaken for
+        the result of one of this server's proposals.
         """
         snapshot = self.log.take_snapshot()
         if snapshot is not None:
             self.stop_serving()
             self.replica = self.engine.logs.restore(self.assignment, snapshot, self.engine.profile)
-            if self.replica.revision >= self.assignment.revision:  # the server that made it has answered
+            # The server that created the snapshot has already sent the responses.
+            if self.replica.revision >= self.assignment.revision:
                 self._pending_answers.flush(leading=False)
         if self._is_count_stuck:
             self._is_count_stuck = False
@@ -157,12 +162,12 @@ class StreamHost(SweptStream):
                 self._start_serving()
 
     def restore_part(self, part: RestorePart) -> None:
-        """Begin with a part of a backup, before anything is served (STR-RST-003)."""
+        """Append and apply one part of a backup, before the stream starts serving clients (STR-RST-003)."""
         self.log.propose(part)
         self.drain()
 
     def discard(self) -> None:
-        """Keep nothing of a stream that is no more, or never was one, for it could not be restored."""
+        """Delete all local data of a stream that was removed or could not be restored."""
         self.engine.timers.drop(self._must_spill)
         self.engine.timers.drop(self._counting)
         self.engine.logs.drop_group(self.assignment)
@@ -183,7 +188,7 @@ class StreamHost(SweptStream):
         self.leader_advisories().won()
 
     def _keep_up(self) -> None:
-        """Bring the group to the revision that the metadata has."""
+        """Propose the latest stream configuration from the metadata log if the replica has an older revision."""
         if self.replica.revision < self.assignment.revision:
             prepare_update(self, decode_stream_config(self.assignment.config), self._adopt)
         else:
@@ -193,7 +198,7 @@ class StreamHost(SweptStream):
         self.propose(Adopt(self.assignment.config, self.assignment.revision, self.timestamp()))
 
     def stop_serving(self) -> None:
-        """Stop serving: this replica leads no more, or the stream is gone."""
+        """Stop serving clients, because this replica is no longer the leader or the stream was removed."""
         self.leading = False
         self.replica.stream.store.finish_removals()
         if self.restoring is not None:
@@ -213,11 +218,11 @@ class StreamHost(SweptStream):
         self._fast_batches.close()
         self._sources.stop()
         self._scheduler.stop_serving()
-        self.engine.timers.set(self._counting, None)  # until it follows its log again
+        self.engine.timers.set(self._counting, None)  # Counting resumes when the replica next applies its log.
         self.engine.timers.set(self._timer, None)
 
     def delete(self) -> None:
-        """Stop serving and remove what is kept: the stream was deleted (STR-DEL-001)."""
+        """Stop serving a deleted stream and remove its data (STR-DEL-001)."""
         for host in self.consumers.values():
             host.stop_serving("Consumer Deleted")
             self.advisories.consumer_action(host.name, "delete")
@@ -228,12 +233,12 @@ class StreamHost(SweptStream):
         self.leave()
 
     def leave(self) -> None:
-        """Stop serving and remove what is kept here: other servers keep the stream."""
+        """Stop serving the stream and remove the local replica, for example after the stream has moved."""
         self.stop_serving()
         self.discard()
 
     def _listen(self) -> None:
-        """Subscribe to what the configuration captures."""
+        """Subscribe to the stream's configured subjects and direct get subjects."""
         config = self._listening_to = self.replica.stream.config
         self._mapping = map_subjects(self.engine, self.account, config)
         for subscription in self._subscriptions:
@@ -253,7 +258,7 @@ class StreamHost(SweptStream):
         host.start_serving()
 
     def reassign(self, assignment: AssignStream, reply: Subject, kind: str) -> None:
-        """Follow a repeated assignment: another configuration, or the same one asked for again (STR-CRT-003)."""
+        """Handle a new assignment, which results from a stream update or a repeated create request (STR-CRT-003)."""
         self.assignment = assignment
         if kind:
             self._pending_answers.updated(reply, kind)
@@ -267,15 +272,16 @@ class StreamHost(SweptStream):
     # -- proposing ----------------------------------------------------------------------------------------------
 
     def timestamp(self) -> Nanos:
-        """Return the time for a new entry: now, but behind that of the last one where another clock was ahead.
+        """Return the current time, or a time just after the last entry if a previous leader's clock was ahead.
 
-        So messages have different times also then, and a start time finds the right one (STR-SEQ-006).
+        Message timestamps therefore stay distinct despite clock skew, and a lookup by start time finds the correct
+        message (STR-SEQ-006).
         """
         now, latest = self.engine.now, self.replica.stream.timestamp
         return now if now >= latest else latest + 1
 
     def receive(self, message: Message) -> bool:
-        """Store a published message (STR-PUB-001); plain ones that arrive in a row are proposed together."""
+        """Store a published message, batching consecutive plain messages into one log entry (STR-PUB-001)."""
         router, reply = self.engine.router, message.reply
         is_due = self.quota.is_watched and self.quota.is_due(len(message.body))
         is_plain = not (
@@ -295,7 +301,7 @@ class StreamHost(SweptStream):
         return True
 
     def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> bool:
-        """Propose what was published, and remember who waits for an answer; return whether this replica still leads."""
+        """Propose published messages and record their reply subjects; return whether this replica is the leader."""
         index = self.log.propose(entry)
         if index == 0:
             return False
@@ -305,7 +311,7 @@ class StreamHost(SweptStream):
         return True
 
     def _receive_unbatched(self, published: Message, *, is_due: bool) -> None:
-        """Store a message that waits for no others; where it ``is_due`` there is to be room for it."""
+        """Store a message that needs individual handling, checking the storage limits first if ``is_due`` is true."""
         if published.header_size:
             block = published.headers()
             kept = as_stored(self._scheduler.with_known_zone(block))
@@ -335,7 +341,11 @@ class StreamHost(SweptStream):
             self._propose_messages(message, [reply])
 
     def _too_large(self, message: Publish) -> ApiError | None:
-        """Return why a message fits into no file; it is this server's to ask, for older ones have stored such."""
+        """Return an error if a message is too large for file storage.
+
+        The size is checked before the message is proposed, because logs written by older versions can contain larger
+        messages.
+        """
         storage = self.replica.stream.config.storage
         if storage is StorageKind.MEMORY:
             return None
@@ -343,7 +353,7 @@ class StreamHost(SweptStream):
         return table.STREAM_STORE_FAILED.filled("message too large") if size > _FILE_RECORD_MAX else None
 
     def _too_much(self, messages: list[Publish]) -> ApiError | None:
-        """Return why messages are together more than the account, or the server, may keep."""
+        """Return an error if storing the messages would exceed the account's or the server's storage limit."""
         config = self.replica.stream.config
         size = sum(stored_size(config.storage, each.subject, each.header_size, each.body) for each in messages)
         return quota_error(self.engine, self.account, self.quota, config, size)
@@ -357,7 +367,7 @@ class StreamHost(SweptStream):
         return over or copying.refusal(stream, message, mirrored=stream.config.mirror is not None)
 
     def propose(self, entry: GroupEntry, answer: Answer | None = None) -> None:
-        """Propose ``entry``; ``answer`` is called with its outcome once it is applied here."""
+        """Propose a log entry, and call ``answer`` with the result after this replica applies the entry."""
         index = self.log.propose(entry)
         if index == 0:
             return
@@ -369,37 +379,42 @@ class StreamHost(SweptStream):
         delete_consumer(self, name, answer)
 
     def lose(self, loss: LostMessage) -> None:
-        """Say that the disk has lost a message, and go on without it where no other server has it."""
+        """Log that a message cannot be read from disk, and remove the message if no other replica has a copy."""
         self.engine.log(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
         if not self.engine.logs.gives_up(self.assignment):
             self.propose(MessageLost(loss.seq, self.timestamp()))
 
     def _on_timeout(self, now: Nanos) -> None:
-        """Propose that time has passed."""
+        """Propose an ``Expire`` entry to remove expired messages."""
         self._expiring = True
         until = expiry_step(self, now)
-        self._expired_at = now if until == now else now + 1 - _EXPIRY_PACE  # the rest goes as soon as others had a turn
-        leaves_markers = self.replica.stream.config.subject_delete_marker_ttl > 0  # which have the entry's time
+        # If expired messages remain, remove them in the next turn.
+        self._expired_at = now if until == now else now + 1 - _EXPIRY_PACE
+        # Delete markers get the timestamp of the ``Expire`` entry.
+        leaves_markers = self.replica.stream.config.subject_delete_marker_ttl > 0
         self.propose(Expire(self.timestamp() if leaves_markers else until))
         self._set_timer()
 
     def _set_timer(self) -> None:
-        """Wake when a message grows too old; an alarm stays when the message is removed that it was set for."""
+        """Set the timer for the next message expiry.
+
+        An earlier timer stays set even if the message that it was set for has been removed.
+        """
         deadline = None
         if self.leading and not self._expiring and self.restoring is None:
             deadline, pending = self.replica.stream.next_deadline(), self._timer.deadline
             if deadline is not None:
                 deadline = max(deadline, self._expired_at + _EXPIRY_PACE)
             elif pending is None:
-                self._expired_at = 0  # the next message's age is watched to the nanosecond
+                self._expired_at = 0  # The next message expires exactly on time, without rate limiting.
             if pending is not None and (deadline is None or pending < deadline):
                 return
         self.engine.timers.set(self._timer, deadline)
 
-    # -- looking ------------------------------------------------------------------------------------------------
+    # -- queries ------------------------------------------------------------------------------------------------
 
     def info(self) -> StreamInfo:
-        """Return the stream as its info shows it (STR-INF-001)."""
+        """Return the stream's configuration and state for an API response (STR-INF-001)."""
         state = self.replica.stream.state()
         state.consumer_count = sum(not consumer.config.direct for consumer in self.replica.consumers.values())
         info = StreamInfo(
@@ -409,17 +424,17 @@ class StreamHost(SweptStream):
         return info
 
     def cluster_info(self) -> GroupInfo | None:
-        """Return where the stream and its consumers are kept (CLU-INF-001); None on a lone server."""
+        """Return the stream's leader and replicas, or None on a standalone server (CLU-INF-001)."""
         return self.engine.cluster_view.describe(self.assignment)
 
     def leader_advisories(self) -> LeaderAdvisories:
-        """Return who tells of the leaders of this stream and its consumers."""
+        """Return the publisher of leader advisories for this stream and its consumers."""
         return LeaderAdvisories(self.engine, self.account, self.replica, self.assignment.group)
 
     # -- applying -----------------------------------------------------------------------------------------------
 
     def drain(self) -> None:
-        """Apply what was committed and answer those who wait for it."""
+        """Apply the newly committed entries and reply to the clients that are waiting for them."""
         committed = self.log.take_committed()
         if self.leading and not self.log.leads():
             self.stop_serving()
@@ -433,7 +448,7 @@ class StreamHost(SweptStream):
                 if self.leading:
                     self._applied(index, entry, outcome)
                 else:
-                    self.replica.terminated.clear()  # the leader's to tell
+                    self.replica.terminated.clear()  # Only the leader publishes advisories for terminated deliveries.
                     self._acks.resolve(index, outcome, is_counter=self.replica.stream.config.allow_msg_counter)
                 if isinstance(entry, Adopt):
                     self._adopted(entry)
@@ -448,12 +463,18 @@ class StreamHost(SweptStream):
             self.engine.timers.set(self._counting, self.engine.now + 1)
 
     def check_invariants(self) -> None:
-        """Assert every invariant; what a leader had under way would hold it up when it leads again."""
+        """Assert the replica's invariants, and assert that a follower has no leftover leader state.
+
+        Leftover leader state would block the replica the next time it becomes the leader.
+        """
         self.replica.check_invariants()
         assert self.leading or not (self._expiring or self._answers or self.pending_changes.busy() or self.consumers)
 
     def is_counting(self) -> bool:
-        """Return whether ``num_pending`` is being computed incrementally.  A checkpoint would finish it in one step."""
+        """Return whether ``num_pending`` is being computed incrementally.
+
+        A checkpoint would force the incremental count to finish in one step.
+        """
         return self._counting.deadline is not None
 
     def _count_on(self, now: Nanos) -> None:
@@ -472,14 +493,14 @@ class StreamHost(SweptStream):
             self.engine.timers.set(self._counting, now + 1)
 
     def _spill_to_disk(self, _now: Nanos) -> None:
-        """Let the store write older messages elsewhere, once the answers are out and the sync of new ones has begun."""
+        """Move older messages out of memory, after replies have been sent and the fsync of new messages has started."""
         try:
             paging.make_room(self.replica.stream.store)
         except DiskError as error:
             self.engine.hooks.lose_disk(error)
 
     def _adopted(self, entry: Adopt) -> None:
-        """Serve a stream that was restored and is born now, or say what was owed until its change."""
+        """Start serving a stream whose restore has just completed, or send the pending responses to a stream update."""
         if self.restoring is not None:
             self.restoring.stop()
             self.restoring = None
@@ -512,7 +533,7 @@ class StreamHost(SweptStream):
                 answer(outcome)
 
     def _follow(self, entry: RareEntry, outcome: GroupOutcome) -> None:
-        """Do what an entry of the rarer kinds asks of the host."""
+        """Perform the leader's follow-up work for one of the less common types of log entry."""
         match entry:
             case PublishBatch():
                 if isinstance(outcome, BatchStored):
@@ -560,7 +581,7 @@ class StreamHost(SweptStream):
             self.advisories.consumer_action(name, "delete")
 
     def _on_outcomes(self, index: int, outcomes: Sequence[GroupOutcome]) -> None:
-        """Answer the publishers of an entry's messages, and tell consumers and importers of those that were stored."""
+        """Send the publish acks for a log entry, and pass each stored message to ``_stored``."""
         publishers = self._acks.take(index)
         is_counter = self.replica.stream.config.allow_msg_counter
         for number, outcome in enumerate(outcomes):
@@ -570,7 +591,7 @@ class StreamHost(SweptStream):
                 self._stored(outcome)
 
     def _stored(self, stored: Stored) -> None:
-        """Tell consumers and importers of a message that was stored."""
+        """Wake the consumers of a newly stored message, update the timers, and republish the message if configured."""
         message = stored.message
         if self.consumers:
             for consumer in self.replica.interested(message.subject):
@@ -583,7 +604,7 @@ class StreamHost(SweptStream):
             self._mapping.publish_again(stored)
 
     def _fired(self, seq: Seq, outcome: GroupOutcome) -> None:
-        """Tell of what a schedule had stored, and wait for its next time, unless that was the last one."""
+        """Process the message that a schedule produced, and queue the schedule's next firing if there is one."""
         if isinstance(outcome, Stored):
             self._stored(outcome)
         schedule = self.replica.stream.store.get(seq)
@@ -591,7 +612,10 @@ class StreamHost(SweptStream):
             self._scheduler.stored(schedule)
 
     def _commit_batch(self, batch_id: bytes, messages: list[Publish], reply: Subject) -> None:
-        """Propose a batch as one entry, and answer once it is decided (STR-BAT-003); its time is that of the commit."""
+        """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003).
+
+        Every message in the batch gets the timestamp of the commit.
+        """
         refused = self._too_much(messages) if self.quota.bounds_bytes else None
         if refused is not None:
             if reply:
@@ -602,7 +626,7 @@ class StreamHost(SweptStream):
         self.propose(PublishBatch(messages), partial(self._acks.send_for_batch, reply, batch_id) if reply else None)
 
     def _marked(self, markers: list[Stored]) -> None:
-        """Let consumers see the markers that expiry left."""
+        """Wake consumers for the delete markers that expiry created, and republish the markers if configured."""
         for marker in markers:
             for consumer in self.replica.interested(marker.message.subject):
                 self.engine.wake(self.consumers[consumer.name])
@@ -610,8 +634,9 @@ class StreamHost(SweptStream):
                 self._mapping.publish_again(marker)
 
     def _notify_consumers(self, entry: RareEntry) -> None:
-        """Follow what a purge, a delete, expiry or a new configuration changed."""
-        if isinstance(entry, Configure | Adopt):  # whatever it changes, it looks at ages (STR-LIM-010)
+        """Update subscriptions, sources and the expiry timer after a message removal or a configuration change."""
+        # Every configuration update also checks for expired messages (STR-LIM-010).
+        if isinstance(entry, Configure | Adopt):
             self.engine.timers.set(self._timer, None)
             self._expired_at = self.engine.now
         if self.replica.stream.config != self._listening_to:
@@ -624,7 +649,7 @@ class StreamHost(SweptStream):
         self._set_timer()
 
     def _publish_terminated(self, entry: GroupEntry, outcome: GroupOutcome) -> None:
-        """Say which deliveries ended because their message left the stream, but by no purge (CON-PRG-004)."""
+        """Publish an advisory for each pending delivery whose message was removed, except by a purge (CON-PRG-004)."""
         purged = isinstance(entry, (Purge, PurgeRange, DeleteConsumer, ReleaseForConsumer)) or replaces_others(outcome)
         for name, ended in self.replica.terminated:
             host = self.consumers.get(name)
@@ -640,24 +665,24 @@ _Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
 
 @final
 class PublishBuffer:
-    """What was published to one stream in this turn and is not proposed yet."""
+    """The messages that were published to one stream during the current turn and have not been proposed yet."""
 
     def __init__(self, router: Router, propose: _Propose) -> None:
         self._router = router
         self._propose = propose
         self._messages: list[Publish] = []
         self._publishers: list[Subject] = []
-        """Where they want their answers."""
+        """The reply subject of each buffered message."""
 
     def add(self, message: Publish, publisher: Subject) -> None:
-        """Propose ``message`` with those that come right after it."""
+        """Buffer a message so that it is proposed together with the messages that immediately follow it."""
         if not self._messages:
             self._router.defer(self._release)
         self._messages.append(message)
         self._publishers.append(publisher)
 
     def forget(self) -> None:
-        """Propose nothing of it: another server leads now."""
+        """Discard the buffered messages, for example because this server is no longer the leader."""
         self._messages, self._publishers = [], []
 
     def _release(self) -> None:
@@ -669,7 +694,7 @@ class PublishBuffer:
 
 @final
 class PubAcks:
-    """Answers for the stream ``name`` of ``account``."""
+    """Sends the publish acks for one stream."""
 
     def __init__(self, engine: Engine, account: Account, name: str) -> None:
         self._router = engine.router
@@ -679,22 +704,22 @@ class PubAcks:
         self._awaited: dict[int, list[Subject]] = {}
 
     def expect(self, index: int, replies: list[Subject]) -> None:
-        """Remember who waits for the entry at ``index``: a reply subject for each of its messages, or an empty one."""
+        """Record the reply subject (possibly empty) of each message in the log entry at ``index``."""
         self._awaited[index] = replies
 
     def forget(self) -> None:
-        """Answer no publisher any more: another server leads now."""
+        """Discard all pending publish acks, because another server is now the leader."""
         self._awaited.clear()
 
     def take(self, index: int) -> list[Subject] | None:
-        """Return, once, the publishers that wait for the entry at ``index``; None where none does."""
+        """Remove and return the reply subjects for the log entry at ``index``, or return None if there are none."""
         publishers = self._awaited.get(index)
         if publishers is not None:
             del self._awaited[index]
         return publishers
 
     def resolve(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
-        """Answer who still waits for the entry at ``index``, though this replica does not lead any more."""
+        """Send any pending publish acks for the log entry at ``index`` after this replica has lost leadership."""
         if not self._awaited:
             return
         outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
@@ -703,7 +728,7 @@ class PubAcks:
                 self.send(reply, each, is_counter=is_counter)
 
     def send(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
-        """Answer one publisher."""
+        """Send an ack or an error to one publisher."""
         if isinstance(outcome, Stored):
             message = outcome.message
             total = b',"val":"%b"' % (counter.value_of(message) or b"") if is_counter else b""
@@ -716,11 +741,11 @@ class PubAcks:
             self.post(reply, b"%b%d}" % (self._prefix, outcome.seq))
 
     def refuse(self, reply: Subject, error: ApiError) -> None:
-        """Say why a message is not stored."""
+        """Send a publisher the error that explains why its message was not stored."""
         self.post(reply, answers.pub_refusal(self._name, error))
 
     def send_for_batch(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
-        """Answer who committed an atomic batch (STR-BAT-003)."""
+        """Reply to the publisher that committed an atomic batch (STR-BAT-003)."""
         if isinstance(outcome, Refused):
             self.refuse(reply, outcome.error)
         elif isinstance(outcome, BatchStored):
@@ -732,9 +757,9 @@ class PubAcks:
         batch_id: bytes,
         last_seq: Seq,
         count: int,
-        is_duplicate: bool = False,  # noqa: FBT001, FBT002 - called back by position
+        is_duplicate: bool = False,  # noqa: FBT001, FBT002 - a callback with positional arguments
     ) -> None:
-        """Acknowledge a whole batch."""
+        """Send the final ack for a whole batch."""
         marked = b',"duplicate": true' if is_duplicate else b""
         shown = quote(batch_id.decode(errors="replace")).encode()
         self.post(reply, b'%b%d%b,"batch":%b,"count":%d}' % (self._prefix, last_seq, marked, shown, count))
@@ -745,7 +770,10 @@ class PubAcks:
 
 
 def as_stored(block: bytes) -> bytes:
-    """Return headers without their status (STR-PUB-004), and without what says who asked (PRO-ACC-003)."""
+    """Prepare a header block for storage by removing the status, the request info and tracing.
+
+    The status is removed as STR-PUB-004 specifies, and the request info header is removed as PRO-ACC-003 specifies.
+    """
     block = without_request_info(block)
     if block.find(message_trace.DEST) >= 0:
         block = message_trace.without_trace(block)
@@ -757,7 +785,7 @@ def as_stored(block: bytes) -> bytes:
 def quota_error(
     engine: Engine, account: Account, quota: AccountQuota, config: StreamConfig, size: int
 ) -> ApiError | None:
-    """Return why a message of ``size`` is more than may be kept, and tell the operator as well (CFG-JS-007)."""
+    """Return and log an error if ``size`` more bytes would exceed the server's or the account's limit (CFG-JS-007)."""
     kind = "memory" if config.storage is StorageKind.MEMORY else "file"
     if quota.exhausts_server(config.storage, size):
         text = f"JetStream {kind} resource limits exceeded for server"

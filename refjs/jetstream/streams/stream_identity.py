@@ -1,4 +1,4 @@
-"""Which stream of its name a mirror or a source is served by: one that was created anew is another (CON-SRC-003)."""
+"""Stream identities, which let a mirror or source detect that its origin was deleted and recreated (CON-SRC-003)."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ _HEADER: Final = b"Nats-Stream-Identity"
 
 
 def identity_of(assignment: AssignStream) -> bytes:
-    """Return the token that a stream got when it was created."""
+    """Return the unique token that was assigned to a stream when the stream was created."""
     return assignment.group.rpartition("-")[2].encode()
 
 
 def asked(block: bytes) -> bool:
-    """Tell whether a request names an identity."""
+    """Return whether a request has a ``Nats-Stream-Identity`` header."""
     return headers.has(block, _HEADER)
 
 
 def block(assignment: AssignStream) -> bytes:
-    """Return the headers that tell the identity."""
+    """Build a header block that contains the stream's identity."""
     return headers.build(b"", [(_HEADER, identity_of(assignment))])
 
 
 def check(request: bytes, assignment: AssignStream) -> ApiError | None:
-    """Tell whether a request with the headers ``request`` means another stream."""
+    """Return an error if the request headers contain the identity of a different stream."""
     named = headers.get(request, _HEADER) if request else None
     if not named or named == identity_of(assignment):
         return None

@@ -1,4 +1,4 @@
-"""Subjects on their way into a stream and out of it: its transform, and what it publishes again (STR-TRF, STR-RPB)."""
+"""A stream's subject transform for incoming messages, and the republishing of stored messages (STR-TRF, STR-RPB)."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ _EVERYTHING: Final = b">"
 
 
 def make_transform(source: str, destination: str) -> Transform | None:
-    """Return the transform of a configuration that was found valid; None where there is no destination."""
+    """Build a subject transform from a validated configuration, or return None if the destination is empty."""
     if not destination:
         return None
     transform = parse_transform(source.encode() or _EVERYTHING, destination.encode())
-    assert isinstance(transform, Transform), "the configuration was checked"
+    assert isinstance(transform, Transform), "a validated configuration must contain a valid subject transform"
     return transform
 
 
 def map_subjects(engine: Engine, account: Account, config: StreamConfig) -> SubjectMapping | None:
-    """Return what ``config`` says about subjects; None where it says nothing, as most do."""
+    """Return a stream's subject mapping, or None if the stream has neither a subject transform nor republishing."""
     if config.subject_transform is None and config.republish is None:
         return None
     return SubjectMapping(engine, account, config)
@@ -35,7 +35,7 @@ def map_subjects(engine: Engine, account: Account, config: StreamConfig) -> Subj
 
 @final
 class SubjectMapping:
-    """What one configuration of a stream says about subjects."""
+    """The subject transform and republish settings from one stream configuration."""
 
     def __init__(self, engine: Engine, account: Account, config: StreamConfig) -> None:
         self._engine = engine
@@ -47,13 +47,13 @@ class SubjectMapping:
         self._headers_only = again is not None and again.headers_only
 
     def stored_as(self, subject: Subject) -> Subject:
-        """Return the subject under which a message is stored: its own where the source does not match (STR-TRF-001)."""
+        """Return the transformed subject, or the original subject if the transform does not match (STR-TRF-001)."""
         if self._stored is None:
             return subject
         return self._stored.apply(subject, self._engine.rng) or subject
 
     def publish_again(self, stored: Stored) -> None:
-        """Publish a message that was just stored once more, where that is wanted (STR-RPB-001)."""
+        """Republish a newly stored message if the stream is configured to republish (STR-RPB-001)."""
         if self._again is not None:
             self._publish(self._again, stored.message, stored.previous)
 
