@@ -76,7 +76,7 @@ class GroupRestore(RestoreTarget):
         replica = self._group.replica
         if replica.restoring or replica.consumers or len(replica.stream.store):
             label = f"'{self._account.name} > {self._group.name}'"
-            self._engine.log(Level.WARN, f"Restore failed for stream {label}: who led it before is gone")
+            self._engine.log(Level.WARN, f"Restore failed for stream {label}: the leader changed during the upload")
             self.drop(lambda: None)
         else:
             self._group.propose(

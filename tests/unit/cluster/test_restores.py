@@ -209,7 +209,7 @@ def test_a_leader_lost_in_the_middle_ends_the_restore(net: ClusterNet, client: C
     assert answer is not None
     assert answer.headers.startswith(NO_RESPONDERS)
     assert asker.api("STREAM.NAMES")["streams"] == ["S"]
-    text = "Restore failed for stream '$G > T': who led it before is gone"
+    text = "Restore failed for stream '$G > T': the leader changed during the upload"
     assert [line.text for _, line in net.lines if line.level is Level.WARN and "Restore" in line.text] == [text]
     if replicas > 1:
         net.start(lost)
