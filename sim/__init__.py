@@ -1,18 +1,20 @@
-"""Whole clusters of the shipped core on simulated networks, disks and clocks: each run judged, replayed by its seed.
+"""A deterministic simulator that runs the production core on simulated networks, disks and clocks.
 
-- ``world``: time, randomness, networks, disks, and the simulated servers
-- ``plans``: a run as data: actions of clients, and ``faults``
-- ``clients``: simulated applications that speak the real protocol
-- ``cluster``: what is simulated: Raft alone, whole clusters, one server; with rules of today or of a release
-- ``histories``: what is recorded of a run; ``checkers`` judge it, ``analysis`` reads more from it
-- ``scenarios``: what is asked of a cluster, one run of it or many, and how a failing run becomes small
-- ``exploration``: draws whole runs, and goes on with those that reached something new
-- ``pictures`` and ``report``: a run as a picture, a story, a page
-- ``mutants``: seeded faults of the core, which the checkers must find
-- ``commands``: ``refjs sim`` (docs/simulator.md)
+Every run is checked for violations and can be replayed from its seed.
 
-``workbench`` is one broker without a cluster, for notebooks.  Programs import the names below (docs/python-api.md);
-``actions`` and ``gallery`` are there for them alone.
+- ``world`` simulates time, randomness, networks, disks and server processes.
+- ``plans`` describes a run as data, consisting of client actions and ``faults``.
+- ``clients`` contains simulated applications that use the real NATS protocol.
+- ``cluster`` builds a bare Raft group, a complete cluster or a standalone server, and can imitate nats-server releases.
+- ``histories`` records runs, ``checkers`` verifies the histories, and ``analysis`` derives further data from them.
+- ``scenarios`` defines and runs the tests, ``campaigns`` runs many seeds, and ``shrinking`` minimizes failing plans.
+- ``exploration`` generates plans and mutates the plans that add coverage.
+- ``pictures`` and ``report`` present a run as diagrams, a timeline or an HTML page.
+- ``mutants`` injects bugs into the core to test that the checkers detect them.
+- ``commands`` implements ``refjs sim`` (docs/simulator.md).
+
+``workbench`` provides a single broker for use in notebooks. The public API consists of the names in ``__all__``
+(docs/python-api.md). The modules ``actions`` and ``gallery`` only re-export names for that API.
 """
 
 from typing import TYPE_CHECKING

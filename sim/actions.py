@@ -1,4 +1,4 @@
-"""What clients do in a plan: each an immutable record, and two usual mixtures of them."""
+"""The client actions of a plan as immutable records, and two ready-made workloads."""
 
 from sim.plans.actions import (
     Action,

@@ -1,7 +1,7 @@
-"""What all errors about a user's input have in common, so that a command can refuse it without knowing each of them."""
+"""The base class for errors in user input, so that commands can report all such errors in the same way."""
 
 from __future__ import annotations
 
 
 class BadInputError(Exception):
-    """What a user gave cannot be used; ``str(error)`` is one sentence that says why."""
+    """The user's input is invalid. The error message is one sentence that explains why."""

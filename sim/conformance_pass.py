@@ -1,6 +1,7 @@
-"""The round: every conversation and every recorded script once, with servers to which nothing happens.
+"""The full conformance pass, which runs every vector and every recorded script once on fault-free servers.
 
-A wrong answer often shows in one case of thousands alone, which draws would come to late, and many twice before.
+A wrong response often appears in only one of thousands of cases. Random sampling would repeat many cases before it
+reached the failing case.
 """
 
 from __future__ import annotations
@@ -20,28 +21,31 @@ from sim.world.setup import Setup, Weather
 _TALKING: Final = "vectors"
 _PLAYING: Final = ("traces", "traces_small")
 _TOGETHER: Final = 40
-"""So many scripts one server plays: more would be long to make small, fewer cost as much to start as to play."""
+"""The number of scripts per plan.
+
+More scripts would slow down shrinking, and with fewer, startup time would dominate.
+"""
 _BETWEEN_MS: Final = 500
 _ALONE: Final = Setup(1, 50_000, Weather(10_000), quicker=8)
-"""Quick, for what is answered before a leader is due is not judged."""
+"""A single server with shortened timeouts, because responses are not checked until the election deadline has passed."""
 
 
 def the_round(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> list[Plan]:
-    """Return its plans in any order, as far as they are of the ``scenarios``."""
+    """Return the plans of the full conformance pass that belong to ``scenarios``, in random order."""
     playing = [name for name in _PLAYING if name in scenarios]
     plans = [*(conversations() if _TALKING in scenarios else ()), *(_scripts(rng, playing) if playing else ())]
     return sorted(plans, key=lambda _plan: rng.next64())
 
 
 def conversations() -> list[Plan]:
-    """Return a plan for each conversation."""
-    from sim.clients.vector_client import held_here  # noqa: PLC0415 - it takes a second to read the corpus
+    """Return a plan for each conformance vector."""
+    from sim.clients.vector_client import held_here  # noqa: PLC0415 - reading the corpus takes a second
 
     return [single_vector(entry.vector.id, len(entry.vector.servers) or 1) for entry in held_here()]
 
 
 def _scripts(rng: Rng, scenarios: list[str]) -> list[Plan]:
-    from sim.clients.scripts import all_recorded  # noqa: PLC0415 - it takes seconds to write all cases
+    from sim.clients.scripts import all_recorded  # noqa: PLC0415 - generating all cases takes seconds
 
     scripts, plans = iter(sorted(all_recorded(), key=lambda _script: rng.next64())), list[Plan]()
     while some := list(islice(scripts, _TOGETHER)):

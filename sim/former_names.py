@@ -1,7 +1,7 @@
-"""The former names of modules and scenarios, which programs and stored files of earlier versions still use.
+"""Supports the former names of modules and scenarios, which older programs and stored files still use.
 
-``import sim.plan`` warns and returns the module object of ``sim.plans.plan``.  An import hook does this, so that the
-package needs no stub module for each former name.
+For example, ``import sim.plan`` issues a warning and returns the module ``sim.plans.plan``. An import hook provides the
+aliases, so the package needs no stub module for each former name.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 
 class NewHome(NamedTuple):
-    """Where a module is now, and from where programs import its names, if not from there."""
+    """The current name of a moved module, and the public module to import from if that is different."""
 
     module: str
     offered: str = ""
@@ -45,7 +45,7 @@ MOVED: Final = {
     "sim.timeline": NewHome("sim.pictures.timeline", "sim.pictures"),
     "sim.topology": NewHome("sim.world.topology", "sim"),
 }
-"""The name that a module had, and its place today."""
+"""Maps the former name of each moved module to its current location."""
 
 RENAMED_SCENARIOS: Final = {
     "anything": "fuzz",
@@ -69,7 +69,7 @@ RENAMED_SCENARIOS: Final = {
     "writing": "concurrent_writes",
     "wrong_clocks": "clock_skew",
 }
-"""The name of a scenario up to version 0.2.0, and its current name."""
+"""Maps each scenario name used up to version 0.2.0 to the current name."""
 
 
 def current_name(scenario: str) -> str:
@@ -78,7 +78,7 @@ def current_name(scenario: str) -> str:
 
 
 class _Loader(InspectLoader):
-    """Loads a module under the name that it has now."""
+    """Loads a moved module from its current location."""
 
     def __init__(self, home: NewHome) -> None:
         self._home = home
@@ -92,21 +92,21 @@ class _Loader(InspectLoader):
         return module
 
     def exec_module(self, module: ModuleType) -> None:
-        """Give the module back its own specification: it ran when it was imported."""
+        """Restore the module's original ``__spec__``. The module's code already ran when it was imported."""
         module.__spec__ = self._spec
 
     def get_source(self, fullname: str) -> str | None:
         return None
 
     def get_code(self, fullname: str) -> CodeType | None:
-        """Return the code for ``python -m`` with the old name."""
+        """Return the module's code, so that ``python -m`` works with the former name."""
         spec = find_spec(self._home.module)
         loader = None if spec is None else spec.loader
         return loader.get_code(self._home.module) if isinstance(loader, InspectLoader) else None
 
 
 class _Finder(MetaPathFinder):
-    """Finds the modules of ``MOVED``."""
+    """An import finder for the former module names in ``MOVED``."""
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
@@ -116,6 +116,6 @@ class _Finder(MetaPathFinder):
 
 
 def install() -> None:
-    """Let old names be imported, behind everything that is found under its own name."""
+    """Install the import hook for former module names, with a lower priority than all other finders."""
     sys.meta_path[:] = [finder for finder in sys.meta_path if type(finder).__name__ != _Finder.__name__]
     sys.meta_path.append(_Finder())

@@ -1,4 +1,4 @@
-"""What others found in released servers, to be played again: ``refjs sim gallery`` from Python."""
+"""The Python API of ``refjs sim gallery``, which reproduces published nats-server bugs."""
 
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.gallery import play, show

@@ -1,4 +1,4 @@
-"""The types of a plan's numbers and names, each with its valid range.  docs/plans.md is generated from them."""
+"""The types and valid ranges of the numbers and names in a plan. The limits in docs/plans.md come from these types."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from msgspec import Meta
 INT64_MAX: Final = 2**63 - 1
 YEAR_MS: Final = 365 * 24 * 3_600_000
 REPEATS_MAX: Final = 100_000
-"""The limit for work that is queued or done at a single instant, and so is not bounded by the length of the run."""
+"""The limit for work that is queued or done at a single instant, which the length of the run does not bound."""
 PAYLOAD_MAX: Final = 1_000_000
-"""Leaves room for the other headers within a server's default ``max_payload`` of 1 MiB."""
+"""The maximum payload size, which leaves room for headers within the default ``max_payload`` of 1 MiB."""
 
 Millis: TypeAlias = Annotated[int, Meta(ge=0, le=YEAR_MS)]
 PositiveMillis: TypeAlias = Annotated[int, Meta(ge=1, le=YEAR_MS)]
@@ -22,13 +22,13 @@ Repeats: TypeAlias = Annotated[int, Meta(ge=1, le=REPEATS_MAX)]
 Padding: TypeAlias = Annotated[int, Meta(ge=0, le=PAYLOAD_MAX)]
 
 Text: TypeAlias = Annotated[str, Meta(max_length=PAYLOAD_MAX // 4)]
-"""A message body; a character takes up to four bytes."""
+"""A message body, limited on the assumption that a character takes up to four bytes."""
 NAME: Final = r"^[A-Za-z0-9_-]+\Z"
 TOKEN: Final = r"^[^\x00-\x20\x7f]*\Z"  # noqa: S105 - a pattern, not a password
 LINE: Final = r"^[^\r\n]*\Z"
 Name: TypeAlias = Annotated[str, Meta(pattern=NAME, max_length=255)]
 Token: TypeAlias = Annotated[str, Meta(pattern=TOKEN, max_length=1_000)]
-"""A subject, or a part of one: it is sent in a protocol line."""
+"""A subject or part of a subject, which must be safe to send in a protocol line."""
 HeaderText: TypeAlias = Annotated[str, Meta(pattern=LINE, max_length=65_535)]
 
 PATTERNS: Final = {
@@ -36,4 +36,4 @@ PATTERNS: Final = {
     TOKEN: "text without spaces or control characters",
     LINE: "text without line breaks",
 }
-"""What each pattern accepts, for error messages."""
+"""A description of the text that each pattern accepts, for use in error messages."""

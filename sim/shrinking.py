@@ -1,9 +1,11 @@
-"""Makes a failing plan small: an earlier end, fewer faults, fewer publishes, shorter waits; each time the same failure.
+"""Shrinks a failing plan to a shorter run with fewer faults and publishes that still fails in the same way.
 
-A smaller plan counts where its run has the same verdict and violates the same property.  First the end is cut to just
-behind the violation, so that runs are cheap, and whole lines are left out.  That shifts the network's later draws,
-so a line that seems needed is left out under a few more seeds, too.  Only then are the numbers in the lines made small,
-for a plan that is just enough to fail seldom does so under another seed.
+A smaller plan is accepted if its run has the same verdict and violates the same property. The shrinker first ends the
+run just after the violation, which makes later attempts cheap, and removes whole faults and actions.
+
+Removing a step changes the network's later random choices, so a removal that makes the failure disappear is retried
+with a few other seeds. Counts and durations are reduced last, because a plan that only just fails rarely fails with
+another seed.
 """
 
 from __future__ import annotations
@@ -36,68 +38,78 @@ from sim.plans.plan import BadPlanError, Plan
 from sim.scenarios.scenario import Run
 
 SEEDS_TRIED: Final = 3
-"""Under how many seeds a smaller plan is run before it is given up."""
+"""The number of seeds with which a smaller plan is tried before it is rejected."""
 SHORTEST_MS: Final = 100
-"""Nothing is made shorter than this."""
+"""The minimum to which the shrinker reduces a duration."""
 QUIET_MS: Final = 25_000
-"""What is left between the heal and the end: before servers are back and agree, nothing can be called lost."""
+"""The recovery time to keep after healing.
+
+Data cannot be declared lost until the servers have restarted and converged.
+"""
 AT_ONCE: Final = frozenset(
     {"core", "P1", "P2", "P5", "P6", "P7", "P8", "P9", "P10", "P13", "P14", "P15", "C1", "C2", "C3", "C5"}
     | {"C6", "C7", "C8", "C9", "C10", "C11", "W1", "W2", "M2", "M3", *(f"R{number}" for number in range(1, 11))}
 )
-"""What is wrong from the moment on at which it happens, so that a run may end there."""
+"""The properties whose violations are detectable as soon as they occur, so that a run can end at the violation."""
 _CUTS: Final = (1 / 16, 1 / 8, 1 / 4, 1 / 2, 3 / 4, 7 / 8)
-"""Which part of a run is tried first: short runs cost little."""
+"""The fractions of the run's length to try, shortest first because short runs are cheap."""
 
 Runner: TypeAlias = Callable[[Plan], Run]
 Steps: TypeAlias = Generator[Plan, Run | None, None]
-"""Yields smaller plans, and is told after each the run that failed in the same way, or None."""
+"""A generator of smaller plans.
+
+After each plan, the generator is sent the run if it failed in the same way, or None.
+"""
 Writing: TypeAlias = Publish | Contend | KeyValue | Burst
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """What must stay the same: the verdict, and the property that is violated."""
+    """The verdict and the violated property that shrinking must preserve."""
 
     kind: Kind
     property_id: str
 
     def seen_in(self, result: CheckResult) -> bool:
-        """Tell whether a run failed in this way."""
+        """Return whether a check result has the same verdict and violates the same property."""
         violated = {verdict.property_id for verdict in result.verdicts if verdict.kind is self.kind}
         return result.kind is self.kind and self.property_id in violated
 
     @property
     def quiet_ms(self) -> int:
-        """How long a run must go on after the heal to show it."""
+        """How long a run must continue after healing for this failure to be detectable."""
         return 1 if self.property_id in AT_ONCE else QUIET_MS
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far it has come: the smallest failing run so far, and how many runs that took."""
+    """The smallest failing run found so far, and the number of runs tried."""
 
     best: Run
     runs: int
 
 
 class NothingToShrinkError(BadInputError):
-    """The plan does not fail; ``str(error)`` is one sentence."""
+    """The plan does not fail, so it cannot be shrunk. The error message is one sentence."""
 
 
 def failure_of(result: CheckResult, prefer: str = "P3") -> Failure:
-    """Return how a run failed; of several violated properties ``prefer``, for what is lost is what people ask about."""
+    """Return the failure to preserve while shrinking.
+
+    If several properties are violated, ``prefer`` takes priority. The default is P3, because data loss matters most to
+    users.
+    """
     kind = result.kind
     if kind is Kind.OK:
-        raise NothingToShrinkError("every property that was judged holds in this run, so there is nothing to shrink")
+        raise NothingToShrinkError("the run has no violations, so there is nothing to shrink")
     violated = [verdict.property_id for verdict in result.verdicts if verdict.kind is kind]
     return Failure(kind, prefer if prefer in violated else violated[0])
 
 
 def size(plan: Plan) -> tuple[int, int, int, int]:
-    """Return how big a plan is: its faults, its publishes, its client actions, its length (ms)."""
+    """Return a plan's size as its numbers of faults, publishes and client actions, and its duration in milliseconds."""
     actions = plan.clients or ()
     lasting = sum(fault.lasting_ms for fault in plan.faults)
     return (
@@ -109,13 +121,13 @@ def size(plan: Plan) -> tuple[int, int, int, int]:
 
 
 def _details(plan: Plan) -> int:
-    """Return how much a plan says beside its size: what is configured, and how often ambushes strike."""
+    """Return a secondary measure of a plan's size, which counts configuration settings and ambush triggers."""
     configured = sum(len(each.config) for each in plan.clients or () if isinstance(each, AddStream | AddConsumer))
     return configured + sum(fault.times for fault in plan.faults if isinstance(fault, Ambush))
 
 
 def _publishes(action: Action) -> int:
-    """Return how many messages an action publishes at most."""
+    """Return the maximum number of messages that an action publishes."""
     match action:
         case Publish() | Contend() | KeyValue():
             return action.count
@@ -126,18 +138,18 @@ def _publishes(action: Action) -> int:
 
 
 def _talks(action: Action) -> tuple[str, ...]:
-    """Return the scripts that an action plays, or the conversations that it holds."""
+    """Return the names of the scripts or conformance vectors that an action runs."""
     return action.scripts if isinstance(action, Play) else action.vectors if isinstance(action, Converse) else ()
 
 
 def shrink(
     failing: Run, run: Runner, failure: Failure | None = None, *, is_over: Callable[[], bool] = lambda: False
 ) -> Iterator[Progress]:
-    """Yield after every run the smallest plan that still fails as ``failing`` does; the last one is the result.
+    """Shrink a failing run, and yield the smallest failing plan after every attempt. The last value is the result.
 
-    Of several things that are wrong ``failure`` must stay; without it, a loss, or else the first of them.
-    Once the time ``is_over`` nothing smaller is tried.
-    Raises ``NothingToShrinkError`` where every property holds.
+    ``failure`` selects the violation to preserve. The default is data loss if the run lost data, and otherwise the
+    first violation. The search stops early when ``is_over`` returns true. Raises ``NothingToShrinkError`` if the run
+    has no violation.
     """
     search = _Search(failing, run, failure or failure_of(failing.result), is_over)
     yield search.progress
@@ -154,7 +166,7 @@ def shrink(
 
 @final
 class _Search:
-    """The smallest failing run so far, and what was tried."""
+    """Tracks the smallest failing run and the plans that have already been tried."""
 
     def __init__(self, failing: Run, run: Runner, failure: Failure, is_over: Callable[[], bool]) -> None:
         self.best: Run = failing
@@ -168,7 +180,7 @@ class _Search:
         return Progress(self.best, len(self._tried))
 
     def follow(self, steps: Steps, seeds: int) -> Iterator[Progress]:
-        """Try what ``steps`` yields, each plan under so many seeds."""
+        """Try each plan that ``steps`` yields, with up to ``seeds`` different seeds."""
         plan = next(steps, None)
         while plan is not None and not self._is_over():
             assert (size(plan), _details(plan)) < (size(self.best.plan), _details(self.best.plan))
@@ -184,7 +196,10 @@ class _Search:
                 return
 
     def with_recovery_time(self, quiet_ms: int) -> Progress:
-        """Give the run its time after the heal again, or it is blamed for more, and a mended core is, too."""
+        """Restore the recovery time at the end of the shrunk plan.
+
+        Without recovery time, the plan would report spurious violations, even after the bug is fixed.
+        """
         plan = self.best.plan
         if plan.end_ms < plan.heal_ms + quiet_ms:
             outcome = self._run(replace(plan, end_ms=plan.heal_ms + quiet_ms))
@@ -192,14 +207,14 @@ class _Search:
         return self.progress
 
     def _attempt(self, plan: Plan) -> Run | None:
-        """Run a plan, if that was not done before; return the run where it failed in the same way."""
+        """Run a plan unless it was already tried, and return the run if it failed in the same way."""
         key = msgspec.json.encode(plan)
         if key in self._tried:
             return None
         self._tried.add(key)
         try:
             outcome = self._run(plan)
-        except BadPlanError:  # what was left out is needed by what is left
+        except BadPlanError:  # A remaining step depends on a step that was removed.
             return None
         if not self.failure.seen_in(outcome.result):
             return None
@@ -208,7 +223,7 @@ class _Search:
 
 
 def _ended_earlier(best: Run, quiet_ms: int) -> Steps:
-    """Cut the run after a sixteenth of its time, an eighth, and so on, as long as that helps."""
+    """Try to end the run after 1/16 of its length, then 1/8, and so on, and start over after each success."""
     at = 0
     while at < len(_CUTS):
         plan = _cut(best.plan, int(best.plan.end_ms * _CUTS[at]), quiet_ms)
@@ -217,7 +232,7 @@ def _ended_earlier(best: Run, quiet_ms: int) -> Steps:
 
 
 def _cut(plan: Plan, at: int, quiet_ms: int) -> Plan:
-    """Return the plan without what begins after ``at``, healed by then."""
+    """Return a plan that heals by time ``at`` and omits the faults that start later."""
     heal = max(1, min(plan.heal_ms, at))
     return replace(
         plan,
@@ -232,7 +247,7 @@ def _cut(plan: Plan, at: int, quiet_ms: int) -> Plan:
 
 
 def _without_unused(best: Run, quiet_ms: int) -> Steps:
-    """Count only the publishes that were begun before the run ended."""
+    """Remove the actions and publishes that had not started when the run ended."""
     del quiet_ms
     begun: dict[str, int] = {}
     for record in best.history.of(Invoked):
@@ -250,7 +265,7 @@ def _without_unused(best: Run, quiet_ms: int) -> Steps:
 
 
 def _fewer_faults(best: Run, quiet_ms: int) -> Steps:
-    """Leave out all faults, half of them, a quarter, and so on down to single ones."""
+    """Try to remove all faults, then half of them, then a quarter, and so on down to single faults."""
     del quiet_ms
     chunk = len(best.plan.faults)
     while chunk:
@@ -266,7 +281,7 @@ def _fewer_faults(best: Run, quiet_ms: int) -> Steps:
 
 
 def _fewer_talks(best: Run, quiet_ms: int) -> Steps:
-    """Leave only the script or conversation that went wrong; else the first half of them, or the second."""
+    """Try to keep only the script or vector that failed, or else the first or second half of the list."""
     del quiet_ms
     wrong = [(talk.vector,) for talk in best.history.of(VectorPlayed) if talk.place][:1]
     for index, action in enumerate(best.plan.clients or ()):
@@ -280,7 +295,7 @@ def _fewer_talks(best: Run, quiet_ms: int) -> Steps:
 
 
 def _fewer_publishes(best: Run, quiet_ms: int) -> Steps:
-    """Let one publisher after the other publish less: by nearly all messages, by half of them, and so on."""
+    """Try to reduce each publisher's message count, first by nearly all messages, then by half, and so on."""
     del quiet_ms
     for index in range(len(best.plan.clients or ())):
         part = _count(best.plan, index) - 1
@@ -294,13 +309,13 @@ def _fewer_publishes(best: Run, quiet_ms: int) -> Steps:
 
 
 def _count(plan: Plan, index: int) -> int:
-    """Return how often the client writes; 0 where it only reads, or manages."""
+    """Return the number of writes that an action performs, or 0 for a reading or administrative action."""
     action = (plan.clients or ())[index]
     return action.count if isinstance(action, Writing) else 0
 
 
 def _less(action: Action, part: int) -> Iterator[Action]:
-    """Yield the action without its last messages, without its first, and at half the pace."""
+    """Yield variants of an action that omit its last messages, omit its first messages, or halve its rate."""
     if isinstance(action, Writing):
         kept, pace = action.count - part, action.every_ms
         yield replace(action, count=kept)
@@ -310,7 +325,10 @@ def _less(action: Action, part: int) -> Iterator[Action]:
 
 
 def _fewer_actions(best: Run, quiet_ms: int) -> Steps:
-    """Leave out half of what clients do, a quarter, and so on; the last first, for the first create what others use."""
+    """Try to remove half of the client actions, then a quarter, and so on.
+
+    Later actions are removed first, because earlier actions create the streams and consumers that later actions use.
+    """
     del quiet_ms
     chunk = (len(best.plan.clients or ()) + 1) // 2
     while chunk:
@@ -323,7 +341,7 @@ def _fewer_actions(best: Run, quiet_ms: int) -> Steps:
 
 
 def _without(plan: Plan, begin: int, end: int) -> Plan:
-    """Return the plan without some actions, and without what would use the streams, consumers and clients of these."""
+    """Remove a range of actions from a plan, along with the actions and faults that depend on them."""
     actions = plan.clients or ()
     left = actions[:begin] + actions[end:]
     while unmet := [action for action in left if _needs(action) & (_brought(actions) - _brought(left))]:
@@ -335,14 +353,14 @@ def _without(plan: Plan, begin: int, end: int) -> Plan:
 
 
 def _brought(actions: tuple[Action, ...]) -> set[str]:
-    """Return the clients, streams (``stream/``) and consumers (``stream/consumer``) that actions bring about."""
+    """Return the clients, streams (``stream/``) and consumers (``stream/consumer``) that the actions create."""
     streams = {f"{action.stream}/" for action in actions if isinstance(action, AddStream)}
     consumers = {f"{action.stream}/{action.consumer}" for action in actions if isinstance(action, AddConsumer)}
     return {*clients_of(actions), *streams, *consumers}
 
 
 def _needs(action: Action) -> set[str]:
-    """Return what an action would wait for, named as by ``_brought``."""
+    """Return the clients, streams and consumers that an action depends on, in the format of ``_brought``."""
     if isinstance(action, AddStream):
         return {f"{origin}/" for origin in (action.mirror, *action.sources)}
     stream, consumer = getattr(action, "stream", ""), getattr(action, "consumer", "")
@@ -350,7 +368,7 @@ def _needs(action: Action) -> set[str]:
 
 
 def _plainer(best: Run, quiet_ms: int) -> Steps:
-    """Let each ambush strike once, and leave out the settings of streams and consumers one by one."""
+    """Try to make each ambush trigger only once, and to remove stream and consumer settings one at a time."""
     del quiet_ms
     for at, fault in enumerate(best.plan.faults):
         if isinstance(fault, Ambush) and fault.times > 1:
@@ -366,7 +384,7 @@ def _plainer(best: Run, quiet_ms: int) -> Steps:
 
 
 def _shorter(best: Run, quiet_ms: int) -> Steps:
-    """Let faults last half as long, and take time out of the waits between one event and the next."""
+    """Try to halve the duration of each fault and each gap between consecutive events."""
     at = 0
     while at < len(best.plan.faults):
         faults, smaller = best.plan.faults, None
@@ -384,12 +402,12 @@ def _shorter(best: Run, quiet_ms: int) -> Steps:
 
 
 def _times(plan: Plan) -> list[int]:
-    """Return when something happens, in order (ms)."""
+    """Return the sorted times of the plan's events, in milliseconds."""
     return sorted({0, plan.heal_ms, *(step.at_ms for step in (*plan.faults, *(plan.clients or ())))})
 
 
 def _pulled(plan: Plan, since: int, by: int) -> Plan:
-    """Return the plan with everything after ``since`` earlier."""
+    """Return a plan in which every event after ``since`` happens ``by`` milliseconds earlier."""
 
     def earlier(at: int) -> int:
         return at - by if at > since else at

@@ -1,4 +1,4 @@
-"""Helpers for the simulator's messages: numbers with their nouns, lists, and validation errors."""
+"""Helpers that format counts, lists and validation errors for the simulator's messages."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ _MISMATCHES: Final = (
     (r"Expected `array` of length >= 1", "must not be empty"),
     (r"Expected", "expected"),
 )
-"""How msgspec begins a validation error, and the replacement."""
+"""Patterns that match the start of a msgspec validation error, each with its replacement text."""
 
 
 def counted(number: int, noun: str) -> str:
-    """Return a number with its noun, in the plural where there is not one: ``1 publish``, ``2,000 deliveries``."""
+    """Format a number with a singular or plural noun, such as ``1 publish`` or ``2,000 deliveries``."""
     return f"{number:,} {noun if number == 1 else plural(noun)}"
 
 
 def plural(noun: str) -> str:
-    """Return the plural of a regular noun, or of a phrase that ends in one."""
+    """Return the plural of a regular noun, or of a phrase that ends in a regular noun."""
     if noun.endswith("y") and noun[-2:-1] not in "aeiou":
         return f"{noun[:-1]}ies"
     return f"{noun}es" if noun.endswith(_SIBILANTS) else f"{noun}s"
 
 
 def listed(names: Iterable[str]) -> str:
-    """Return names, of which there is one at least, as a sentence lists them."""
+    """Join one or more names into an English list, such as ``n1, n2 and n3``."""
     *most, last = names
     return f"{', '.join(most)} and {last}" if most else last
 

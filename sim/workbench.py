@@ -1,7 +1,7 @@
-"""One broker and a client for experiments that need no cluster: each call is answered before it returns.
+"""A single broker with a synchronous client, for experiments that do not need a cluster.
 
-The broker is the shipped one, spoken to in the NATS protocol; nothing runs beside the experiment, and time passes only
-in ``advance``.  The same calls have the same answers, to the byte.
+The client talks to the production broker through the NATS protocol. Nothing runs in the background, and time passes
+only when ``advance`` is called. The same sequence of calls always produces byte-identical responses.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from refjs.wire.client import ClientParser, MsgReceived
 
 _ACK: Final = b"$JS.ACK."
 _PING_NS: Final = 60 * SECOND
-"""Time passes in steps, in which the client answers pings: a silent one would be left."""
+"""The largest single time step. The client must answer pings between steps, or the server would disconnect it."""
 _DURATION_FIELDS: Final = frozenset(
     (
         "ack_wait",
@@ -38,7 +38,7 @@ _DURATION_FIELDS: Final = frozenset(
 
 
 class RefusedError(Exception):
-    """The server answered with an error; ``str(error)`` is its description."""
+    """The server responded with an error. The exception's message is the error description."""
 
 
 @final
@@ -53,7 +53,7 @@ class _Status(msgspec.Struct, frozen=True):
 
 @final
 class Stored(msgspec.Struct, frozen=True):
-    """The acknowledgement of a publish."""
+    """The server's acknowledgement of a publish."""
 
     seq: Seq
     duplicate: bool = False
@@ -61,7 +61,7 @@ class Stored(msgspec.Struct, frozen=True):
 
 @final
 class State(msgspec.Struct, frozen=True):
-    """What a stream holds; ``subjects`` counts the messages of each subject."""
+    """The state of a stream. ``subjects`` maps each subject to its number of messages."""
 
     messages: int
     first_seq: Seq
@@ -76,7 +76,7 @@ class _Info(msgspec.Struct, frozen=True):
 
 @final
 class Received:
-    """A message that arrived: of a stream with its sequence and the number of its delivery, else with zeros."""
+    """A received message, with its stream sequence and delivery count. Both numbers are 0 for a core NATS message."""
 
     def __init__(self, bench: Workbench, message: MsgReceived) -> None:
         self.subject = message.subject.decode()
@@ -87,7 +87,7 @@ class Received:
         self._reply = message.reply
 
     def ack(self) -> None:
-        """Say that the message is dealt with."""
+        """Acknowledge the message."""
         self._bench.send(wire.pub(self._reply, b"+ACK"))
 
     def nak(self, delay_seconds: Duration = 0) -> None:
@@ -97,21 +97,21 @@ class Received:
 
 @final
 class Inbox:
-    """A subscription; ``take`` returns, once, what has arrived since the last call."""
+    """A subscription that buffers messages until ``take`` is called."""
 
     def __init__(self, bench: Workbench) -> None:
         self.arrived: list[MsgReceived] = []
         self._bench = bench
 
     def take(self) -> list[Received]:
-        """Return the new messages, in their order."""
+        """Return the messages that have arrived since the last call, in order."""
         arrived, self.arrived[:] = self.arrived.copy(), []
         return [Received(self._bench, message) for message in arrived]
 
 
 @final
 class Workbench:
-    """A broker with JetStream, and one client that is connected to it."""
+    """A JetStream broker with one connected client."""
 
     def __init__(self) -> None:
         self.server = VirtualServer()
@@ -124,13 +124,13 @@ class Workbench:
 
     @property
     def seconds(self) -> float:
-        """The time that has passed."""
+        """The simulated time that has passed since the workbench was created, in seconds."""
         return (self.server.now - self._began) / SECOND
 
     def advance(self, seconds: Duration) -> None:
         """Move time forward by a duration, such as ``"30s"``; a bare number is in seconds.
 
-        Each timer that expires on the way fires at its own time.
+        Each timer that expires during the interval fires at its scheduled time.
         """
         until = self.server.now + nanoseconds(seconds, unit=SECOND)
         while self.server.now < until:
@@ -138,9 +138,9 @@ class Workbench:
             self._read()
 
     def stream(self, name: str, *subjects: str, **settings: object) -> None:
-        """Create a stream; raise ``RefusedError`` if the server refuses.
+        """Create a stream, or raise ``RefusedError`` if the server rejects the request.
 
-        Settings have the API's names.  Write durations as ``max_age="1h"``; a bare number is in nanoseconds.
+        Settings use their JetStream API names. Write durations as ``max_age="1h"``; a bare number is in nanoseconds.
         """
         self._api(f"STREAM.CREATE.{name}", {"name": name, "subjects": subjects, **_for_api(settings)})
 
@@ -150,18 +150,21 @@ class Workbench:
         self._api(f"CONSUMER.DURABLE.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
 
     def state(self, stream: str) -> State:
-        """Return what a stream holds."""
+        """Return the current state of a stream."""
         answer = self._api(f"STREAM.INFO.{stream}", {"subjects_filter": ">"})
         return msgspec.json.decode(answer, type=_Info).state
 
     def publish(self, subject: str, text: str = "", head: Mapping[str, str] | None = None) -> Stored:
-        """Publish with the headers ``head`` and return the stream's acknowledgement; raise ``RefusedError``."""
+        """Publish a message with the headers ``head``, and return the stream's acknowledgement.
+
+        Raises ``RefusedError`` if the server rejects the message or no stream matches the subject.
+        """
         pairs = [(name.encode(), value.encode()) for name, value in (head or {}).items()]
         block = headers.build(b"", pairs) if pairs else b""
         return msgspec.json.decode(self._request(subject.encode(), text.encode(), block), type=Stored)
 
     def pull(self, stream: str, consumer: str, batch: int = 100) -> list[Received]:
-        """Take up to ``batch`` messages that are there now."""
+        """Fetch up to ``batch`` messages from a consumer, without waiting for new messages."""
         subject = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}".encode()
         answers = self._ask(subject, b'{"batch":%d,"no_wait":true}' % batch, b"")
         return [Received(self, answer) for answer in answers if not headers.status_line(answer.headers)]
@@ -174,7 +177,7 @@ class Workbench:
         return inbox
 
     def send(self, data: bytes) -> None:
-        """Send operations of the protocol, and read what they cause."""
+        """Send raw protocol data to the server, and process the server's responses."""
         self._client.send(data)
         self._read()
 
@@ -191,7 +194,7 @@ class Workbench:
         return answer.payload
 
     def _ask(self, subject: bytes, body: bytes, block: bytes) -> list[MsgReceived]:
-        """Return all answers: the broker has sent them before ``send`` returns."""
+        """Send a request and return all replies, which the broker delivers before ``send`` returns."""
         reply = b"_INBOX.%d" % (self._last + 1)
         inbox = self.listen(reply.decode())
         self.send(wire.hpub(subject, block, body, reply) if block else wire.pub(subject, body, reply))
@@ -208,7 +211,7 @@ class Workbench:
 
 
 def seconds(count: Duration) -> Nanos:
-    """Return a duration in nanoseconds, the unit of the JetStream API; a bare number is in seconds."""
+    """Convert a duration to nanoseconds, the unit of the JetStream API; a bare number is in seconds."""
     return nanoseconds(count, unit=SECOND)
 
 

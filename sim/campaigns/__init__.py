@@ -1,1 +1,1 @@
-"""Campaigns: one scenario run under many seeds, locally or on a Dask cluster, and the files that hold the results."""
+"""A campaign runs one scenario with many seeds, locally or on a Dask cluster, and saves the results to a file."""

@@ -1,4 +1,4 @@
-"""A campaign on a Dask cluster (needs the ``runner`` extra, here and on the workers)."""
+"""Runs a campaign on a Dask cluster. The ``campaign`` extra must be installed locally and on the workers."""
 
 from __future__ import annotations
 
@@ -16,30 +16,30 @@ from sim.campaigns.results import Row
 
 CONNECT_SECONDS: Final = 10
 _BATCH: Final = 50_000
-"""The number of runs that are submitted at a time; the scheduler keeps each one in memory."""
+"""The number of runs that are submitted at a time, because the scheduler keeps every submitted run in memory."""
 _LOOK_SECONDS: Final = 5
-"""How often it is asked whether there are workers, while nothing comes."""
+"""The interval for checking that the cluster still has workers while no results arrive."""
 _MAX_EMPTY_POLLS: Final = 12
-"""After how many of them without any it is given up: a worker that has ended is started again, which takes a while."""
+"""The number of consecutive polls without workers before the campaign fails. A crashed worker needs time to restart."""
 _LOGGERS: Final = ("distributed", "distributed.client", "distributed.core", "distributed.utils")
-"""Those of Dask that speak up when a scheduler goes away; some have levels of their own."""
+"""The Dask loggers that report a lost scheduler. Each logger is listed because some set their own level."""
 
 
 def on_cluster(play: Callable[[int], Row], seeds: Sequence[int], address: str) -> Iterator[Row]:
-    """Call ``play`` with every seed on the cluster and yield the rows as they are done.
+    """Call ``play`` for every seed on the Dask cluster, and yield the rows as they complete.
 
-    Raises ``ConnectionError`` where no scheduler answers, it has no workers that know refjs, or it goes away.
+    Raises ``ConnectionError`` if the scheduler is unreachable, disconnects, or has no workers with refjs installed.
     """
-    if "@" in address:  # the messages below repeat the address
+    if "@" in address:  # The error messages below would reveal credentials in the address.
         raise ConnectionError("a Dask scheduler address cannot contain a user name or password")
     if address.partition("://")[0] not in backends:
         raise ConnectionError(f"a Dask scheduler's address is one such as tcp://host:8786, not {address!r}")
-    for part in _LOGGERS:  # what goes wrong is said in one sentence
+    for part in _LOGGERS:  # Silence Dask, because this module reports failures in one sentence.
         logging.getLogger(part).setLevel(logging.CRITICAL)
     try:
         client = Client(address, timeout=CONNECT_SECONDS, set_as_default=False)
     except (OSError, ValueError) as error:
-        raise ConnectionError(f"no Dask scheduler answers at {address}") from error
+        raise ConnectionError(f"cannot connect to a Dask scheduler at {address}") from error
     with client:
         with suppress(TimeoutError):
             client.wait_for_workers(1, timeout=CONNECT_SECONDS)
@@ -61,7 +61,7 @@ def _run_batch(client: Client, play: Callable[[int], Row], seeds: Sequence[int],
 
 
 def _ask_for_workers(client: Client, address: str) -> None:
-    """Raise ``ConnectionError`` where nothing would ever be done: Dask waits for workers without a word."""
+    """Raise ``ConnectionError`` if the cluster is gone or has no workers, because Dask would wait forever."""
     if client.status != "running":
         raise ConnectionError(f"the Dask cluster at {address} is no longer reachable; --out saves completed runs")
     if not client.scheduler_info()["workers"]:
@@ -69,7 +69,7 @@ def _ask_for_workers(client: Client, address: str) -> None:
 
 
 def _result(client: Client, done: Queue[Future[Row]], address: str) -> Row:
-    """Return the next row that is done; Dask puts whatever went wrong in its place."""
+    """Return the next completed row, and convert Dask failures to ``ConnectionError``."""
     future: Future[Row] | None = None
     looks = 0
     while True:
@@ -90,5 +90,5 @@ def _result(client: Client, done: Queue[Future[Row]], address: str) -> Row:
         except ModuleNotFoundError as error:
             raise ConnectionError(f"the workers of {address} lack refjs[sim]: cannot import {error.name}") from error
         else:
-            assert isinstance(row, Row), "a run gives a row"
+            assert isinstance(row, Row), "a completed run must return a Row"
             return row

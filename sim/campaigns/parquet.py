@@ -1,4 +1,4 @@
-"""Rows of a campaign as a Parquet file, for whatever reads tables (needs the ``runner`` extra)."""
+"""Reads and writes campaign results as Parquet files. Requires the ``campaign`` extra."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ SCHEMA: Final = pa.schema(
 
 
 def write(path: Path, rows: list[dict[str, object]]) -> None:
-    """Write rows, whole or not at all."""
+    """Write the rows to a Parquet file atomically."""
     unfinished = path.with_name(path.name + ".new")
     pq.write_table(pa.Table.from_pylist(rows, schema=SCHEMA), unfinished)
     unfinished.replace(path)
 
 
 def read(path: Path) -> list[dict[str, object]]:
-    """Return the rows of a file; raise ``ValueError`` where it is not Parquet."""
+    """Return the rows of a Parquet file, or raise ``ValueError`` if the file has another format."""
     rows: list[dict[str, object]] = pq.read_table(path).to_pylist()
     return rows

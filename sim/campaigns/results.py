@@ -1,7 +1,7 @@
-"""The results of a campaign in a file: a row a run, as JSON lines or Parquet, added to as long as one likes.
+"""Stores campaign results in a JSON Lines or Parquet file, with one row per run. Later campaigns can add rows.
 
-Each row is on disk as soon as its run is over, so nothing that was done is lost, however the campaign ends.  Parquet
-cannot be appended to: until the end its rows stand as JSON lines in a file beside it, which ends in ``.part``.
+Each row is written as soon as its run finishes, so an interrupted campaign loses no completed runs. Parquet files do
+not support appending, so new rows go to a JSON Lines file with the suffix ``.part`` until the campaign ends.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ _DIGEST_LENGTH: Final = 12
 _ROW_BEGINS: Final = b'{"scenario":'
 
 Key: TypeAlias = tuple[str, str, int]
-"""Scenario, release (empty: the scenario's own) and seed."""
+"""Identifies a run by its scenario, release and seed. An empty release means the scenario's default."""
 
 
 class BadResultsError(BadInputError):
-    """The file cannot hold a campaign's results, or holds something else; ``str(error)`` is one sentence."""
+    """The file cannot store campaign results, or contains other data. The error message is one sentence."""
 
 
 @final
 class Row(msgspec.Struct, frozen=True):
-    """What one run came to; ``violated`` lists properties, ``finding`` is the first of the findings."""
+    """The result of one run. ``violated`` lists the violated properties, and ``finding`` is the first violation."""
 
     scenario: str
     seed: int
@@ -53,35 +53,35 @@ class Row(msgspec.Struct, frozen=True):
     simulated_ns: Nanos
     cpu_seconds: float
     code: str
-    """The digest of the code that ran: only rows of the same code say the same thing."""
+    """The digest of the source code that ran. Rows are comparable only if their digests are equal."""
     profile: Release | None = None
-    """The release whose rules the servers were told to follow; None: the scenario's own."""
+    """The release that the servers imitated, or None for the scenario's default."""
     waited_ns: Nanos = 0
-    """The longest that a client waited for the answer to a publish."""
+    """The longest time that a client waited for the response to a publish."""
     leaderless_ns: Nanos | None = None
-    """The longest that a group was without a leader; None where leaders are not recorded, or there is one server."""
+    """The longest time that a group had no leader, or None if leaders were not recorded or the run had one server."""
 
     @property
     def key(self) -> Key:
-        """What was run: a file holds one row of each."""
+        """The identity of the run. A results file holds one row for each key."""
         return self.scenario, self.profile or "", self.seed
 
 
 @cache
 def code_digest() -> str:
-    """Return the digest of refjs and the simulator as they are here."""
+    """Return a digest of the installed source code of refjs and the simulator."""
     state = sha256()
     for package in (refjs, sim):
         root = Path(package.__path__[0])
         for file in sorted(root.rglob("*.py")):
             if file.is_relative_to(root / "models"):
-                continue  # no run needs them, and in a clone they are behind a link
+                continue  # Runs do not use the models, which are a symlink in a checkout.
             state.update(file.relative_to(root).as_posix().encode() + b"\0" + file.read_bytes())
     return state.hexdigest()[:_DIGEST_LENGTH]
 
 
 def code_of(scenario: str) -> str:
-    """Return the digest of the code that a scenario's runs depend on: the user's file is a part of it."""
+    """Return a digest of the code that a scenario depends on, including a user's scenario file."""
     file = file_of(scenario)
     if file is None:
         return code_digest()
@@ -90,27 +90,27 @@ def code_of(scenario: str) -> str:
 
 @final
 class Results:
-    """The rows in a file; to be used in a ``with`` statement, at whose end the file is whole."""
+    """A campaign results file. Use the object as a context manager, which finalizes the file on exit."""
 
     def __init__(self, path: Path) -> None:
-        """Read what is there; raise ``BadResultsError`` where it is no campaign's, or could not be written."""
+        """Read the existing rows, or raise ``BadResultsError`` if the file has other data or an unsupported format."""
         if path.suffix not in (PARQUET, LINES):
             raise BadResultsError(f"the results file must end in {LINES} or {PARQUET}, not {path.suffix!r}")
         if path.suffix == PARQUET:
-            _parquet()  # what cannot be written in the end is refused before the first run
+            _parquet()  # Fail before the first run if Parquet support is missing.
         self._path = path
         self._journal = path if path.suffix == LINES else path.with_name(path.name + ".part")
         self._whole, self._rows = self._read()
         self._file: BufferedWriter | None = None
 
     def _read(self) -> tuple[int, dict[Key, Row]]:
-        """Return how many bytes of the journal are whole lines, and all rows."""
+        """Return the size in bytes of the journal's complete lines, and all stored rows."""
         rows = _read_parquet(self._path) if self._path.suffix == PARQUET and self._path.exists() else []
         whole, lines = _read_lines(self._journal) if self._journal.exists() else (0, [])
         return whole, {row.key: row for row in [*rows, *lines]}
 
     def done(self, scenario: str, seeds: range, profile: Release | None = None) -> dict[int, Row]:
-        """Return, by seed, the runs that need not be repeated: those of this very code under the same release."""
+        """Return the stored runs that used the current code and the same release, keyed by seed."""
         code = code_of(scenario)
         found = (
             row for row in self._rows.values() if (row.scenario, row.profile, row.code) == (scenario, profile, code)
@@ -123,29 +123,29 @@ class Results:
             raise BadResultsError(f"Parquet stores seeds as signed 64-bit integers; change --first, or use {LINES}")
 
     def add(self, row: Row) -> None:
-        """Keep a row, in the place of an older one of the same run."""
-        assert self._file is not None, "results are written within `with`"
+        """Store a row, replacing any earlier row for the same run."""
+        assert self._file is not None, "rows can be added only inside a `with` block"
         self._rows[row.key] = row
         self._file.write(msgspec.json.encode(row) + b"\n")
         self._file.flush()
 
     def __enter__(self) -> Results:
-        """Open the file for this campaign alone; raise ``BadResultsError`` where another one writes to it."""
+        """Open and lock the file, or raise ``BadResultsError`` if another campaign is writing to it."""
         self._file = self._journal.open("ab")
-        from fcntl import LOCK_EX, LOCK_NB, flock  # noqa: PLC0415 - Windows has none
+        from fcntl import LOCK_EX, LOCK_NB, flock  # noqa: PLC0415 - fcntl is not available on Windows
 
         try:
             flock(self._file, LOCK_EX | LOCK_NB)
         except BlockingIOError:
             self._file.close()
             raise BadResultsError(f"another campaign is writing to {self._path}") from None
-        self._whole, self._rows = self._read()  # another one may have ended since
-        self._file.truncate(self._whole)  # a line that was being written when the power failed
+        self._whole, self._rows = self._read()  # Another campaign may have added rows before the lock was taken.
+        self._file.truncate(self._whole)  # Drop an incomplete last line left by a crash.
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         assert self._file is not None
-        with self._file:  # until its end no other run may begin
+        with self._file:  # Hold the lock until the results file is complete.
             if self._path.suffix == PARQUET:
                 rows = sorted(self._rows.values(), key=lambda row: row.key)
                 _parquet().write(self._path, msgspec.to_builtins(rows))
@@ -153,10 +153,11 @@ class Results:
 
 
 def _read_lines(path: Path) -> tuple[int, list[Row]]:
-    """Return the rows of a file of lines, and how many bytes they take: the last line may have been cut short."""
+    """Return the size in bytes of a file's complete lines, and their rows. An incomplete last line is ignored."""
     data = path.read_bytes()
     whole = data[: data.rfind(b"\n") + 1]
-    if not whole and not data.startswith(_ROW_BEGINS[: len(data)]):  # the only line of another program, without its end
+    # The file holds one unterminated line that some other program wrote.
+    if not whole and not data.startswith(_ROW_BEGINS[: len(data)]):
         raise BadResultsError(f"{path} does not contain campaign results")
     try:
         return len(whole), [msgspec.json.decode(line, type=Row) for line in whole.splitlines()]
@@ -173,7 +174,7 @@ def _read_parquet(path: Path) -> list[Row]:
 
 
 def _parquet() -> ModuleType:
-    """Return the module that reads and writes Parquet, which an extra brings."""
+    """Import the Parquet module, which needs an optional dependency."""
     try:
         module = import_module("sim.campaigns.parquet")
     except ModuleNotFoundError as error:

@@ -1,7 +1,7 @@
-"""A campaign: one scenario under many seeds, on every core of this machine or on a Dask cluster.
+"""Runs one scenario with many seeds, on all local cores or on a Dask cluster.
 
-Runs share nothing, so they are dealt to free processes; rows come back as they are done, and an interrupt keeps those
-that have.
+Runs are independent, so each run goes to the next idle process. Rows are returned as their runs complete, and an
+interrupt does not discard completed rows.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ _QUEUED_MAX: Final = 4_096
 
 
 class NoClusterError(BadInputError):
-    """There is no cluster that could run a campaign; ``str(error)`` is one sentence."""
+    """No usable Dask cluster is available for the campaign. The error message is one sentence."""
 
 
 def play(name: str, seed: int, profile: Release | None = None) -> Row:
-    """Run one seed of the scenario ``name``, with servers of the release ``profile`` where there is one."""
+    """Run one seed of the named scenario. If ``profile`` is given, the servers imitate that release."""
     scenario = scenario_named(name)
     collect_garbage()
     outcome = run(scenario, seed, generate_plan(scenario, seed, profile))
@@ -66,11 +66,11 @@ def campaign(
     jobs: int | None = None,
     scheduler: str = "",
 ) -> Generator[Row, None, None]:
-    """Run every seed and yield the rows in the order in which they are done; closing the generator stops the rest.
+    """Run every seed and yield the rows in completion order. Closing the generator cancels the remaining runs.
 
-    ``profile`` is whose rules the servers follow, None leaves it to the scenario; ``jobs`` None is one for
-    each core; ``scheduler`` is the address of a Dask cluster that is to do the work instead.  Raises ``NoClusterError``
-    where it cannot.
+    ``profile`` is the release that the servers imitate, or None for the scenario's default. ``jobs`` is the number of
+    processes, or None for one process per core. If ``scheduler`` is set, the runs execute on the Dask cluster at that
+    address. Raises ``NoClusterError`` if that cluster is unusable.
     """
     if scheduler:
         try:
@@ -89,7 +89,7 @@ def campaign(
 
 
 def _on_this_machine(name: str, seeds: Sequence[int], profile: Release | None, jobs: int | None) -> Iterator[Row]:
-    spawning = get_context("spawn")  # a fork would copy the threads that draw the progress
+    spawning = get_context("spawn")  # Forking is unsafe while the progress display has threads.
     pool = ProcessPoolExecutor(max_workers=jobs, mp_context=spawning, initializer=begin_process)
     try:
         remaining = iter(seeds)
@@ -105,14 +105,15 @@ def _on_this_machine(name: str, seeds: Sequence[int], profile: Release | None, j
             pending = [future for future in pending if future not in done]
     finally:
         with interrupts_ignored():
-            pool.shutdown(cancel_futures=True)  # once: as a context manager the pool would take the cancelling back
+            # Do not use the pool as a context manager, because a second shutdown would undo the cancellation.
+            pool.shutdown(cancel_futures=True)
 
 
 @contextmanager
 def interrupts_held() -> Iterator[None]:
-    """Take an interrupt only afterwards; processes that are started meanwhile leave it to this one, from the first.
+    """Defer SIGINT until the block ends. Processes started in the block inherit the mask and never receive SIGINT.
 
-    The pool must be there already: to start its tracker of resources lets interrupts through again.
+    Create the process pool before entering the block, because starting the pool's resource tracker unblocks SIGINT.
     """
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
     try:
@@ -123,9 +124,9 @@ def interrupts_held() -> Iterator[None]:
 
 @contextmanager
 def interrupts_ignored() -> Iterator[None]:
-    """Ignore a second interrupt while a pool ends: it would hang."""
+    """Ignore SIGINT and SIGTERM while a process pool shuts down, because a second interrupt would make it hang."""
     if current_thread() is not main_thread():
-        yield  # interrupts are the main thread's
+        yield  # Only the main thread receives signals.
         return
     before = {number: signal.signal(number, signal.SIG_IGN) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
@@ -136,5 +137,5 @@ def interrupts_ignored() -> Iterator[None]:
 
 
 def begin_process() -> None:
-    """Look for garbage seldom."""
+    """Initialize a worker process so that it collects garbage less often."""
     gc.set_threshold(*COLLECTIONS)

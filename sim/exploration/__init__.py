@@ -1,1 +1,1 @@
-"""Coverage-guided fuzzing of whole simulated runs: generate plans, keep those with new coverage, and mutate them."""
+"""Coverage-guided fuzzing for the simulator, which keeps the plans that add coverage and mutates them."""

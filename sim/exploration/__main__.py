@@ -22,15 +22,15 @@ from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
 
 
 def main() -> int:
-    """Explore, then write the minimized corpus.  Return 1 if a checker reported a violation."""
+    """Run an exploration and write the minimized seed corpus. Return 1 if a checker reported a violation."""
     parser = ArgumentParser(prog="python -m sim.exploration", description="Regenerate the simulator's seed corpus.")
     parser.add_argument("--minutes", type=float, default=20, metavar="N", help="how long to explore (default 20)")
     parser.add_argument(
         "--scenario", action="append", type=current_name, choices=SHARES, help="generate plans of these scenarios only"
     )
-    out = "save runs there and resume from them; delete it after the core changes (default %(default)s)"
+    out = "folder to save runs in and resume from; delete it after changing the core (default %(default)s)"
     parser.add_argument("--out", type=Path, default="build/tour", metavar="FOLDER", help=out)
-    parser.add_argument("--scripts", action="store_true", help="first run every conversation and recorded script")
+    parser.add_argument("--scripts", action="store_true", help="first run every vector and recorded script")
     args = parser.parse_args()
     try:
         if COMPILED:

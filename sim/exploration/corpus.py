@@ -1,6 +1,7 @@
-"""The corpus of an exploration: the plans that added coverage, saved in a folder from which the exploration resumes.
+"""Stores the plans that added coverage in a folder, so that an exploration can resume later.
 
-``plans.jsonl`` has one line for each plan, with the features that it added.  Failing plans are saved beside it as YAML.
+``plans.jsonl`` has one line for each plan, with the coverage features that the plan added. Failing plans are saved in
+the same folder as YAML files.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _CANDIDATES: Final = 4
 
 
 class BadCorpusError(BadInputError):
-    """A folder cannot be used as a corpus; ``str(error)`` is one sentence."""
+    """A folder cannot be used as a corpus. The error message is one sentence."""
 
 
 @final
@@ -37,26 +38,26 @@ class Entry(msgspec.Struct, frozen=True):
 
 @final
 class Corpus:
-    """The plans and the coverage of an exploration.  Without a folder, nothing is saved."""
+    """The plans and the coverage of an exploration. If no folder is given, the corpus is kept only in memory."""
 
     def __init__(self, folder: Path | None = None, *, enough: int = 1) -> None:
-        """Load the folder; raise ``BadCorpusError`` if it holds other data or another process is writing to it.
+        """Load the corpus, or raise ``BadCorpusError`` if the folder holds other data or is locked.
 
-        A feature counts as new until ``enough`` runs have covered it.
+        A coverage feature counts as new until ``enough`` runs have covered it.
         """
         self._enough = enough
         self.scenarios: dict[str, list[Entry]] = {}
-        """The entries by scenario."""
+        """The corpus entries, grouped by scenario name."""
         self.entries: list[Entry] = []
         self.hits: Counter[str] = Counter()
-        """How many runs have covered each feature."""
+        """The number of runs that have covered each feature."""
         self._file = None
         if folder is None:
             return
         folder.mkdir(parents=True, exist_ok=True)
         path = folder / FILE
         self._file = path.open("ab")
-        from fcntl import LOCK_EX, LOCK_NB, flock  # noqa: PLC0415 - Windows has none
+        from fcntl import LOCK_EX, LOCK_NB, flock  # noqa: PLC0415 - fcntl is not available on Windows
 
         try:
             flock(self._file, LOCK_EX | LOCK_NB)
@@ -74,7 +75,7 @@ class Corpus:
         except msgspec.MsgspecError as error:
             self.close()
             raise BadCorpusError(f"{path} is not a corpus: {error}") from error
-        self._file.truncate(len(whole))  # a line that was being written when the power failed
+        self._file.truncate(len(whole))  # Drop an incomplete last line left by a crash.
 
     def add(self, plan: Plan, coverage: Iterable[str], cpu_seconds: float) -> int:
         """Count a run's coverage, and save its plan if any feature is new.  Return the number of new features."""
@@ -95,7 +96,7 @@ class Corpus:
             self._file.close()
 
     def choose(self, rng: Rng, scenario: str) -> Plan:
-        """Return a random plan of a scenario, preferring plans with rare features."""
+        """Return a random plan of a scenario, preferring plans that cover rare features."""
         candidates = [one(rng, self.scenarios[scenario]) for _ in range(_CANDIDATES)]
         return min(candidates, key=lambda entry: min((self.hits[feature] for feature in entry.new), default=0)).plan
 

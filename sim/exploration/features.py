@@ -1,8 +1,8 @@
-"""Behavioural coverage: the features of a run, as a set of short strings.  Runs with equal features are equivalent.
+"""Measures a run's behavioural coverage as a set of short strings, called features.
 
-Features come from committed entries, which the witness reports, and from the history.  Collecting them does not affect
-the run.  The most useful ones are orderings within a Raft group: an entry after an entry, a start or a snapshot.
-Saved corpora contain these strings.
+The fuzzer treats runs with the same features as equivalent. Features are derived from committed Raft entries and from
+the history, and collecting them does not affect the run. The most useful features record the order of events in a Raft
+group, such as the kind of entry that follows a restart or a snapshot. Saved corpora contain the feature strings.
 """
 
 from __future__ import annotations
@@ -48,19 +48,19 @@ _EVERY_GROUP: Final = ""
 @final
 @dataclass(slots=True)
 class Features:
-    """Collects the features of one run."""
+    """Collects the coverage features of one run."""
 
     _pairs: Counter[tuple[str, str, str]] = field(default_factory=Counter)
-    """How often one event followed another, by the kind of group."""
+    """Counts how often one event followed another, for each kind of Raft group."""
     _before: dict[str, tuple[str, str]] = field(default_factory=dict)
-    """The last two distinct events of each group."""
+    """The last two distinct events of each Raft group."""
     _terms: dict[str, StreamTerms] = field(default_factory=dict)
     _history: History | None = None
     _read: int = 0
     _codec: GroupCodec = field(default_factory=GroupCodec)
 
     def watching(self, deploy: Deploy) -> Deploy:
-        """Return a deployment whose groups are watched."""
+        """Wrap a deploy function so that this collector observes the cluster's committed entries."""
 
         def build(
             world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
@@ -74,7 +74,7 @@ class Features:
         return build
 
     def covered(self, history: History) -> frozenset[str]:
-        """Return the features of the finished run."""
+        """Return the coverage features of the finished run."""
         self._catch_up(history.records)
         transitions = {
             f"{kind}: {before} > {then}{_bucket(times)}"
@@ -84,14 +84,14 @@ class Features:
         return frozenset(transitions | set(self._client_features(history)))
 
     def _commit(self, group: str, entries: Sequence[Entry]) -> None:
-        """Record a group's committed entries, after the events that preceded them."""
+        """Record a group's committed entries, after processing the history records that preceded them."""
         assert self._history is not None
         self._catch_up(self._history.records)
         for entry in entries:
             self._follow(group, self._name(group, entry))
 
     def _catch_up(self, records: Sequence[Record]) -> None:
-        """Process the records added since the last call."""
+        """Process the history records that were added since the last call."""
         for record in records[self._read :]:
             match record:
                 case Marked() if record.mark in _SIGNIFICANT:
@@ -119,13 +119,13 @@ class Features:
             self._before[group] = before, what
 
     def _kind(self, group: str) -> str:
-        """Return the kind of a group: the meta group, or the retention policy of its stream."""
+        """Classify a Raft group as the meta group, or by the retention policy of its stream."""
         if group == META:
             return META
         return next((terms.retention for name, terms in self._terms.items() if name in group), "stream")
 
     def _name(self, group: str, entry: Entry) -> str:
-        """Return the kind of an entry, in the plural if it names several sequences."""
+        """Return the type name of a log entry, in the plural if the entry refers to several sequences."""
         if entry.kind is not EntryKind.NORMAL:
             return str(entry.kind.name).lower()
         if group == META:
@@ -137,7 +137,7 @@ class Features:
         return type(command).__name__ if not isinstance(command, Publishes) else "Publish"
 
     def _client_features(self, history: History) -> Iterator[str]:
-        """Yield features for the responses that clients received and for the limits that streams reached."""
+        """Yield coverage features for the responses that clients received and the limits that streams reached."""
         counts: Counter[str] = Counter()
         publishes = {record.operation for record in history.of(Invoked)}
         for record in history.records:
@@ -176,5 +176,5 @@ def _is_set(terms: StreamTerms, name: str) -> bool:
 
 
 def _bucket(times: int) -> str:
-    """Return the bucket of a count: 0, 1, then powers of eight."""
+    """Return the bucket label for a count. The buckets are 0, 1, and successive powers of eight."""
     return f" {'0' if times == 0 else '1' if times == 1 else f'<{8 ** ((times.bit_length() + 2) // 3)}'}"

@@ -1,4 +1,4 @@
-"""Mutators for plans: change the faults, the clients or the configurations slightly, or cross two plans."""
+"""Mutators that make small changes to a plan's faults, clients or configuration, or combine two plans."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from sim.scenarios.scenario import generate_plan
 from sim.world.setup import Setup
 
 Mutator: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
-"""Derives a new plan from a plan and a second one for crossover."""
+"""Derives a new plan from an existing plan, optionally using a second plan for crossover."""
 FUZZ: Final = "fuzz"
 SHARES: Final = {
     FUZZ: 8,
@@ -45,13 +45,16 @@ SHARES: Final = {
     "corruption_small": 2,
     "replacement": 1,
 }
-"""The explored scenarios and their weights.  Scripts weigh more because they run twenty times as fast."""
+"""The scenarios to explore, with their weights. Script scenarios weigh more because they run twenty times as fast."""
 _ATTEMPTS: Final = 10
 _SHIFT_MS: Final = 50
 
 
 def fresh(rng: Rng, scenarios: Sequence[str]) -> Plan:
-    """Generate a plan for one of ``scenarios``, weighted by ``SHARES``.  A plan with scripts keeps only one of them."""
+    """Generate a plan for one of ``scenarios``, weighted by ``SHARES``.
+
+    A plan with scripts is reduced to one script.
+    """
     name = one(rng, [name for name in scenarios for _ in range(SHARES[name])])
     plan = generate_plan(scenario_named(name), rng.below(1 << 32))
     playing = _playing(plan)
@@ -59,10 +62,10 @@ def fresh(rng: Rng, scenarios: Sequence[str]) -> Plan:
 
 
 def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
-    """Return a plan of the same scenario that is similar to ``plan``."""
+    """Return a random variation of ``plan`` for the same scenario."""
     playing = _playing(plan)
     if playing is not None:
-        from sim.clients.scripts import similar_cases  # noqa: PLC0415 - it takes seconds to write all cases
+        from sim.clients.scripts import similar_cases  # noqa: PLC0415 - generating all cases takes seconds
 
         name = one(rng, playing.scripts)
         return with_scripts(fresh(rng, [plan.scenario]), (name if rng.below(2) else one(rng, similar_cases(name)),))
@@ -82,9 +85,9 @@ def _shifted(rng: Rng, fault: Fault, heal_ms: int) -> Fault:
 
 
 def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
-    """Apply up to three mutators to ``plan``, or generate a new plan if no attempt gives a valid one.
+    """Apply up to three mutators to ``plan``, or generate a new plan if no attempt produces a valid plan.
 
-    The seed also changes, so the same faults meet different timings.
+    The seed also changes, so the same faults run with different timing.
     """
     for _ in range(_ATTEMPTS):
         new = replace(plan, seed=rng.below(1 << 32))
@@ -98,7 +101,7 @@ def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
 
 
 def _without_refused(plan: Plan) -> Plan:
-    """Remove requests that a server must refuse: atomic batches that are not allowed, backups of deleted streams."""
+    """Remove requests that the server would reject, namely disallowed atomic batches and backups of deleted streams."""
     deleted = {each.stream for each in plan.clients or () if isinstance(each, Delete) and not each.consumer}
     actions = [each for each in plan.clients or () if not (isinstance(each, Backup) and each.stream in deleted)]
     allowed = {each.stream for each in actions if isinstance(each, AddStream) and "allow_atomic" in each.config}
@@ -163,7 +166,7 @@ def _one_action_less(rng: Rng, plan: Plan, other: Plan) -> Plan:
 
 
 def _another_action(rng: Rng, plan: Plan, other: Plan) -> Plan:
-    """Mutator a client's action, or the configuration of a stream or a consumer."""
+    """Mutate one client action, or the configuration of one stream or consumer."""
     del other
     actions = plan.clients or ()
     at = rng.below(len(actions))

@@ -1,7 +1,8 @@
 """``python -m sim.mutants --against explore FILE``: measure which mutants an exploration kills within a time budget.
 
-All surviving mutants are applied at once.  If a run fails, the set is bisected.  A mutant is killed if the same plan
-fails with that mutant alone and passes on the unmutated build.  ``python -m sim.exploration.planted`` is an alias.
+All surviving mutants are applied at once. If a run fails, the set of mutants is bisected. A mutant is killed if the
+same plan fails with that mutant alone and passes on the unmutated build. ``python -m sim.exploration.planted`` is an
+alias for the same command.
 """
 
 from __future__ import annotations
@@ -35,24 +36,24 @@ _RUN_SECONDS_MAX: Final = 60.0
 
 @final
 class Exploration(Target):
-    """Apply all mutants at once and explore, as `refjs sim explore` does."""
+    """Apply all mutants at once and fuzz the result, as `refjs sim explore` does."""
 
     sources: Sequence[str] = ()
 
     def add_options(self, parser: ArgumentParser) -> None:
-        parser.add_argument("--minutes", type=float, default=10, metavar="N", help="on each core (default 10)")
+        parser.add_argument("--minutes", type=float, default=10, metavar="N", help="time per core (default 10)")
         parser.add_argument("--shrink", action="store_true", help="print a shrunk plan for each killed mutant")
 
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterator[Result]:
-        """Time spent on bisecting is not counted, because a single bug would not need it."""
+        """Explore until time runs out. Bisection time is not counted, because a single bug would not need it."""
         if any(mutant.edit is None for mutant in mutants):
             raise BadInputError("a patch with `switch` cannot be explored: use --against sim")
-        with applied(*mutants):  # refuses overlapping patches and a compiled core before any worker starts
+        with applied(*mutants):  # Reject overlapping patches and a compiled core before any worker starts.
             alive = {mutant.name: mutant for mutant in mutants}
         corpus, cores, spent = Corpus(), cpu_count() or 1, 0.0
         generated = plans(Rng(args.seed), corpus, runnable(), read_seed_corpus(), is_new=True)
         with TemporaryDirectory() as folder:
-            kills = Path(folder, "kills.jsonl")  # the workers share their results through this file
+            kills = Path(folder, "kills.jsonl")  # The workers share their results through this file.
             with closing(explore(corpus, generated, playing=partial(_play, mutants, kills), shrinks=False)) as runs:
                 for run in runs:
                     spent += run.cpu_seconds / cores
@@ -85,7 +86,7 @@ def _play(mutants: Sequence[Mutant], kills: Path, plan: Plan) -> Execution:
 
 
 def _bisect(mutants: Sequence[Mutant], run: Execution) -> Iterator[Result]:
-    """Yield a result for each mutant that fails alone, given a run in which they fail together."""
+    """Bisect a set of mutants that fails a run, and yield a result for each mutant that fails the run alone."""
     if len(mutants) == 1:
         finding = f"{run.plan.scenario}: {run.finding}"
         yield Result(mutants[0].name, run.violated or (str(run.kind),), finding, smallest=run.plan)

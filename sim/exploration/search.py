@@ -1,4 +1,4 @@
-"""The fuzzing loop: mutate plans that added coverage, and run them on all cores."""
+"""The fuzzing loop, which mutates the plans that added coverage and runs them on all cores."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ from sim.scenarios.scenario import Run, collect_garbage, complete, run
 from sim.shrinking import shrink
 
 SHRINK_SECONDS: Final = 60.0
-"""The CPU time for shrinking one plan."""
+"""The CPU time limit for shrinking one plan."""
 _WAYS: Final = 3
-"""A plan is mutated from the seed corpus, mutated from the exploration's corpus, or newly generated."""
+"""The number of ways to get a plan: mutate the seed corpus, mutate the exploration's corpus, or generate a new plan."""
 _AHEAD: Final = 4
 """The number of plans queued for each process."""
 _DETAILS: Final = re.compile(r"\b[a-z]+\d+\S*|[\d.,]+")
@@ -49,15 +49,15 @@ class Execution(msgspec.Struct, frozen=True):
     finding: str = ""
     cpu_seconds: float = 0.0
     new: int = 0
-    """The number of features that no earlier run had covered."""
+    """The number of coverage features that no earlier run had covered."""
     is_new_failure: bool = False
-    """Whether the failure's signature is new.  Only such plans are shrunk."""
+    """Whether this run is the first failure with its signature. Only such runs are shrunk."""
     is_smallest: bool = False
-    """Whether this is the result of shrinking an earlier run."""
+    """Whether this run is the result of shrinking an earlier run."""
 
     @property
     def violated(self) -> tuple[str, ...]:
-        """The properties that do not hold."""
+        """The properties that the run violated."""
         return self.plan.came_to.violated if self.plan.came_to is not None else ()
 
     @property
@@ -67,12 +67,12 @@ class Execution(msgspec.Struct, frozen=True):
 
     @property
     def signature(self) -> str:
-        """A key for deduplicating failures: the first violated property, and the finding without names and numbers."""
+        """A key for deduplicating failures, built from the first violation without its names and numbers."""
         return f"{self.violated[:1]}: {_DETAILS.sub('', self.finding)[:60]}"
 
 
 def play(plan: Plan) -> Execution:
-    """Run a plan and collect its features."""
+    """Run a plan and collect its coverage features."""
     collect_garbage()
     features = Features()
     scenario = scenario_named(plan.scenario or FUZZ)
@@ -93,9 +93,9 @@ def runnable() -> list[str]:
 
 
 def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], seeds: Sequence[Plan], *, is_new: bool) -> Iterator[Plan]:
-    """Yield plans to run, indefinitely.
+    """Yield an endless sequence of plans to run.
 
-    A new exploration starts with the seed corpus, then alternates generated plans with those of
+    A new exploration starts with the seed corpus. It then alternates between generated plans and the plans from
     ``sim.conformance_pass``.
     """
     known = [plan for plan in seeds if plan.scenario in scenarios]
@@ -121,9 +121,9 @@ def explore(
     playing: Callable[[Plan], Execution] = play,
     shrinks: bool = True,
 ) -> Generator[Execution, None, None]:
-    """Yield each run as it ends.  With ``shrinks``, yield each new failure again after it has been shrunk.
+    """Yield each run as it finishes. If ``shrinks`` is true, also yield a shrunk version of each new failure.
 
-    Closing the generator ends the exploration.  By default there is one process for each core.
+    Closing the generator ends the exploration. By default, the exploration uses one process per core.
     """
     known: set[str] = set()
     pool = ProcessPoolExecutor(jobs, mp_context=get_context("spawn"), initializer=begin_process)

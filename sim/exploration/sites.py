@@ -1,7 +1,8 @@
-"""Code coverage by mutation site, and corpus minimization.
+"""Measures code coverage by mutation site, and minimizes the corpus.
 
-A mutation site is code that a mutation operator changes (``sim.mutants.operators``): a statement, part of a condition,
-or a comparison whose operands are equal.  Probes report the sites, so this needs the interpreted core.
+A mutation site is a piece of code that an operator in ``sim.mutants.operators`` changes. A site can be a statement,
+part of a condition, or a comparison whose operands are equal. Coverage is measured with injected probes, which work
+only with the interpreted core.
 """
 
 from __future__ import annotations
@@ -33,9 +34,9 @@ from sim.plans.plan import Plan
 from sim.scenarios.fuzz import with_scripts
 
 CANDIDATES: Final = 6
-"""The number of runs saved for each site, from which ``minimize`` chooses."""
+"""The number of runs that are saved for each mutation site as candidates for the minimized corpus."""
 REDUNDANCY: Final = 2
-"""The number of plans in the seed corpus for each site.  One plan could cover a site without any visible effect."""
+"""The number of seed corpus plans for each mutation site. A single plan might cover a site without a visible effect."""
 _FIRST_RENEWAL: Final = 32
 _PLAYING: Final = ("traces", "traces_small")
 _LEAST_SECONDS: Final = 0.05
@@ -43,14 +44,17 @@ _LEAST_SECONDS: Final = 0.05
 
 @cache
 def sites() -> Sequence[Mutant]:
-    """Return one mutant for each site.  Mutants of the same code share a site, except for boundary mutants."""
+    """Return one mutant for each mutation site. Mutants of the same code share a site, except for boundary mutants."""
     mutants = simulated_mutants(core_modules())
     return list({(each.module, each.line, each.before, each.operator == "boundary"): each for each in mutants}.values())
 
 
 @final
 class _Instrumentation:
-    """The probes of one process.  Probes cost time, so those that have fired often enough are removed periodically."""
+    """Manages the coverage probes of one process.
+
+    Probes are slow, so frequently hit probes are periodically removed.
+    """
 
     def __init__(self, enough: int) -> None:
         self._enough = enough
@@ -65,7 +69,7 @@ class _Instrumentation:
         return replace(run, coverage=frozenset() if run.failed else self._rare())
 
     def covers_rare_site(self, trace: Trace) -> bool:
-        """Return whether a trace covers a rare site on an in-memory server, which is five hits as fast as a run."""
+        """Return whether a trace covers a rare site on an in-memory server, which is five times as fast as a run."""
         self._begin()
         try_here(trace)
         return bool(self._rare())
@@ -94,12 +98,12 @@ def _instrumentation() -> _Instrumentation:
 
 
 def play_instrumented(plan: Plan) -> Execution:
-    """Run a plan.  Its coverage is the set of sites that it covers and that few earlier runs of this process did."""
+    """Run a plan, and report as its coverage the mutation sites that few earlier runs in this process reached."""
     return _instrumentation().play(plan)
 
 
 def every_script(rng: Rng) -> list[Plan]:
-    """Return a plan for each conversation, and a few for each recorded script that covers a rare site."""
+    """Return a plan for each conformance vector, and plans for each recorded script that covers a rare site."""
     parts = cpu_count() or 1
     with ProcessPoolExecutor(parts, mp_context=get_context("spawn")) as pool:
         names = [name for part in pool.map(partial(_rare_scripts, parts), range(parts)) for name in part]
@@ -112,7 +116,7 @@ def _rare_scripts(parts: int, part: int) -> list[str]:
 
 
 def minimize(entries: Sequence[Entry]) -> list[Plan]:
-    """Return plans that cover each site ``REDUNDANCY`` hits, greedily ordered by new coverage per CPU second."""
+    """Greedily choose plans that cover each site ``REDUNDANCY`` times, ordered by new coverage per CPU second."""
     hits = Counter[str]()
 
     def worth(run: Entry) -> float:
@@ -124,7 +128,7 @@ def minimize(entries: Sequence[Entry]) -> list[Plan]:
     while heap:
         was, number = heappop(heap)
         now = worth(entries[number])
-        if now and now < -was:  # other plans have covered some of its sites since
+        if now and now < -was:  # Plans chosen in the meantime cover some of this plan's sites.
             heappush(heap, (-now, number))
         elif now:
             hits.update(entries[number].new)

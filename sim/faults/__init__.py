@@ -1,7 +1,8 @@
-"""The faults: what can befall a simulated cluster, each a small class of data that says in words what it does.
+"""The faults that can be injected into a simulated cluster. Each fault is a small data class that can describe itself.
 
-Times are whole milliseconds since the beginning of the run.  A target is a server's name, or ``leader``: the leader of
-the workload's group when the fault comes, or without one, the first server that is up.
+Times are whole milliseconds since the start of the run. A target is either a server name or ``leader``. The target
+``leader`` means the leader of the workload's Raft group when the fault starts. If that group has no leader, the target
+is the first server that is up.
 """
 
 from __future__ import annotations
@@ -89,15 +90,15 @@ Fault: TypeAlias = (
 
 
 _LEADER: Final = re.compile(rf"(?<!the )\b{LEADER}\b")
-"""A target that is named as if it were a server."""
+"""Matches the target ``leader`` in a description, so that the article can be added."""
 
 
 def targets(fault: Fault) -> tuple[str, ...]:
-    """Return the servers that a fault names."""
+    """Return the servers that a fault targets."""
     return fault.servers()
 
 
 def describe(fault: Fault) -> str:
-    """Return a fault in words."""
+    """Return a one-line description of a fault, including its start time and duration."""
     words = _LEADER.sub("the leader", fault.words())
     return f"{fault.at_ms / 1000:.3f} s, for {fault.lasting_ms / 1000:.3f} s: {words}"

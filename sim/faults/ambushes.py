@@ -1,4 +1,4 @@
-"""The ambush: a fault that waits for a moment in a server's work, and not for the clock."""
+"""Defines ``Ambush``, a fault that is triggered by an event on a server instead of at a fixed time."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from sim.world.disk import Fate
 
 @unique
 class Blow(StrEnum):
-    """What an ambush does to servers, as the fault of that name."""
+    """The kind of fault that an ambush injects; each value behaves like the fault of the same name."""
 
     KILL = "kill"
     POWER_FAILURE = "power_failure"
@@ -28,10 +28,10 @@ class Blow(StrEnum):
 
 @unique
 class Victim(StrEnum):
-    """Whom an ambush strikes."""
+    """Selects the servers into which an ambush injects its fault."""
 
     ITSELF = "itself"
-    """The server that has given the cue."""
+    """The victim is the server on which the event occurred."""
     LEADER = "leader"
     OTHERS = "others"
     ALL = "all"
@@ -53,9 +53,10 @@ _BLOWS: Final = {
 
 @final
 class Ambush(FaultBase, tag="ambush", frozen=True):
-    """As long as it lasts, it waits until a server gives the ``cue``; then the ``blow`` falls, for ``down_ms``.
+    """When the event ``cue`` occurs on a server, the fault ``blow`` is injected into ``victim`` for ``down_ms``.
 
-    It lets ``skip`` cues pass before each blow, and strikes so many ``times`` at most, one after the other.
+    The ambush ignores ``skip`` events before each injection. It triggers at most ``times`` times, and its injections
+    never overlap.
     """
 
     cue: Cue = Cue.WINS
@@ -65,10 +66,10 @@ class Ambush(FaultBase, tag="ambush", frozen=True):
     times: Count = 1
     skip: Number = 0
     late_ms: Millis = 0
-    """How long after the step that gave the cue."""
+    """The delay between the triggering event and the fault."""
     fate: Fate = Fate.LOST
     writes: Number = 0
-    """Power fails in the middle of that write from then on, which may be one of the same step."""
+    """If not 0, a power failure interrupts the n-th write after the event, possibly within the same step."""
 
     def words(self) -> str:
         cue = self.cue.replace("_", " ") + (
@@ -88,18 +89,21 @@ class Ambush(FaultBase, tag="ambush", frozen=True):
 
 @final
 class _Waiting:
-    """An ambush that is laid."""
+    """An active ambush that is waiting for its triggering event."""
 
     def __init__(self, ambush: Ambush, context: FaultContext) -> None:
         self._ambush = ambush
         self._context = context
         self._left = ambush.times
         self._heard = 0
-        """How many cues have come since the last blow was over."""
+        """The number of triggering events since the last injected fault was healed."""
         self._heals: list[Heal] = []
 
     def hear(self, server: str) -> None:
-        """Take a cue; the step that gives it goes on to its end, unless the power is to fail in one of its writes."""
+        """Handle a triggering event on a server.
+
+        The server finishes its current step first, unless a power failure must interrupt one of the step's writes.
+        """
         ambush = self._ambush
         self._heard += 1
         if not self._left or self._heard != ambush.skip + 1:
@@ -110,7 +114,7 @@ class _Waiting:
             self._context.world.after(ambush.late_ms * MILLISECOND, partial(self._inject, server))
 
     def end(self) -> None:
-        """Wait no more, and mend what is struck."""
+        """Deactivate the ambush and heal any fault that it has injected."""
         self._left = 0
         self._heal()
 

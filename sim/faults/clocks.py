@@ -1,4 +1,4 @@
-"""What befalls clocks: they are set, and they run wrong."""
+"""Faults that make a server's clock jump or drift."""
 
 from __future__ import annotations
 
@@ -12,12 +12,15 @@ from sim.faults.targets import LEADER, FaultBase, FaultContext, Heal
 from sim.limits import SignedMillis
 
 Drift: TypeAlias = Annotated[int, msgspec.Meta(ge=-999_998, le=999_999)]
-"""A clock must keep advancing, even while it runs a tenth slower after being set back."""
+"""The valid range of clock drift. A clock must keep advancing, even while it runs 10 % slower after being set back."""
 
 
 @final
 class ClockJump(FaultBase, tag="clock_jump", frozen=True):
-    """The clock is set ``by_ms`` forward, or with a negative number back, and afterwards right again."""
+    """The server's clock jumps forward by ``by_ms``, or backward if the value is negative.
+
+    The jump is reversed when the fault ends.
+    """
 
     target: str = LEADER
     by_ms: SignedMillis = 10_000
@@ -45,7 +48,10 @@ class ClockJump(FaultBase, tag="clock_jump", frozen=True):
 
 @final
 class ClockDrift(FaultBase, tag="clock_drift", frozen=True):
-    """The clock runs faster than true time by so many parts per million, or slower; what it gained it keeps."""
+    """The server's clock runs fast by ``drift_ppm`` parts per million, or slow if the value is negative.
+
+    The accumulated offset remains after the fault ends.
+    """
 
     target: str = LEADER
     drift_ppm: Drift = 200_000

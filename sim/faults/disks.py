@@ -1,4 +1,4 @@
-"""What befalls disks: full, slow, lost, and files that are not any more what was written."""
+"""Faults that make a server's disk full or slow, wipe it, or corrupt its files."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _FILES: Final = {
 
 @final
 class DiskFull(FaultBase, tag="disk_full", frozen=True):
-    """The disk takes nothing more; the server is restarted when there is room again."""
+    """The server's disk is full, so writes fail. When the fault ends, space is freed and the server restarts."""
 
     target: str = LEADER
 
@@ -54,7 +54,7 @@ class DiskFull(FaultBase, tag="disk_full", frozen=True):
 
 @final
 class SlowDisk(FaultBase, tag="slow_disk", frozen=True):
-    """Every sync takes ``sync_ms``."""
+    """Every fsync on the server takes ``sync_ms``."""
 
     target: str = LEADER
     sync_ms: Millis = 500
@@ -87,7 +87,7 @@ class SlowDisk(FaultBase, tag="slow_disk", frozen=True):
 
 @final
 class LostDisk(FaultBase, tag="lost_disk", frozen=True):
-    """The machine dies with its disk; another one comes back under the same name, with nothing on it."""
+    """The server loses power and its disk is wiped. When the fault ends, the server restarts under the same name."""
 
     target: str = LEADER
 
@@ -108,13 +108,13 @@ class LostDisk(FaultBase, tag="lost_disk", frozen=True):
 
 @final
 class BitFlips(FaultBase, tag="bit_flips", frozen=True):
-    """The process ends, and while it is down ``bits`` bits of each file of a class turn over."""
+    """The server is killed, and ``bits`` bits are flipped in each file selected by ``files``."""
 
     target: str = LEADER
     files: FileClass = FileClass.LOGS
     bits: Repeats = 2
     last: bool = False
-    """Only one of the files is struck, in its last 64 bytes: such damage looks most like a write that was torn."""
+    """If true, bits flip only in the last 64 bytes of one file, which closely resembles a torn write."""
 
     def servers(self) -> tuple[str, ...]:
         return (self.target,)
@@ -135,7 +135,7 @@ class BitFlips(FaultBase, tag="bit_flips", frozen=True):
 
 @final
 class Truncation(FaultBase, tag="truncation", frozen=True):
-    """The process ends, and while it is down each file of a class loses up to ``bytes_max`` bytes at its end."""
+    """The server is killed, and each file selected by ``files`` is truncated by up to ``bytes_max`` bytes."""
 
     target: str = LEADER
     files: FileClass = FileClass.LOGS
@@ -158,7 +158,10 @@ class Truncation(FaultBase, tag="truncation", frozen=True):
 
 @final
 class StaleRestore(FaultBase, tag="stale_restore", frozen=True):
-    """A piece of each file of a class is remembered; at the end the process is restarted with it in its old place."""
+    """One block of each file selected by ``files`` is saved when the fault starts.
+
+    When the fault ends, the server restarts with the stale blocks written back to their original offsets.
+    """
 
     target: str = LEADER
     files: FileClass = FileClass.LOGS
@@ -184,7 +187,10 @@ class StaleRestore(FaultBase, tag="stale_restore", frozen=True):
 
 @final
 class MisdirectedWrites(FaultBase, tag="misdirected_writes", frozen=True):
-    """The drive puts the next ``count`` appends in wrong places, over other data; the power fails at the end."""
+    """The disk writes the next ``count`` appends to the wrong location, overwriting other data.
+
+    The server loses power when the fault ends.
+    """
 
     target: str = LEADER
     count: Count = 1

@@ -1,4 +1,4 @@
-"""Machines come and go: one with a new name and an empty disk joins a cluster that runs, another leaves it for good."""
+"""Faults that add new, empty servers to a running cluster and remove servers permanently."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from sim.world.disk import Fate
 from sim.world.server import ProcessState
 
 _AGAIN_MS: Final = 250
-"""After how long an operator asks again, or looks again."""
+"""The interval at which the operator retries a request or polls the cluster."""
 _KNOWN_MS: Final = STATUS_INTERVAL // MILLISECOND + _AGAIN_MS
-"""After how long all servers have heard that one retires."""
+"""The time that all servers need to learn that a server has entered lame duck mode."""
 
 
 @final
 class Grow(Operation, tag="grow", frozen=True):
-    """A server with the next free name and an empty disk joins the cluster, and stays.
+    """A new server with an empty disk joins the cluster permanently.
 
-    Of three servers the next is ``n4``; later faults may name it.
+    The new server takes the next free name, such as ``n4`` in a cluster of three. Later faults can target that name.
     """
 
     def words(self) -> str:
@@ -37,15 +37,15 @@ class Grow(Operation, tag="grow", frozen=True):
 
 @final
 class Replace(Operation, tag="replace", frozen=True):
-    """The machine dies for good; in the end one with the next free name and an empty disk joins in its place.
+    """The server fails permanently. When the fault ends, an empty server with the next free name replaces it.
 
-    The operator removes the old one from the cluster (``SERVER.REMOVE``), and asks until that is granted.  Where most
-    servers are gone, those that are left are let agree alone first (``META.RESCUE``).
+    The operator removes the failed server with ``SERVER.REMOVE``, retrying until the request succeeds. If a majority of
+    the servers is gone, the operator first lowers the quorum with ``META.RESCUE``.
     """
 
     target: str = LEADER
     remove_ms: Millis = 1000
-    """How long after its death the operator begins with that, at the latest when everything is mended."""
+    """The delay between the failure and the removal request, which is sent by ``heal_ms`` at the latest."""
 
     def servers(self) -> tuple[str, ...]:
         return (self.target,)
@@ -69,10 +69,11 @@ class Replace(Operation, tag="replace", frozen=True):
 
 @final
 class Decommission(Operation, tag="decommission", frozen=True):
-    """A server is replaced as planned: one with the next free name joins, and the old one retires as a lame duck.
+    """A new server with the next free name joins, and the target server enters lame duck mode.
 
-    Its streams are taken to others (``SERVER.EVACUATE``); when it keeps none it is stopped for good, and removed.
-    Where that has not come about in the end, it is restarted, and both stay.
+    The operator moves the target's streams to other servers with ``SERVER.EVACUATE``. Once the target holds no streams,
+    it is stopped and removed from the cluster. If the evacuation has not finished when the fault ends, the target is
+    restarted and both servers remain.
     """
 
     target: str = LEADER
@@ -89,7 +90,7 @@ class Decommission(Operation, tag="decommission", frozen=True):
 
 
 def max_joining(faults: Iterable[FaultBase]) -> int:
-    """Return how many servers join at most."""
+    """Return the maximum number of servers that the faults can add to the cluster."""
     return sum(isinstance(fault, Grow | Replace | Decommission) for fault in faults)
 
 
@@ -102,21 +103,21 @@ def _join(context: FaultContext, instead_of: str) -> Host:
 
 
 def _give_up(context: FaultContext, host: Host) -> None:
-    """Count no more on a server that is down: the fault that has ended it never lets it start."""
+    """Mark a stopped server as permanently gone, so that it is never restarted."""
     context.cluster.give_up(host.name)
     context.history.mark(Mark.GONE, host.name)
 
 
 @final
 class _Removal:
-    """The operator at work on a server that is gone and still a member; that goes on after the heal."""
+    """Removes a permanently failed server from the cluster, and keeps retrying even after faults are healed."""
 
     def __init__(self, context: FaultContext, server: str) -> None:
         self._context = context
         self._server = server
 
     def ask(self) -> None:
-        """Ask for the removal."""
+        """Request the server's removal, and rescue the meta group first if it has lost its quorum."""
         cluster = self._context.cluster
         quorum = cluster.quorum_left()
         if quorum:
@@ -125,7 +126,11 @@ class _Removal:
         cluster.ask("SERVER.REMOVE", {"peer": self._server}, self._heard)
 
     def _heard(self, reply: Reply) -> None:
-        """Go on where it is not done; who is called no member may be one again, as long as that is not committed."""
+        """Retry the removal unless it has succeeded.
+
+        A "not a member" error counts as success only after the removal is committed, because an uncommitted removal can
+        be rolled back.
+        """
         members = self._context.cluster.members().everybody()
         is_unknown = reply.error == table.CLUSTER_SERVER_NOT_MEMBER.text
         if reply.outcome is Outcome.OK or (is_unknown and members and self._server not in members):
@@ -136,7 +141,7 @@ class _Removal:
 
 @final
 class _Evacuation:
-    """The operator at work on a server that is to go as planned."""
+    """Simulates an operator who decommissions a server."""
 
     def __init__(self, context: FaultContext, fault: FaultBase, old: Host) -> None:
         self._context = context
@@ -144,13 +149,13 @@ class _Evacuation:
         self._old = old
         self._new = _join(context, old.name)
         self._retired_ms = 0
-        """For how long the old server is known to have been a lame duck."""
+        """How long the old server has continuously been in lame duck mode."""
         self._is_over = False
         context.record_injected([old], "emptied")
         self._look()
 
     def _look(self) -> None:
-        """Take the next step that can be taken."""
+        """Poll the cluster and take the next possible step of the evacuation."""
         context, cluster, old = self._context, self._context.cluster, self._old
         if self._is_over or not context.resolve([old.name]):
             return
@@ -174,7 +179,7 @@ class _Evacuation:
         _Removal(self._context, self._old.name).ask()
 
     def give_in(self) -> None:
-        """Let the old server serve on, where it has not gone."""
+        """Abandon an unfinished evacuation and return the old server to service."""
         if not self._is_over:
             self._is_over = True
             hosts = self._context.resolve([self._old.name])

@@ -1,4 +1,4 @@
-"""What befalls the links: partitions of every shape, clogs, slowness, and bad weather everywhere."""
+"""Faults that partition the network, stall or delay traffic, and drop or duplicate packets."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from sim.world.setup import Ppm
 
 @final
 class Partition(FaultBase, tag="partition", frozen=True):
-    """The servers named lose the links to all other servers, and with ``clients`` to the clients too.
+    """The ``isolated`` servers are partitioned from all other servers, and from clients if ``clients`` is true.
 
-    ``hears`` and ``heard`` leave one direction open: an asymmetric partition.
+    For an asymmetric partition, ``hears`` lets the isolated servers still receive, and ``heard`` lets them still send.
     """
 
     isolated: Targets = (LEADER,)
@@ -47,7 +47,7 @@ class Partition(FaultBase, tag="partition", frozen=True):
 
 @final
 class Bridge(FaultBase, tag="bridge", frozen=True):
-    """The other servers fall into two halves that do not see each other; both see ``target``."""
+    """The cluster splits into two halves that cannot reach each other, but both halves can reach ``target``."""
 
     target: str = LEADER
 
@@ -65,7 +65,10 @@ class Bridge(FaultBase, tag="bridge", frozen=True):
 
 @final
 class Ring(FaultBase, tag="ring", frozen=True):
-    """Every server sees only its two neighbours: each sees a majority of three, and no two see the same one."""
+    """The servers form a ring in which each server can reach only its two neighbours.
+
+    In a cluster of five, every server can reach a majority, but no two servers reach the same majority.
+    """
 
     def words(self) -> str:
         return "every server can reach only its two neighbours"
@@ -80,7 +83,7 @@ class Ring(FaultBase, tag="ring", frozen=True):
 
 @final
 class Clog(FaultBase, tag="clog", frozen=True):
-    """The links between the servers named and the others deliver nothing, and everything late: nothing is lost."""
+    """Traffic between ``targets`` and the other servers is stalled, and is delivered when the fault ends."""
 
     targets: Targets = (LEADER,)
 
@@ -96,7 +99,7 @@ class Clog(FaultBase, tag="clog", frozen=True):
 
 @final
 class Swizzle(FaultBase, tag="swizzle", frozen=True):
-    """The servers are clogged one after the other, and then unclogged one after the other, in another order."""
+    """Each server's traffic is stalled in the sequence ``order``, and then released in the sequence ``back``."""
 
     order: Targets
     back: Targets
@@ -126,14 +129,14 @@ class Swizzle(FaultBase, tag="swizzle", frozen=True):
         def heal() -> None:
             for target in list(heals):
                 end(target)
-            heals.update(dict.fromkeys(self.order, _nothing))  # a link that would still be clogged is not
+            heals.update(dict.fromkeys(self.order, _nothing))  # Prevent pending timers from stalling links.
 
         return heal
 
 
 @final
 class SlowLinks(FaultBase, tag="slow_links", frozen=True):
-    """What goes from and to the servers named, other servers' and clients' alike, takes ``delay_ms`` longer."""
+    """All traffic to and from ``targets``, including client traffic, is delayed by ``delay_ms``."""
 
     targets: Targets = (LEADER,)
     delay_ms: Millis = 100
@@ -160,7 +163,7 @@ class SlowLinks(FaultBase, tag="slow_links", frozen=True):
 
 @final
 class SlowClient(FaultBase, tag="slow_client", frozen=True):
-    """What goes from and to one client takes ``delay_ms`` longer."""
+    """All traffic to and from one client is delayed by ``delay_ms``."""
 
     client: str
     delay_ms: Millis = 1000
@@ -185,7 +188,7 @@ class SlowClient(FaultBase, tag="slow_client", frozen=True):
 
 @final
 class BadWeather(FaultBase, tag="bad_weather", frozen=True):
-    """Every link loses, doubles and delays."""
+    """Every network link randomly drops, duplicates and delays packets."""
 
     loss_ppm: Ppm = 0
     duplicate_ppm: Ppm = 0
@@ -205,7 +208,7 @@ class BadWeather(FaultBase, tag="bad_weather", frozen=True):
 
 
 def cut(context: FaultContext, hosts: Sequence[Host], pairs: list[Pair]) -> Heal:
-    """Cut directed links, and note it with the servers concerned."""
+    """Cut the given directed links, and record the partition in the history for each affected server."""
     context.network.cut(pairs)
     for host in hosts:
         context.history.mark(Mark.CUT, host.name, detail=f"{len(pairs)} links")
@@ -219,7 +222,7 @@ def cut(context: FaultContext, hosts: Sequence[Host], pairs: list[Pair]) -> Heal
 
 
 def clog(context: FaultContext, hosts: list[Host]) -> Heal:
-    """Hold up what goes between ``hosts`` and all others."""
+    """Stall all traffic between ``hosts`` and the other servers."""
     pairs = context.links_of(hosts)
     context.network.clog(pairs)
     context.record_injected(hosts, "clogged")
@@ -238,4 +241,4 @@ def _clear(context: FaultContext) -> None:
 
 
 def _nothing() -> None:
-    """Mend what was never begun."""
+    """Do nothing, as the heal function for a link that was never stalled."""

@@ -1,4 +1,4 @@
-"""What operators do to a cluster that works: another leader, other members, a stream on other servers."""
+"""Operator actions on a running cluster, such as leader step-downs, membership changes and stream moves."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from sim.limits import Millis, Token
 from sim.wording import listed
 
 _OPERATOR: Final = "operator"
-"""Who asks, as histories name it."""
+"""The client name under which histories record operator requests."""
 
 
 @final
 class StepDown(FaultBase, tag="step_down", frozen=True):
-    """The leader is asked to hand over, again and again for as long as it lasts, ``every_ms``."""
+    """The current leader is asked to step down at intervals of ``every_ms`` until the fault ends."""
 
     every_ms: Millis = 5000
 
@@ -36,7 +36,7 @@ class StepDown(FaultBase, tag="step_down", frozen=True):
 
 @final
 class Reshape(FaultBase, tag="reshape", frozen=True):
-    """The group is to be kept by ``members`` only, and afterwards by all servers again."""
+    """The Raft group's membership changes to ``members``. When the fault ends, all servers become members again."""
 
     members: Targets
 
@@ -60,12 +60,15 @@ class Reshape(FaultBase, tag="reshape", frozen=True):
 
 @final
 class HandOver(Operation, tag="hand_over", frozen=True):
-    """The leader of a stream is asked once to step down, or of its ``consumer``; without a stream, of the metadata."""
+    """The leader of ``stream``, or of its ``consumer``, receives one request to step down.
+
+    If no stream is given, the request goes to the meta leader.
+    """
 
     stream: Token = ""
     consumer: Token = ""
     to: str = ""
-    """The server that is to lead, where it matters."""
+    """The preferred new leader, if any."""
 
     def servers(self) -> tuple[str, ...]:
         return (self.to,) if self.to else ()
@@ -74,7 +77,7 @@ class HandOver(Operation, tag="hand_over", frozen=True):
         return f"the leader of {self._request_in_words()}"
 
     def _request_in_words(self) -> str:
-        """Return text that is also recorded in the history, and so must not change."""
+        """Describe the request. The text is recorded in histories, so changing it would change fingerprints."""
         led = f"{self.stream}/{self.consumer}".rstrip("/") if self.stream else "the metadata"
         return f"{led} is asked to hand over{self.to and ' to '}{self.to}"
 
@@ -91,12 +94,12 @@ class HandOver(Operation, tag="hand_over", frozen=True):
 
 @final
 class Move(Operation, tag="move", frozen=True):
-    """A stream is to go from ``target`` to a server that does not keep it (``ACCOUNT.STREAM.MOVE``, asked once)."""
+    """One ``ACCOUNT.STREAM.MOVE`` request moves the stream from ``target`` to a server that has no replica of it."""
 
     stream: Token = "ORDERS"
     target: str = LEADER
     cancel: bool = False
-    """Whether the operator takes it back in the end (``CANCEL_MOVE``), which comes too late for a move that is over."""
+    """If true, the operator sends ``CANCEL_MOVE`` when the fault ends, which has no effect on a completed move."""
 
     def servers(self) -> tuple[str, ...]:
         return (self.target,)

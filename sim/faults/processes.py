@@ -1,4 +1,4 @@
-"""What befalls processes and machines: they are killed, lose power, are paused, are slow, and are led away."""
+"""Faults that kill, pause, slow down, restart or reconfigure servers, or cut their power."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from sim.world.settings import AccountSettings, NewKey, ServerSettings
 
 @final
 class Kill(FaultBase, tag="kill", frozen=True):
-    """The process is killed, and started again afterwards; the disk keeps what was written."""
+    """The server process is killed, and restarts when the fault ends. All written data stays on disk."""
 
     target: str = LEADER
 
@@ -38,9 +38,10 @@ class Kill(FaultBase, tag="kill", frozen=True):
 
 @final
 class PowerFailure(FaultBase, tag="power_failure", frozen=True):
-    """The machines lose power together, and what was not synced; they start again afterwards.
+    """The target servers lose power simultaneously, and restart when the fault ends.
 
-    With ``writes`` each loses it in the middle of that write from then on, or not at all where it writes less.
+    ``fate`` determines what happens to writes that were not fsynced. If ``writes`` is n, each server loses power in the
+    middle of its n-th write after the fault starts. A server that performs fewer writes keeps running.
     """
 
     targets: Targets = (LEADER,)
@@ -73,9 +74,10 @@ class PowerFailure(FaultBase, tag="power_failure", frozen=True):
 
 @final
 class Pause(FaultBase, tag="pause", frozen=True):
-    """The process is stopped as by SIGSTOP, and goes on afterwards.
+    """The server process is suspended, as if by SIGSTOP, and resumes when the fault ends.
 
-    What arrives meanwhile waits for it; with ``deaf`` the other servers have given it up, and it is lost.
+    Incoming messages are queued during the pause. If ``deaf`` is true, the other servers drop their connections to the
+    paused server, and their messages are lost.
     """
 
     target: str = LEADER
@@ -106,7 +108,7 @@ class Pause(FaultBase, tag="pause", frozen=True):
 
 @final
 class SlowProcess(FaultBase, tag="slow_process", frozen=True):
-    """The process gets so little of its processor that each event takes ``step_us``; the others wait their turn."""
+    """The server is starved of CPU, so each event takes an extra ``step_us`` and later events queue up."""
 
     target: str = LEADER
     step_us: Millis = 5000
@@ -136,9 +138,10 @@ class SlowProcess(FaultBase, tag="slow_process", frozen=True):
 
 @final
 class RollingRestart(FaultBase, tag="rolling_restart", frozen=True):
-    """The servers are stopped and started one after the other, each down for ``down_ms``; with ``power`` unplugged.
+    """The target servers restart one at a time, and each stays down for ``down_ms``.
 
-    Each begins when its share of the whole time has come, whether the one before is back or not.
+    If ``power`` is true, the servers lose power instead of being killed. The restarts are spread evenly over
+    ``lasting_ms`` and do not wait for the previous server to return.
     """
 
     targets: Targets
@@ -168,9 +171,10 @@ class RollingRestart(FaultBase, tag="rolling_restart", frozen=True):
 
 @final
 class Upgrade(FaultBase, tag="upgrade", frozen=True):
-    """The servers are replaced one after the other by those of another release, each down for ``down_ms``.
+    """The target servers are upgraded to the release ``profile`` one at a time, each with ``down_ms`` of downtime.
 
-    They stay what they have become: where not all are named, the cluster is a mixed one from then on.
+    The upgrade is permanent. If only some servers are targeted, the cluster runs mixed versions for the rest of the
+    run.
     """
 
     targets: Targets
@@ -198,20 +202,21 @@ class Upgrade(FaultBase, tag="upgrade", frozen=True):
 
 @final
 class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
-    """Servers are restarted with a configuration that leaves streams ``max_storage`` bytes, and later with their own.
+    """The target servers restart with a new configuration that limits file storage to ``max_storage`` bytes.
 
-    They are down for ``down_ms`` each time.  What is 0 or empty stays as it is in their own.
+    When the fault ends, the servers restart with their original configuration. Each restart takes ``down_ms``. A field
+    that is 0 or empty leaves the original setting unchanged.
     """
 
     targets: Targets = (LEADER,)
     max_storage: Number = 100_000
     down_ms: PositiveMillis = 500
     max_memory: Number = 0
-    """The same for streams in memory."""
+    """The limit for memory storage, in bytes."""
     tags: tuple[str, ...] = ()
-    """Those that they have beside their own, such as ``!jetstream``, which keeps new streams away."""
+    """Additional server tags, such as ``!jetstream``, which prevents new streams from being placed on the server."""
     sync_interval_ms: Millis = 0
-    """How often a lone server syncs, and gives space back."""
+    """The interval at which a standalone server fsyncs and reclaims disk space."""
 
     def servers(self) -> tuple[str, ...]:
         return self.targets
@@ -220,7 +225,7 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
         return f"restart of {listed(self.targets)} with {self._settings_in_words()}"
 
     def _settings_in_words(self) -> str:
-        """Return text that is also recorded in the history, and so must not change."""
+        """Describe the settings. The text is recorded in histories, so changing it would change fingerprints."""
         said = (
             (self.max_storage, f"room for {self.max_storage:,} bytes"),
             (self.max_memory, f"memory for {self.max_memory:,} bytes"),
@@ -250,9 +255,10 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
 
 @final
 class Rekey(FaultBase, tag="rekey", frozen=True):
-    """Servers are stopped, and start with a new key for their stores, which they write anew; the key stays.
+    """The target servers are stopped, and restart with a new encryption key when the fault ends.
 
-    With ``writes`` the power fails in that write of their start, and they start once more.
+    Each server re-encrypts its store and keeps the new key. If ``writes`` is n, the power fails during the n-th write
+    of the startup, and the server starts again.
     """
 
     targets: Targets = (LEADER,)
@@ -283,18 +289,19 @@ class Rekey(FaultBase, tag="rekey", frozen=True):
 
 @final
 class Quota(FaultBase, tag="quota", frozen=True):
-    """The account of the clients gets limits, and loses them afterwards; 0 is no limit.
+    """The clients' account has JetStream limits until the fault ends. A limit of 0 means unlimited.
 
-    The servers reload their configuration; with ``restart`` they are killed for it, and start again at once.
+    The servers apply the limits by reloading their configuration. If ``restart`` is true, the servers are killed and
+    restarted immediately instead.
     """
 
     max_bytes: Number = 10_000
-    """What its streams may hold in files, and in memory."""
+    """The account's limit for file storage and for memory storage."""
     max_streams: Number = 0
     max_consumers: Number = 0
     restart: bool = False
     off: tuple[str, ...] = ()
-    """The servers on which the account has no JetStream at all meanwhile: its streams sleep there."""
+    """The servers on which JetStream is disabled for the account, so that the account's streams are offline on them."""
 
     def servers(self) -> tuple[str, ...]:
         return self.off
@@ -306,7 +313,7 @@ class Quota(FaultBase, tag="quota", frozen=True):
         return f"the account has {self._limits_in_words()}, applied by a {'restart' if self.restart else 'reload'}"
 
     def _limits_in_words(self) -> str:
-        """Return text that is also recorded in the history, and so must not change."""
+        """Describe the limits. The text is recorded in histories, so changing it would change fingerprints."""
         limits = (self.max_bytes, "byte"), (self.max_streams, "stream"), (self.max_consumers, "consumer")
         said = [counted(most, what) for most, what in limits if most]
         room = f"room for {listed(said)}" if said else "no limits"
@@ -337,7 +344,10 @@ class Quota(FaultBase, tag="quota", frozen=True):
 
 @final
 class LameDuck(FaultBase, tag="lame_duck", frozen=True):
-    """A server is told to retire: it lets its clients and its leadership go, ends a little later, and comes back."""
+    """The server enters lame duck mode, gives up its clients and leadership, and stops after ``grace_ms``.
+
+    The server restarts when the fault ends.
+    """
 
     target: str = LEADER
     grace_ms: Millis = 2000
@@ -354,12 +364,12 @@ class LameDuck(FaultBase, tag="lame_duck", frozen=True):
         for host in hosts:
             if host.life is ProcessState.RUNNING:
                 context.deployment.retire(host.name)
-            if self.grace_ms < self.lasting_ms:  # else the mend ends it, and nothing may do so afterwards
+            if self.grace_ms < self.lasting_ms:  # Otherwise healing stops the server, and no later kill is allowed.
                 context.after_ms(self.grace_ms, partial(context.kill, host, self))
 
         def heal() -> None:
             for host in hosts:
-                context.kill(host, self)  # a fault that is mended early still ends with a new process
+                context.kill(host, self)  # The server restarts even if the fault is healed early.
             context.record_healed(hosts, "lame duck")
             context.bring_back(hosts, self)
 

@@ -1,7 +1,7 @@
-"""Where faults strike: the servers, the network, and what the operators of a deployment can be asked for.
+"""The interfaces through which faults act on servers, the network and the operator API.
 
-Faults may overlap.  A server stays down or paused until the last fault that keeps it so is over; of several that set
-one thing, such as the pace of a clock, the latest counts that still lasts.
+Faults may overlap. A server stays down or paused until the last fault that affects it has ended. If several active
+faults change the same setting, such as a clock's drift, the most recent fault takes effect.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ LEADER: Final = "leader"
 
 Targets: TypeAlias = Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
 Heal: TypeAlias = Callable[[], None]
-"""Undoes a fault; it is called once."""
+"""A function that undoes a fault and is called exactly once."""
 
 
 @unique
 class Held(Enum):
-    """In what a fault may keep a server."""
+    """A state in which a fault can hold a server."""
 
     DOWN = "down"
     PAUSED = "paused"
@@ -45,7 +45,7 @@ class Held(Enum):
 
 
 class Host(Protocol):
-    """What can be done to a server."""
+    """The operations that a fault can perform on one server."""
 
     step_ns: Nanos
 
@@ -55,75 +55,75 @@ class Host(Protocol):
 
     @property
     def life(self) -> ProcessState:
-        """What the server is doing."""
+        """Whether the server's process is running, paused or down."""
 
     @property
     def disk(self) -> SimDisk:
-        """Its disk."""
+        """The server's simulated disk."""
 
     @property
     def clock(self) -> Clock:
-        """Its clock, to be read; ``set_clock`` and ``set_drift`` change it."""
+        """The server's clock, which must be changed only through ``set_clock`` and ``set_drift``."""
 
     def start(self) -> None:
-        """Start it where it is down."""
+        """Start the server if it is down."""
 
     def kill(self) -> None:
-        """End its process."""
+        """Kill the server's process."""
 
     def fail_power(self, fate: Fate, /) -> int:
-        """Take its power away."""
+        """Cut the server's power, and return the number of writes that were lost."""
 
     def cut_in_write(self, writes: int, cut: Action, /) -> None:
-        """Call ``cut`` in the middle of a step, after so many more ``writes``, instead of going on."""
+        """Let ``writes`` more writes complete, then interrupt the next write by calling ``cut``."""
 
     def pause(self) -> None:
-        """Stop its process."""
+        """Suspend the server's process."""
 
     def resume(self) -> None:
-        """Let its process go on."""
+        """Resume the server's suspended process."""
 
     def set_clock(self, by_ns: Nanos, /) -> None:
-        """Set its clock forward or back."""
+        """Move the server's clock forward or backward."""
 
     def set_drift(self, drift_ppm: int, /) -> None:
-        """Let its clock run faster or slower."""
+        """Make the server's clock run faster or slower."""
 
 
 class Deployment(Protocol):
-    """What faults strike: servers, clients, leaders, and what operators can ask for."""
+    """The system under test as faults see it, with its servers, clients, leader and operator commands."""
 
     @property
     def hosts(self) -> Sequence[Host]:
-        """The servers that there are now, in the order of their names."""
+        """The current servers, in name order."""
 
     @property
     def clients(self) -> Sequence[str]:
-        """The endpoints of the clients."""
+        """The network endpoints of the clients."""
 
     def leader(self) -> str | None:
-        """Return the server that leads the group under load, as far as a living server says so."""
+        """Return the running server that claims to lead the workload's Raft group, or None."""
 
     def step_down(self) -> None:
-        """Ask the leader to hand over."""
+        """Ask the current leader to step down."""
 
     def reshape(self, members: tuple[str, ...]) -> None:
-        """Ask for the group under load to be kept by exactly ``members``."""
+        """Request that the workload's Raft group consist of exactly ``members``."""
 
     def retire(self, server: str) -> None:
-        """Tell a server that it will be stopped soon."""
+        """Put a server into lame duck mode before it is stopped."""
 
     def configure(self, server: str, settings: Settings) -> None:
-        """Change the configuration of a server; one that is up reloads what can be reloaded."""
+        """Change a server's configuration. A running server applies the reloadable settings immediately."""
 
     def reinstall(self, server: str, release: Release) -> None:
-        """Let a server that is down follow the rules of another release when it starts."""
+        """Make a stopped server imitate another release from its next start."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What has come of one request of an operator."""
+    """The outcome of one operator request."""
 
     outcome: Outcome
     error: str = ""
@@ -131,31 +131,31 @@ class Reply:
 
 @runtime_checkable
 class Operated(Protocol):
-    """A cluster of whole servers, as its operator has it: machines, the API, and what monitoring shows."""
+    """The operator's interface to a complete cluster, covering provisioning, API requests and monitoring."""
 
     def add_server(self, instead_of: str) -> Host:
-        """Set up a machine under the next free name; clients find it where they found ``instead_of``, if any."""
+        """Add a server with the next free name. If ``instead_of`` is given, the new server takes over its clients."""
 
     def give_up(self, server: str) -> None:
-        """Count a server that is down among the hosts no more."""
+        """Permanently remove a stopped server from the list of hosts."""
 
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
-        """Ask once for what stands behind ``$JS.API.``, as a user of the account that may."""
+        """Send one request to ``$JS.API.<request>`` as a user of the account that is allowed to send it."""
 
     def members(self) -> Members:
-        """Return the members that the leader of the metadata knows to be committed; none where no server leads."""
+        """Return the meta group's committed membership, which is empty if the group has no leader."""
 
     def keeps(self, server: str) -> bool:
-        """Tell whether the leader of the metadata has a stream on ``server``, or on its way from or to it."""
+        """Return whether any stream is assigned to ``server``, or is moving to or from it."""
 
     def quorum_left(self) -> int:
-        """Return how many are most of the voters that were not given up, where those are no quorum; else 0."""
+        """Return the majority size of the surviving voters if they are too few for a quorum, and 0 otherwise."""
 
 
 @final
 @dataclass(slots=True)
 class FaultContext:
-    """Everything that a fault may need to strike and to be mended."""
+    """The shared state and helper methods for injecting and healing faults."""
 
     world: World
     network: Network
@@ -164,38 +164,40 @@ class FaultContext:
     rng: Rng
     heal_network: Weather
     step_ns: Nanos = 0
-    """What an event costs a server that nothing has befallen."""
+    """The time that a healthy server needs to process one event."""
     is_over: bool = False
-    """Whether everything has been mended for good."""
+    """Whether the fault phase has ended and all faults have been healed."""
     holders: dict[tuple[Held, str], set[FaultBase]] = field(default_factory=dict)
-    """The faults that keep a server in something."""
+    """Maps a state and a server name to the faults that hold the server in that state."""
     changes: dict[str, list[Action]] = field(default_factory=dict)
-    """By what is changed: how to set it right, and then each change that lasts."""
+    """Maps each changed setting to its restore function, followed by the changes that are still active."""
     owed: list[Action] = field(default_factory=list)
-    """What is done when everything is mended, unless its time comes sooner."""
+    """The scheduled actions that must run when all faults are healed, if they have not run by then."""
 
     @property
     def cluster(self) -> Operated:
-        """The deployment, for an ``Operation``: no plan has one for another kind."""
-        assert isinstance(self.deployment, Operated), "the nemesis refuses such a plan"
+        """The deployment as a complete cluster, which every ``Operation`` fault requires."""
+        assert isinstance(self.deployment, Operated), (
+            "the nemesis rejects plans with operator actions unless the deployment is a cluster"
+        )
         return self.deployment
 
     def resolve(self, targets: Iterable[str]) -> list[Host]:
-        """Return the servers that ``targets`` name, each once, in the order of their names."""
+        """Return the distinct servers that ``targets`` refers to, in name order."""
         names = {self.leader() if target == LEADER else target for target in targets}
         return [host for host in self.deployment.hosts if host.name in names]
 
     def leader(self) -> str | None:
-        """Return the leader, or where there is none, the first server that is up."""
+        """Return the leader or, if the group has no leader, the first server that is up."""
         up = (host.name for host in self.deployment.hosts if host.life is not ProcessState.DOWN)
         return self.deployment.leader() or next(up, None)
 
     def running(self, targets: Iterable[str]) -> list[Host]:
-        """Return those of ``targets`` that are up, paused or not."""
+        """Return the target servers that are running or paused."""
         return [host for host in self.resolve(targets) if host.life is not ProcessState.DOWN]
 
     def others(self, hosts: Iterable[Host]) -> list[str]:
-        """Return the names of all servers but ``hosts``."""
+        """Return the names of all servers except ``hosts``."""
         names = {host.name for host in hosts}
         return [host.name for host in self.deployment.hosts if host.name not in names]
 
@@ -204,11 +206,11 @@ class FaultContext:
         return both_ways([host.name for host in hosts], self.others(hosts))
 
     def hold(self, held: Held, host: Host, fault: FaultBase) -> None:
-        """Note that a fault keeps a server in something."""
+        """Record that a fault holds a server in the given state."""
         self.holders.setdefault((held, host.name), set()).add(fault)
 
     def release(self, held: Held, hosts: Iterable[Host], fault: FaultBase) -> list[Host]:
-        """End what a fault does to servers; return those that no other fault keeps in it."""
+        """Release a fault's hold on servers, and return the servers that no other fault holds in that state."""
         free: list[Host] = []
         for host in hosts:
             holders = self.holders.get((held, host.name), set())
@@ -218,7 +220,10 @@ class FaultContext:
         return free
 
     def impose(self, what: str, change: Action, restore: Action) -> Heal:
-        """Change something; the mend leaves it to the latest change that still lasts, or restores it."""
+        """Apply a change to a setting, and return a function that undoes the change.
+
+        Undoing the change reapplies the latest change that is still active, or restores the original setting.
+        """
         changes = self.changes.setdefault(what, [restore])
         changes.append(change)
         change()
@@ -232,45 +237,45 @@ class FaultContext:
         return heal
 
     def kill(self, host: Host, fault: FaultBase) -> None:
-        """End a server's process, where it has one, and keep it down until the fault brings it back."""
+        """Kill a server if it is up, and keep it down until the fault releases it."""
         self.hold(Held.DOWN, host, fault)
         if host.life is not ProcessState.DOWN:
             self.history.mark(Mark.KILLED, host.name)
             host.kill()
 
     def cut_power(self, host: Host, fate: Fate, fault: FaultBase) -> None:
-        """Take a machine's power away, and what it had not synced, even where its process had ended before."""
+        """Cut a server's power, which affects unsynced writes even if the server's process is already down."""
         self.hold(Held.DOWN, host, fault)
         lost = host.fail_power(fate)
         self.history.mark(Mark.POWER_FAILED, host.name, detail=f"{lost} writes lost")
 
     def start(self, host: Host) -> None:
-        """Start a server where it is down."""
+        """Start a server if it is down."""
         if host.life is ProcessState.DOWN:
             self.history.mark(Mark.STARTED, host.name)
             host.start()
 
     def bring_back(self, hosts: Iterable[Host], fault: FaultBase) -> None:
-        """Start those of ``hosts`` that are down, and that no other fault keeps down."""
+        """Restart the given servers, except for servers that another fault is keeping down."""
         for host in self.release(Held.DOWN, hosts, fault):
             self.start(host)
 
     def record_injected(self, hosts: Iterable[Host], detail: str) -> None:
-        """Note in the history what has befallen servers."""
+        """Record in the history that a fault was injected into the given servers."""
         for host in hosts:
             self.history.mark(Mark.STRUCK, host.name, detail=detail)
 
     def record_healed(self, hosts: Iterable[Host], detail: str) -> None:
-        """Note that it is over."""
+        """Record in the history that a fault was healed on the given servers."""
         for host in hosts:
             self.history.mark(Mark.MENDED, host.name, detail=detail)
 
     def after_ms(self, delay: Millis, action: Action) -> None:
-        """Run ``action`` later, unless everything has been mended by then."""
+        """Run ``action`` after a delay, unless the fault phase has ended by then."""
         self.world.after(delay * MILLISECOND, lambda: None if self.is_over else action())
 
     def after_ms_or_heal(self, delay: Millis, action: Action) -> None:
-        """Run ``action`` later, at the latest when everything is mended."""
+        """Run ``action`` after a delay or at the end of the fault phase, whichever comes first."""
 
         def pay() -> None:
             self.owed.remove(pay)
@@ -281,42 +286,42 @@ class FaultContext:
 
 
 class FaultBase(msgspec.Struct, frozen=True, tag_field="fault", forbid_unknown_fields=True):
-    """What every fault has: when it begins, how long it lasts, what it strikes, and its description in words."""
+    """The base class of all faults, each of which has a start time, a duration, targets and a description."""
 
     at_ms: Millis
     lasting_ms: Millis
 
     def servers(self) -> tuple[str, ...]:
-        """Return the servers that the fault names, or ``leader``."""
+        """Return the names of the servers that the fault targets, which can include ``leader``."""
         return ()
 
     def named_clients(self) -> tuple[str, ...]:
-        """Return the clients that the fault names."""
+        """Return the names of the clients that the fault targets."""
         return ()
 
     def needs_accounts(self) -> bool:
-        """Tell whether servers must be configured with accounts from the beginning."""
+        """Return whether the fault requires the servers to start with accounts configured."""
         return False
 
     def words(self) -> str:
-        """Say what happens, without the time."""
+        """Describe the fault, without its start time and duration."""
         raise NotImplementedError
 
     def inject(self, context: FaultContext) -> Heal:
-        """Let it happen; return what undoes it."""
+        """Inject the fault, and return a function that heals it."""
         raise NotImplementedError
 
 
 class Operation(FaultBase, frozen=True):
-    """What an operator does to a cluster of whole servers, and cannot do to anything else."""
+    """The base class of operator actions that require a cluster of complete JetStream servers."""
 
     def needs_accounts(self) -> bool:
         return True
 
 
 def nothing() -> None:
-    """Mend what needs no mending."""
+    """Do nothing, as the heal function of a fault that needs no healing."""
 
 
 def ignore(reply: Reply) -> None:
-    """Take an answer that changes nothing in what the operator does next."""
+    """Discard a reply that does not affect the operator's next step."""

@@ -1,1 +1,1 @@
-"""Mutation testing: inject bugs into the core and measure which of them the checkers, tests and traces detect."""
+"""Mutation testing, which injects bugs into the core and measures how many the checkers, tests and traces detect."""

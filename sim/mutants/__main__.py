@@ -1,4 +1,4 @@
-"""``python -m sim.mutants``."""
+"""The entry point of ``python -m sim.mutants``."""
 
 from __future__ import annotations
 

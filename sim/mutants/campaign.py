@@ -39,16 +39,16 @@ _RUN_SECONDS_MAX: Final = 300.0
 
 @final
 class Campaign(Target):
-    """Run each mutant's scenario in the simulator until a checker kills it, then shrink the failing plan."""
+    """Run each mutant's scenario in the simulator until a checker kills the mutant, then shrink the failing plan."""
 
     def add_options(self, parser: ArgumentParser) -> None:
         add = parser.add_argument
-        add("--seeds", type=int, default=100, metavar="N", help="the most runs for each mutant (default 100)")
+        add("--seeds", type=int, default=100, metavar="N", help="maximum runs per mutant (default 100)")
         add("--shrink-seconds", type=float, default=30, metavar="N", help="CPU time for shrinking a plan (default 30)")
-        add("--results", type=Path, metavar="FILE", help=f"save results there and reuse them (default {_RESULTS})")
+        add("--results", type=Path, metavar="FILE", help=f"file to save and reuse results (default {_RESULTS})")
 
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterator[Result]:
-        """Only a run of the catalogue saves its results by default and updates docs/sensitivity.md."""
+        """Run each mutant. Only a run of the built-in catalogue saves by default and updates docs/sensitivity.md."""
         path = args.results or (None if args.sources else _RESULTS)
         known = {result.name: result for result in read_results(path, Result)} if path else {}
         for mutant in mutants:
@@ -63,7 +63,7 @@ class Campaign(Target):
 
 
 def kill(mutant: Mutant, *, seeds: int, shrink_seconds: float) -> Result:
-    """Run at most ``seeds`` seeds until one fails, then shrink its plan for at most ``shrink_seconds`` of CPU time."""
+    """Run up to ``seeds`` seeds until one fails, then shrink its plan for up to ``shrink_seconds`` of CPU time."""
     began = process_time()
     for seed in range(seeds):
         try:
@@ -91,7 +91,7 @@ def attempt(mutant: Mutant, seed: int, plan: Plan | None = None) -> Run:
 
 
 def _shrunk(mutant: Mutant, failing: Run, deadline: float) -> Plan:
-    """Shrink towards the violation that shows soonest."""
+    """Shrink a failing plan, preferring a violation that can be detected as soon as it occurs."""
     kind = failing.result.kind
     worst = [verdict.property_id for verdict in failing.result.verdicts if verdict.kind is kind]
     failure = Failure(kind, next((name for name in worst if name in AT_ONCE), worst[0]))
@@ -105,7 +105,7 @@ def _shrunk(mutant: Mutant, failing: Run, deadline: float) -> Plan:
 
 
 def raft_rules(patch: Patch) -> RaftRules:
-    """Return the rules with the patch's switch turned on."""
+    """Return Raft rules in which the deliberate bug named by the patch's ``switch`` is enabled."""
     if patch.switch not in (known := [field.name for field in fields(RaftRules)]):
         raise BadInputError(f"{patch.switch!r} is not a switch; choose one of {', '.join(known)}")
     return RaftRules(**{patch.switch: True})

@@ -1,7 +1,7 @@
-"""``python -m sim.mutants --reach``: count how often each scenario triggers a mutant, and how often that kills it.
+"""``python -m sim.mutants --reach``: count how often each scenario triggers and kills each mutant.
 
-Runs are deterministic, so a mutant was not triggered if its history equals that of the unmutated build.  For the same
-reason a run is repeated only with the mutants whose sites it covers (``sim.mutants.probes``).
+Runs are deterministic, so a mutant was not triggered if its history equals the history of the unmutated build. For the
+same reason, a run is repeated only with the mutants whose sites the run covers (``sim.mutants.probes``).
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ from sim.scenarios.scenario import Scenario, collect_garbage, generate_plan, run
 PACKAGES: Final = ("stream", "consumer", "raft", "storage", "replica", "jetstream", "cluster")
 """The packages whose modules are mutated."""
 _NOT_SIMULATED: Final = frozenset({"cluster.founding", "cluster.frames", "cluster.hello"})
-"""Simulated routes have no framing or handshake, and the founding members are given."""
+"""The modules that the simulator does not run.
+
+Simulated routes have no framing or handshake, and the initial cluster members are fixed.
+"""
 SEED_CORPUS: Final = "tour"
 """The value of ``--scenario`` that selects the plans of the seed corpus."""
 ALL_SCRIPTS: Final = "round"
@@ -52,21 +55,24 @@ SCENARIOS: Final = (
 )
 _MODEL_ONLY: Final = frozenset({"fork", "fingerprint"})
 _SOLO_RUNS: Final = 1
-"""How many runs a generated mutant gets alone.  Most are killed in the first run that covers them."""
+"""The number of runs in which a generated mutant is tested alone.
+
+Most mutants die in the first run that covers them.
+"""
 _SLOWDOWN_MAX: Final = 10
 _GRACE_SECONDS: Final = 5.0
-"""A mutated run may take this much CPU time, plus ``_SLOWDOWN_MAX`` times that of the unmutated run."""
+"""The CPU time that a mutated run may use in addition to ``_SLOWDOWN_MAX`` times the time of the unmutated run."""
 
 
 @final
 class Counts(msgspec.Struct, frozen=True):
-    """What the runs of one scenario did to one mutant.  No more runs are made after the first violation."""
+    """The results of one scenario's runs against one mutant. Testing stops at the first violation."""
 
     name: str
     scenario: str
     runs: int
     differ: int
-    """Runs with only this mutant whose history differs from that of the unmutated build."""
+    """The number of runs with only this mutant whose history differs from that of the unmutated build."""
     killed: int = msgspec.field(name="objected")
     by: tuple[str, ...] = ()
     """The properties that the mutant violates and the unmutated build does not."""
@@ -81,13 +87,13 @@ class _Run(NamedTuple):
 class _Trial(NamedTuple):
     plan: Plan
     column: str
-    """The plan's scenario, ``SEED_CORPUS`` or ``ALL_SCRIPTS``."""
+    """The results column, which is the plan's scenario name, ``SEED_CORPUS`` or ``ALL_SCRIPTS``."""
     unmutated: _Run
 
 
 @final
 class Coverage(Target):
-    """Count how often each scenario triggers and kills hand-written and generated mutants."""
+    """Count how often each scenario triggers and kills the mutants from patch files and the generated mutants."""
 
     def add_options(self, parser: ArgumentParser) -> None:
         add = partial(parser.add_argument, metavar="N")
@@ -95,8 +101,8 @@ class Coverage(Target):
         add("--seeds", type=int, default=100, help="runs of each scenario (default 100)")
         add("--rules", type=int, default=100, help="how many mutants to generate (default 100)")
         add("--sample", type=int, default=1, help="the seed that chooses the generated mutants (default 1)")
-        add("--module", action="append", metavar="MODULE", help="generate mutants of these (default: the whole core)")
-        add("--tries", type=int, default=20, help="runs for each hand-written mutant (default 20)")
+        add("--module", action="append", metavar="MODULE", help="a module to mutate (default: the whole core)")
+        add("--tries", type=int, default=20, help="runs for each mutant from a patch file (default 20)")
         add("--results", type=Path, default="build/reach.jsonl", metavar="FILE", help="default: %(default)s")
         parser.add_argument("--any", action="store_true", help="skip the other scenarios after a mutant is killed")
 
@@ -134,7 +140,7 @@ def _plans(scenarios: Sequence[str], seeds: int) -> Iterator[tuple[Plan, str]]:
 
 
 def simulated_mutants(modules: Sequence[str]) -> list[Mutant]:
-    """Return the generated mutants of the modules, except in functions that only the model checker calls."""
+    """Return the generated mutants of the modules, skipping functions that only the model checker calls."""
     everything = (mutant for module in modules for mutant in mutants_of(module))
     return [mutant for mutant in everything if mutant.function.rpartition(".")[2] not in _MODEL_ONLY]
 
@@ -159,11 +165,12 @@ def core_modules() -> list[str]:
 
 @final
 class Survey:
-    """Counts, one plan at a time, which mutants change the history and which are killed.
+    """Counts, one plan at a time, which mutants change the history and which mutants are killed.
 
-    A mutant runs alone in the first runs that cover it.  After that, surviving generated mutants share their runs, and
-    a shared run is bisected if it shows something new.  Hand-written mutants always run alone, at most ``tries`` times.
-    With ``anywhere``, a mutant that one scenario has killed is not tried in the others.
+    A mutant is tested alone in the first runs that cover it. After that, surviving generated mutants are applied
+    together, and the set is bisected if a run shows a new difference or violation. Mutants from patch files are always
+    tested alone, at most ``tries`` times. If ``anywhere`` is true, a mutant that one scenario has killed is not tested
+    in other scenarios.
     """
 
     def __init__(self, mutants: Sequence[Mutant], *, tries: int, anywhere: bool = False) -> None:
@@ -179,11 +186,11 @@ class Survey:
 
     @property
     def rows(self) -> list[Counts]:
-        """The counts so far."""
+        """The counts collected so far."""
         return list(self._rows.values())
 
     def add(self, plan: Plan, scenario: str = "") -> None:
-        """Run a plan, and count it under ``scenario`` or, by default, under its own scenario."""
+        """Run a plan and count the results under ``scenario``, which defaults to the plan's own scenario."""
         scenario = scenario or plan.scenario
         self._runs += 1
         left = [mutant for mutant in self._mutants if self._key(mutant, scenario) not in self._killed]
@@ -203,7 +210,7 @@ class Survey:
                 self._try([mutant], trial)
             elif mutant.operator:
                 pool, function = shared[key in self._triggered], (mutant.module, mutant.function)
-                if function not in pool or self._runs % 2:  # the mutants of one function could overlap
+                if function not in pool or self._runs % 2:  # Two mutants of the same function could overlap.
                     pool[function] = mutant
         for pool in shared.values():
             self._try(list(pool.values()), trial)
@@ -235,7 +242,7 @@ class Survey:
 
 
 def table(rows: Sequence[Counts]) -> Iterator[str]:
-    """Yield a line for each mutant with two counts for each scenario, then the totals."""
+    """Yield a table row for each mutant with two counts per scenario, followed by the totals."""
     by_mutant: dict[str, dict[str, Counts]] = {}
     for row in rows:
         by_mutant.setdefault(row.name, {})[row.scenario] = row

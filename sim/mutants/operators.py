@@ -1,7 +1,7 @@
-"""Mutation operators: generate every small bug of a few kinds that the functions of a module could have.
+"""Mutation operators, which generate small bugs of a few kinds in every function of a module.
 
-Each mutant changes one expression or one statement.  Code that no client can observe is not mutated: assertions,
-functions that only assertions need, log lines, error messages, docstrings and annotations.
+Each mutant changes one expression or one statement. Code that clients cannot observe is not mutated. This excludes
+assertions and their helper functions, log lines, error messages, docstrings and annotations.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 from sim.mutants.patch import Edit, Function, Mutant, Source, source_of
 
 Change: TypeAlias = tuple[str, ast.stmt | ast.expr, ast.stmt | ast.expr]
-"""The operator, the node that it changes, and the replacement."""
+"""A mutation, given as the operator's name, the original AST node and its replacement."""
 
 _BOUNDARIES: Final[dict[type[ast.cmpop], type[ast.cmpop]]] = {
     ast.Lt: ast.LtE,
@@ -34,7 +34,7 @@ _OPPOSITES: Final[dict[type[ast.cmpop], type[ast.cmpop]]] = {
 _SIGNS: Final[dict[type[ast.operator], type[ast.operator]]] = {ast.Add: ast.Sub, ast.Sub: ast.Add}
 _EXTREMES: Final = {"min": "max", "max": "min"}
 _UNOBSERVABLE: Final = frozenset({"__repr__", "__str__", "check_invariants"})
-"""Functions that only format text or only assert."""
+"""The functions that are not mutated because they only format text or check assertions."""
 
 
 def mutants_of(module: str, source: Source | None = None) -> list[Mutant]:
@@ -83,7 +83,7 @@ def _nodes(node: ast.AST) -> Iterator[ast.AST]:
         case ast.Assert() | ast.JoinedStr() | ast.Expr(value=ast.Constant()):
             return
         case ast.Expr(value=ast.Call(args=[ast.Attribute(value=ast.Name(id="Level")), *_])):
-            return  # a log line
+            return  # Log lines are not mutated.
         case ast.AnnAssign(value=value):
             children: Iterable[ast.AST] = [value] if value else []
         case ast.Raise():

@@ -1,7 +1,8 @@
-"""The patch format for injecting a bug, and the mechanism that applies it.
+"""The patch format for injecting a bug, and the mechanism that applies a patch.
 
-A patch changes the source text of one function.  ``applied`` compiles that text and swaps the function's code object,
-so every module that has imported the function sees the bug and no file changes.  A compiled core cannot be patched.
+A patch changes the source text of one function. ``applied`` compiles the changed text and swaps the function's code
+object. Every module that has imported the function therefore sees the bug, and no file is modified. A compiled core
+cannot be patched.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ from sim.plans.actions import Action
 Function: TypeAlias = ast.FunctionDef | ast.AsyncFunctionDef
 
 CATALOGUE: Final = Path(__file__).with_name("catalogue.yaml")
-"""The hand-written mutants that the simulator's checkers must kill."""
+"""The patch file with the mutants that the simulator's checkers must kill."""
 
 
 @final
@@ -68,17 +69,17 @@ class Edit(NamedTuple):
 @final
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One bug, located in the current source.  A mutant that only sets a ``RaftRules`` switch has no edit."""
+    """An injected bug and its location in the source. A mutant that only sets a ``RaftRules`` switch has no edit."""
 
     name: str
     identity: str = ""
-    """Identifies the mutant without a line number, so it stays the same if the function moves."""
+    """An identifier without a line number, which stays the same if the mutated function moves."""
     module: str = ""
     function: str = ""
-    """The qualified name, such as ``MessageStore.add``."""
+    """The qualified name of the mutated function, such as ``MessageStore.add``."""
     line: int = 0
     operator: str = ""
-    """The mutation operator that generated the mutant; empty for a hand-written one."""
+    """The mutation operator that generated the mutant, or an empty string if the mutant comes from a patch file."""
     before: str = ""
     after: str = ""
     edit: Edit | None = field(default=None, repr=False)
@@ -87,24 +88,24 @@ class Mutant:
     @property
     def story(self) -> str:
         """A sentence that describes the bug."""
-        what = f"omits `{self.before}`" if self.after == "pass" else f"has `{self.after}` for `{self.before}`"
+        what = f"omits `{self.before}`" if self.after == "pass" else f"uses `{self.after}` instead of `{self.before}`"
         return self.patch.story or f"{self.function} of {self.module} {what} in line {self.line}."
 
     def matches(self, text: str) -> bool:
-        """Return whether ``text`` is part of the name, the former name, or a generated mutant's identity."""
+        """Return whether ``text`` occurs in the mutant's name, former name or, for a generated mutant, identity."""
         return text in self.name or text in (self.identity if self.operator else self.patch.alias)
 
 
 @final
 class Source:
-    """The text of a module, with its functions by qualified name."""
+    """The source text of a module, with its functions listed by qualified name."""
 
     def __init__(self, text: str) -> None:
         self.data = text.encode()
         self.tree = ast.parse(text)
         self.functions = list(_functions(self.tree, ""))
         self.starts = [0, 0, *accumulate(map(len, self.data.splitlines(keepends=True)))]
-        """The byte offset of each line, by its number."""
+        """The byte offset at which each line starts, indexed by line number."""
 
     def span(self, node: ast.stmt | ast.expr) -> tuple[int, int]:
         """Return the byte offsets at which a node begins and ends."""
@@ -125,7 +126,7 @@ class Source:
         return bytes(code)
 
     def edited(self, edits: Sequence[Edit]) -> bytes:
-        """Return the text with the edits made; raise ``BadInputError`` if two of them overlap."""
+        """Return the source text with the edits applied, or raise ``BadInputError`` if two edits overlap."""
         data, ordered = self.data, sorted(edits)
         if any(first.end > second.begin for first, second in pairwise(ordered)):
             raise BadInputError("two patches change the same text: move one of them to another file")
@@ -172,14 +173,14 @@ def load(path: Path = CATALOGUE) -> list[Mutant]:
 
 
 def locate(patch: Patch, name: str = "patch", source: Source | None = None) -> Mutant:
-    """Return the mutant that a patch makes of its module.  ``name`` is used if the patch has none."""
+    """Locate a patch in its module and return the mutant. ``name`` is used if the patch has no name."""
     name = patch.name or name
     if [patch.faulty is not None, *map(bool, (patch.insert, patch.append, patch.switch))].count(True) != 1:
-        raise BadInputError("it needs exactly one of `faulty`, `insert`, `append` and `switch`")
+        raise BadInputError("a patch needs exactly one of `faulty`, `insert`, `append` and `switch`")
     if patch.switch:
         return Mutant(name, patch=patch)
     if not (patch.sound or (patch.function and patch.faulty is None)):
-        raise BadInputError("it needs `sound`, the text to look for")
+        raise BadInputError("a patch needs `sound`, the source text to search for")
     source = source or source_of(patch.module)
     scope = next((node for each, node in source.functions if each == patch.function), None)
     if patch.function and scope is None:
@@ -206,7 +207,7 @@ def _edit(patch: Patch, source: Source, scope: Function | None) -> Edit:
     begin, end = (0, len(source.data)) if scope is None else source.span(scope)
     found = list(re.compile(re.escape(patch.sound.encode())).finditer(source.data, begin, end))
     faulty = patch.faulty or ""
-    if len(found) != 1:  # look again, this time ignoring comments, docstrings and white space
+    if len(found) != 1:  # Search again, ignoring comments, docstrings and whitespace.
         tokens = map(re.escape, re.findall(rb"\w+|\S", patch.sound.encode()))
         found = list(re.compile(rb"\s*".join(tokens)).finditer(source.without_prose(), begin, end))
         faulty = faulty.strip()
@@ -236,7 +237,7 @@ def _is_docstring(node: ast.AST) -> bool:
 
 @contextmanager
 def applied(*mutants: Mutant) -> Iterator[None]:
-    """Give the core of this process the mutants' bugs for the duration of the block."""
+    """Inject the mutants' bugs into this process for the duration of the block."""
     edits: dict[tuple[str, str], tuple[Edit, ...]] = {}
     for mutant in mutants:
         if mutant.edit is not None:
@@ -254,7 +255,7 @@ def _mutated_code(module: str, function: str, edits: tuple[Edit, ...]) -> CodeTy
 
 
 def code_of(module: CodeType, function: str) -> CodeType:
-    """Return the code of a function that a module or one of its classes defines."""
+    """Return the code object of a function or method, given the code object of its module."""
     code = module
     for name in function.split("."):
         code = next(each for each in code.co_consts if isinstance(each, CodeType) and each.co_name == name)
@@ -263,7 +264,7 @@ def code_of(module: CodeType, function: str) -> CodeType:
 
 @contextmanager
 def running(module: str, function: str, code: CodeType) -> Iterator[None]:
-    """Make a function run other code for the duration of the block."""
+    """Replace a function's code object for the duration of the block."""
     found: object = import_module(module)
     for name in function.split("."):
         found = vars(found)[name]
@@ -279,7 +280,10 @@ def running(module: str, function: str, code: CodeType) -> Iterator[None]:
 
 
 class TimeLimitError(BaseException):
-    """A run exceeded its CPU time.  It is not an ``Exception``, so no handler for failures of the core catches it."""
+    """A run exceeded its CPU time limit.
+
+    This class does not derive from ``Exception``, so the handlers for failures in the core do not catch it.
+    """
 
 
 @contextmanager

@@ -1,7 +1,8 @@
-"""Coverage probes: instrument the unmutated core to find out cheaply which mutation sites a run covers.
+"""Coverage probes, which instrument the unmutated core to find out cheaply which mutation sites a run covers.
 
-A probe sits at a mutation site and changes no behaviour.  The probe of a boundary mutant (``<`` for ``<=``) fires only
-if both operands are equal, because the mutant behaves like the original in all other cases.
+A probe is inserted at a mutation site and does not change the program's behaviour. A boundary mutant, such as ``<`` in
+place of ``<=``, differs from the original only if both operands are equal. The probe of a boundary mutant therefore
+fires only for equal operands.
 """
 
 from __future__ import annotations
@@ -17,10 +18,10 @@ from sim.mutants.patch import Mutant, code_of, path_of, running
 
 T = TypeVar("T")
 _Sites: TypeAlias = dict[tuple[int, str], list[tuple[int, Mutant]]]
-"""The numbered mutants of a module, by line and by the code that they change."""
+"""The numbered mutants of a module, keyed by line number and by the code that they change."""
 
 _NAME: Final = "_probes_"
-"""The global name of the probes in an instrumented module."""
+"""The name of the global variable that holds the probes in an instrumented module."""
 
 
 @final
@@ -32,7 +33,7 @@ class Probes:
         self._covered: set[int] = set()
         self._left: dict[int, list[object]] = {}
         self.note = self._covered.add
-        """Records that a mutation site is covered."""
+        """The function that a probe calls to record that its mutation site was covered."""
         sites: dict[str, _Sites] = {}
         for number, mutant in enumerate(mutants):
             sites.setdefault(mutant.module, {}).setdefault((mutant.line, mutant.before), []).append((number, mutant))
@@ -41,7 +42,10 @@ class Probes:
 
     @contextmanager
     def watching(self) -> Iterator[set[str]]:
-        """Install the probes.  After the block, the set names the covered mutants that ``take`` has not returned."""
+        """Install the probes for the duration of the block.
+
+        After the block, the yielded set holds the names of the covered mutants that ``take`` has not already returned.
+        """
         names: set[str] = set()
         self._covered.clear()
         with ExitStack() as stack:
@@ -79,14 +83,14 @@ def _probed(module: str, sites: _Sites) -> CodeType:
 
 @final
 class _Prober(ast.NodeTransformer):
-    """Inserts probes into a module."""
+    """An AST transformer that inserts coverage probes into a module."""
 
     def __init__(self, sites: _Sites) -> None:
         self._sites = sites
         self._lines = {line for line, _ in sites}
 
     def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
-        if isinstance(node, ast.Match):  # a pattern cannot contain a call, so the match statement gets its probes
+        if isinstance(node, ast.Match):  # A pattern cannot contain a call, so its probes precede the match statement.
             inner = (each for case in node.cases for each in ast.walk(case.pattern))
             here = [found for each in inner for found in self._at(each)]
         elif isinstance(node, ast.pattern):
@@ -106,7 +110,8 @@ class _Prober(ast.NodeTransformer):
         return [*(ast.copy_location(ast.Expr(note), node) for note in notes), probed] if notes else probed
 
     def _at(self, node: ast.AST) -> list[tuple[int, Mutant]]:
-        is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)  # its text may equal that of a site
+        # An assignment target can have the same text as a mutation site.
+        is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)
         if isinstance(node, ast.stmt | ast.expr) and node.lineno in self._lines and not is_target:
             return self._sites.get((node.lineno, ast.unparse(node)), [])
         return []

@@ -1,6 +1,7 @@
-"""``python -m sim.mutants``: choose mutants, run them against a target, and report which are killed.
+"""``python -m sim.mutants``: select mutants, run them against a target, and report which mutants are killed.
 
-A ``Target`` is whatever tries to kill the mutants.  The targets ``tests`` and ``conform`` need a source checkout.
+A ``Target`` is a test method that tries to kill the mutants. The targets ``tests`` and ``conform`` need a source
+checkout.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from sim.plans.plan import Plan
 T = TypeVar("T")
 
 TIMEOUT: Final = "never ends"
-"""Takes the place of a checker's name if a mutant was killed by exceeding its time limit."""
+"""Reported in place of a checker's name if a mutant was killed by exceeding its time limit."""
 _TARGETS: Final = {
     "sim": "sim.mutants.campaign:Campaign",
     "reach": "sim.mutants.coverage:Coverage",
@@ -37,7 +38,7 @@ _TARGETS: Final = {
 
 @final
 class Result(msgspec.Struct, frozen=True):
-    """What happened to one mutant.  It survived if ``killed_by`` is empty."""
+    """The result of testing one mutant. The mutant survived if ``killed_by`` is empty."""
 
     name: str
     killed_by: tuple[str, ...] = msgspec.field(default=(), name="found_by")
@@ -52,13 +53,13 @@ class Result(msgspec.Struct, frozen=True):
 
 
 class Target:
-    """Something that tries to kill mutants.  The docstring of a subclass appears in ``--help``."""
+    """A test method that tries to kill mutants. The docstring of a subclass appears in ``--help``."""
 
     sources: Sequence[str] = (str(CATALOGUE),)
-    """The mutants to run if the command line names none."""
+    """The default sources of mutants, which are used if the command line names no source."""
 
     def add_options(self, parser: ArgumentParser) -> None:
-        """Add the target's own options.  They replace common options of the same name."""
+        """Add the target's command-line options, which override common options of the same name."""
 
     def select(self, args: Namespace) -> list[Mutant]:
         """Return the mutants that the command line names."""
@@ -72,7 +73,10 @@ class Target:
         return [*chain(*named), *(default[number] for number in numbers)] if numbers else default
 
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterable[Result]:
-        """Return a result for each mutant that counts towards the score.  A generator gets a progress indicator."""
+        """Return a result for each mutant that counts towards the score.
+
+        If the method is a generator, the command shows its progress.
+        """
         raise NotImplementedError
 
 
@@ -84,7 +88,8 @@ def _mutants_in(source: str, args: Namespace) -> list[Mutant]:
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Return 0 if enough mutants were killed, 1 if too many survived, and 2 for bad input."""
-    before = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that targets stop their processes
+    # Treat SIGTERM as an interrupt, so that targets stop their child processes.
+    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         target, args = _parse(argv)
         mutants = _selected(target, args)
@@ -101,7 +106,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 def _parse(argv: Sequence[str] | None) -> tuple[Target, Namespace]:
     parser = ArgumentParser(prog="python -m sim.mutants", add_help=False, conflict_handler="resolve")
     add = parser.add_argument
-    add("--against", choices=_TARGETS, default="sim", help="what tries to kill the mutants (default sim)")
+    add("--against", choices=_TARGETS, default="sim", help="how to test the mutants (default sim)")
     add("--reach", dest="against", action="store_const", const="reach", help="the same as --against reach")
     parser.allow_abbrev = False
     name = parser.parse_known_args(argv)[0].against
@@ -126,7 +131,7 @@ def _parse(argv: Sequence[str] | None) -> tuple[Target, Namespace]:
         type=int,
         default=100,
         metavar="PERCENT",
-        help="exit with 1 if fewer are killed (default %(default)s)",
+        help="exit with status 1 if a smaller percentage of mutants is killed (default %(default)s)",
     )
     target.add_options(parser)
     return target, parser.parse_intermixed_args(argv)

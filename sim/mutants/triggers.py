@@ -1,4 +1,4 @@
-"""Triggers: fault schedules that create the rare situation in which a particular mutant misbehaves."""
+"""Triggers are fault schedules that create the rare situation in which a particular mutant misbehaves."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def _dark_elections(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault,
 
 
 def _restarted_candidates(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-    """Isolate a server so that it campaigns repeatedly, and kill it meanwhile."""
+    """Isolate a server so that it starts repeated elections, and kill it during the partition."""
     alone = servers[rng.below(len(servers))]
     return (Partition(at, 9_900, (alone,)), Kill(at + rng.between(5_000, 7_000), 100, alone))
 
@@ -52,7 +52,7 @@ def _returning_leaders(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fau
 
 
 def _lonely_leaders(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-    """Isolate a leader from the other servers, but not from clients, until another server leads."""
+    """Isolate the leader from the other servers, but not from clients, until a new leader is elected."""
     del servers
     return (Partition(at, rng.between(10_000, 14_000), (LEADER,)),)
 
@@ -113,4 +113,4 @@ TRIGGERS: Final[dict[str, Planner]] = {
     "late_snapshots": with_recurring_faults("", "", _late_snapshots).plan,
     "clocks_ahead": with_recurring_faults("", "", _clocks_ahead).plan,
 }
-"""The values of a patch's ``trigger`` field."""
+"""The valid values of a patch's ``trigger`` field, and their plan generators."""

@@ -1,1 +1,1 @@
-"""A run as data: ``plan`` with the ``actions`` of clients and the faults, which ``nemesis`` carries out."""
+"""Plans describe a simulated run as data: ``actions`` defines the workload, and ``nemesis`` injects the faults."""

@@ -1,7 +1,8 @@
-"""What clients do in a run, as data: publish, pull, add a stream or a consumer, scale, crash.
+"""The client actions that a plan can contain, such as publishing, pulling, and creating streams and consumers.
 
-Times are whole milliseconds since the beginning of the run.  An action that uses a stream or a consumer which the same
-plan adds waits until it is there, so that a plan need not guess how long the first election takes.
+Times are whole milliseconds since the start of the run. If an action uses a stream or consumer that the same plan
+creates, the action waits until that stream or consumer exists. A plan therefore does not have to predict how long the
+first election takes.
 """
 
 from __future__ import annotations
@@ -17,45 +18,45 @@ from sim.wording import counted
 STREAM: Final = "ORDERS"
 CONSUMER: Final = "worker"
 ADMINISTRATOR: Final = "admin"
-"""The endpoint of the client that adds and changes streams and consumers."""
+"""The endpoint name of the client that creates and updates streams and consumers."""
 RECORDED_TRACES: Final = 1_000
-"""Of so many random traces of each kind the answers are recorded (``refjs.conform.families.recorded``)."""
+"""The number of random traces of each kind that have recorded responses (``refjs.conform.families.recorded``)."""
 
 
 @unique
 class Ids(StrEnum):
-    """Which ``Nats-Msg-Id`` a publisher's messages carry."""
+    """Selects how a publisher sets the ``Nats-Msg-Id`` header."""
 
     OWN = "own"
-    """Each message has an ID of its own, and is tried again under it until it is answered."""
+    """Each message has a unique ID, and is retried with the same ID until the server responds."""
     SHARED = "shared"
-    """The n-th message has the ID of every other such publisher's n-th: one of them is stored."""
+    """All publishers in this mode use the same ID for their n-th message, so only one of the messages is stored."""
     NONE = "none"
-    """No IDs: a publish whose outcome is unknown is not tried again, for that might store it twice."""
+    """Messages have no IDs, so a publish with an unknown outcome is not retried, to avoid storing it twice."""
 
 
 @unique
 class Ending(StrEnum):
-    """How servers end that a client has restarted."""
+    """Selects how the servers are stopped when a script restarts them."""
 
     KILL = "kill"
     POWER = "power"
-    """They lose what they have not synced; a lone server only where the script has no consumers, else it is killed."""
+    """The servers lose their unsynced writes. If the script uses consumers, a standalone server is killed instead."""
     LOST_DISK = "lost_disk"
-    """They are killed; where three or more keep the streams, one of them comes back with an empty disk."""
+    """The servers are killed. If the streams have three or more replicas, one server restarts with an empty disk."""
 
 
 class _Action(msgspec.Struct, frozen=True, tag_field="do", forbid_unknown_fields=True):
-    """What every action has: when it begins."""
+    """The base class of all client actions, each of which has a start time."""
 
     at_ms: Millis
 
 
 @final
 class AddStream(_Action, tag="add_stream", frozen=True):
-    """A stream is created: one that is published to, one that is the mirror of another, or one with sources.
+    """An administrator creates a stream, which can be a mirror or have sources.
 
-    ``config`` holds whatever else its configuration says, as the JetStream API spells it.
+    ``config`` holds any other stream settings, under their JetStream API names.
     """
 
     stream: Name = STREAM
@@ -67,7 +68,7 @@ class AddStream(_Action, tag="add_stream", frozen=True):
 
 @final
 class AddConsumer(_Action, tag="add_consumer", frozen=True):
-    """A durable consumer is created; ``config`` holds whatever else its configuration says."""
+    """An administrator creates a durable consumer. ``config`` holds any other consumer settings."""
 
     stream: Name = STREAM
     consumer: Name = CONSUMER
@@ -76,7 +77,7 @@ class AddConsumer(_Action, tag="add_consumer", frozen=True):
 
 @final
 class Scale(_Action, tag="scale", frozen=True):
-    """A stream gets another number of replicas."""
+    """An administrator changes the number of replicas of a stream."""
 
     replicas: Count
     stream: Name = STREAM
@@ -84,9 +85,10 @@ class Scale(_Action, tag="scale", frozen=True):
 
 @final
 class Publish(_Action, tag="publish", frozen=True):
-    """A client publishes ``count`` messages, the next ``every_ms`` after the answer to the last.
+    """A client publishes ``count`` messages, and waits ``every_ms`` after each response.
 
-    One message in ``again_one_in`` is published once more after its acknowledgement, as a duplicate; 0 is never.
+    If ``again_one_in`` is n, one in n messages is republished as a duplicate after it is acknowledged. The value 0
+    disables duplicates.
     """
 
     client: Name
@@ -95,17 +97,20 @@ class Publish(_Action, tag="publish", frozen=True):
     ids: Ids = Ids.OWN
     again_one_in: Number = 0
     again_after_ms: Millis = 0
-    """How long after its acknowledgement a message comes again, where that is later than the next would."""
+    """The delay between an acknowledgement and the duplicate publish, if it should be longer than ``every_ms``."""
     stream: Name = STREAM
     subject: Token = ""
-    """Where to, if not to ``orders.new`` for the stream ``ORDERS``."""
+    """The subject to publish to. The default for the stream ``ORDERS`` is ``orders.new``."""
     padding: Padding = 0
-    """How many bytes each message carries beside its value, in a header."""
+    """The number of padding bytes that each message carries in a header."""
 
 
 @final
 class Pull(_Action, tag="pull", frozen=True):
-    """A client pulls batches until the end, and acknowledges each message ``work_ms`` after it came (a double ack)."""
+    """A client pulls batches of messages until the run ends.
+
+    The client acknowledges each message after ``work_ms``, and waits for the server to confirm the ack.
+    """
 
     client: Name
     batch: Count = 10
@@ -116,7 +121,7 @@ class Pull(_Action, tag="pull", frozen=True):
 
 @final
 class Crash(_Action, tag="crash", frozen=True):
-    """A client ends without a word, and starts again afterwards; what it waited for it never learns."""
+    """A client crashes and restarts after ``lasting_ms``. The outcomes of its in-flight requests remain unknown."""
 
     client: Name
     lasting_ms: Millis
@@ -124,9 +129,10 @@ class Crash(_Action, tag="crash", frozen=True):
 
 @final
 class Ask(_Action, tag="ask", frozen=True):
-    """The JetStream API is asked for something else, until it agrees, after everything that was asked for before.
+    """An administrator sends an arbitrary JetStream API request, and retries it until it succeeds.
 
-    ``request`` is the subject behind ``$JS.API.``, as in ``STREAM.PURGE.ORDERS``; ``body`` what it is asked with.
+    The request is sent after all earlier setup requests. ``request`` is the subject without the ``$JS.API.`` prefix,
+    such as ``STREAM.PURGE.ORDERS``, and ``body`` is the JSON payload.
     """
 
     request: Token
@@ -135,7 +141,10 @@ class Ask(_Action, tag="ask", frozen=True):
 
 @final
 class Contend(_Action, tag="contend", frozen=True):
-    """A client reads the last message of a key, and writes the next if no other client did; then another key's."""
+    """A client performs compare-and-set writes on several keys in turn.
+
+    The client reads a key's last message, and its write succeeds only if no other client has written to the key since.
+    """
 
     client: Name
     count: Count
@@ -146,9 +155,9 @@ class Contend(_Action, tag="contend", frozen=True):
 
 @final
 class KeyValue(_Action, tag="key_value", frozen=True):
-    """A client uses a stream as a key-value bucket: it puts and updates keys in turn, deletes them and purges them.
+    """A client uses a stream as a key-value bucket, and puts, updates, deletes and purges keys in turn.
 
-    The stream needs ``allow_rollup_hdrs``.
+    The stream must have ``allow_rollup_hdrs`` enabled.
     """
 
     client: Name
@@ -160,7 +169,10 @@ class KeyValue(_Action, tag="key_value", frozen=True):
 
 @final
 class Burst(_Action, tag="burst", frozen=True):
-    """A client sends ``size`` messages in a row without waiting for answers, as an atomic batch where it says so."""
+    """A client publishes bursts of ``size`` messages without waiting for acknowledgements.
+
+    If ``atomic`` is true, each burst is an atomic batch.
+    """
 
     client: Name
     count: Count
@@ -169,18 +181,18 @@ class Burst(_Action, tag="burst", frozen=True):
     atomic: bool = False
     stream: Name = STREAM
     together: bool = False
-    """Whether they leave in one write, so that the server has them in one turn."""
+    """If true, each burst is sent in a single write, so the server processes the burst in one step."""
     headed_one_in: Number = 0
-    """One in so many has a header, and takes another way through the server than those around it."""
+    """One in n messages has a header, and therefore takes a different code path in the server."""
 
 
 @final
 class Send(_Action, tag="send", frozen=True):
-    """A client creates a stream of its own, and sends it messages that ask the servers for more than to be stored.
+    """A client creates its own stream and publishes messages that use special features of the server.
 
-    ``config`` holds whatever else the stream's configuration says, ``headers`` what the messages ask for, such as
-    ``Nats-TTL``, ``Nats-Incr`` or ``Nats-Schedule``.  In the end the client removes its schedules, and the replicas
-    must agree on what has become of everything.
+    ``config`` holds any other stream settings. ``headers`` holds the message headers, such as ``Nats-TTL``,
+    ``Nats-Incr`` or ``Nats-Schedule``. At the end of the run, the client removes its schedules, and all replicas must
+    have the same contents.
     """
 
     client: Name
@@ -189,19 +201,19 @@ class Send(_Action, tag="send", frozen=True):
     stream: Name = "OWN"
     replicas: Count = 3
     keys: Count = 2
-    """On how many subjects in turn."""
+    """The number of subjects that the client publishes to in turn."""
     text: Text = ""
     headers: dict[HeaderText, HeaderText] = {}
     config: dict[str, object] = {}
     fast: bool = False
-    """Whether it sends fast batches (ADR-50) and waits for no answer; the stream needs ``allow_batched``."""
+    """If true, the client sends fast batches (ADR-50) without waiting. The stream needs ``allow_batched``."""
     erase_one_in: Number = 0
-    """One in so many messages is a secret that it has erased a little later; in the end no file may have it."""
+    """One in n messages is securely erased soon after it is published, and must not remain in any file."""
 
 
 @final
 class Follow(_Action, tag="follow", frozen=True):
-    """A client looks at the whole stream by an ordered consumer, until the end."""
+    """A client reads the whole stream through an ordered consumer until the run ends."""
 
     client: Name
     stream: Name = STREAM
@@ -209,35 +221,36 @@ class Follow(_Action, tag="follow", frozen=True):
 
 @final
 class Work(_Action, tag="work", frozen=True):
-    """A client works on what a consumer gives it until the end, as programs do that answer in every way there is.
+    """A client processes a consumer's messages until the run ends, and uses every kind of acknowledgement.
 
-    When they come for the first time, one message in so many is given back, is terminated, or is forgotten; 0 is never.
-    One in ``ignore_one_in`` is never answered, however often it comes.
-    Where the consumer pushes, the client listens to its subject, in its queue group if it has one.
+    ``nak_one_in``, ``term_one_in`` and ``forget_one_in`` make the client nak, terminate or ignore one in n messages on
+    the first delivery. ``ignore_one_in`` makes the client ignore one in n messages on every delivery. The value 0
+    disables each of these behaviours. For a push consumer, the client subscribes to the delivery subject and joins the
+    queue group, if the consumer has one.
     """
 
     client: Name
     batch: Count = 10
     work_ms: Millis = 0
     progress_ms: Millis = 0
-    """How often it says of a message that it is still at work on it; 0 is never."""
+    """The interval between in-progress acks while the client works on a message; 0 disables them."""
     nak_one_in: Number = 0
     nak_delay_ms: Millis = 0
-    """After which time it wants a message again that it gives back; 0 is at once."""
+    """The redelivery delay that the client requests in a nak; 0 requests immediate redelivery."""
     term_one_in: Number = 0
     forget_one_in: Number = 0
     ignore_one_in: Number = 0
     is_deaf: bool = False
-    """It takes no notice when a server ends its pull, and waits until that would have expired."""
+    """If true, the client ignores a status that ends its pull request, and waits for the request to time out."""
     stream: Name = STREAM
     consumer: Name = CONSUMER
     nak_again: Number = 0
-    """How many more times it gives back what it has given back before."""
+    """The number of additional times that the client naks a message after the first nak."""
 
 
 @final
 class Inspect(_Action, tag="inspect", frozen=True):
-    """A client asks again and again, until the end, what the servers count and know of a stream and its consumers."""
+    """A client polls the info of a stream and its consumers until the run ends."""
 
     client: Name
     every_ms: PositiveMillis = 1_000
@@ -246,25 +259,26 @@ class Inspect(_Action, tag="inspect", frozen=True):
 
 @final
 class Converse(_Action, tag="converse", frozen=True):
-    """A client holds conversations of the conformance corpus with a server, one after the other.
+    """A client runs vectors from the conformance corpus against a server, one at a time.
 
-    ``vectors`` names them as ``refjs conform run --vector`` does, as in ``STR-DUP-001/1`` or ``consumers/ack*``.  What
-    needs a server's operator is left out.
+    ``vectors`` takes the same patterns as ``refjs conform run --vector``, such as ``STR-DUP-001/1`` or
+    ``consumers/ack*``. Vectors that need operator access to the server are skipped.
     """
 
     client: Name
     vectors: tuple[str, ...]
     config: dict[str, object] = {}
-    """What streams are configured with beside what a conversation says itself."""
+    """Additional settings for the streams that the vectors create."""
 
 
 @final
 class Play(_Action, tag="play", frozen=True):
-    """A client plays scripts of the oracle, and must be answered as by one server to which nothing happens.
+    """A client runs conformance scripts, and every response must match that of a single fault-free server.
 
-    ``scripts`` names generated cases, as in ``streams/limits/*``, or random traces, as ``random/streams/7`` and
-    ``random/consumers/7``.  Their streams get so many ``replicas``.  With ``restarts`` they are stored in files, and
-    all servers come to that ``ending`` up to so many times in each script, where the client waits for nothing.
+    ``scripts`` names generated cases, such as ``streams/limits/*``, or random traces, such as ``random/streams/7`` and
+    ``random/consumers/7``. ``replicas`` sets the replica count of the scripts' streams. If ``restarts`` is n, the
+    streams use file storage, and all servers are restarted up to n times per script while the client is idle.
+    ``ending`` selects how the servers are stopped.
     """
 
     client: Name
@@ -276,25 +290,26 @@ class Play(_Action, tag="play", frozen=True):
 
 @final
 class Backup(_Action, tag="backup", frozen=True):
-    """A client takes a backup of a stream, restores it as the stream ``copy``, and deletes that again."""
+    """A client backs up a stream, restores the backup as the stream ``copy``, and then deletes the copy."""
 
     client: Name
     stream: Name = STREAM
     copy: Name = "COPY"
     consumers: bool = False
-    """Its consumers are restored, too; one that pushes sends what ``copy`` holds to the same clients."""
+    """If true, consumers are restored too. A restored push consumer delivers to the same clients as the original."""
     compressed: bool = False
-    """It comes back in compressed blocks, as nats-server writes them."""
+    """If true, the backup is uploaded in compressed blocks, as nats-server writes them."""
     damaged: Annotated[int, msgspec.Meta(ge=0, le=100)] = 0
-    """So many times it comes back damaged before, and must be refused."""
+    """The number of corrupted backups that the client uploads first, all of which the server must reject."""
 
 
 @final
 class Meddle(_Action, tag="meddle", frozen=True):
-    """A client asks ``count`` times, on three connections and without waiting, for changes of the streams M1 and M2.
+    """A client sends ``count`` rounds of conflicting changes to the streams M1 and M2 over three connections.
 
-    They are created, scaled, moved and deleted, and so are their consumers; ``wishes`` is what that is drawn from.  At
-    ``try_ms`` those that are left must work and add up, and one must take another leader, another server and its end.
+    Without waiting for responses, the client creates, scales, moves and deletes the streams and their consumers.
+    ``wishes`` is the seed for these random requests. At ``try_ms``, the remaining streams must work and report
+    consistent counts. One stream must then complete a leader change, a move to another server, and its own deletion.
     """
 
     client: Name
@@ -306,9 +321,10 @@ class Meddle(_Action, tag="meddle", frozen=True):
 
 @final
 class Purge(_Action, tag="purge", frozen=True):
-    """An administrator removes the messages of a stream, or those of a subject, keeping the last ``keep``.
+    """An administrator purges a stream, or only ``subject``, and keeps the last ``keep`` messages.
 
-    With ``seq`` those before that sequence are removed; it goes with ``subject``, and not with ``keep``.
+    If ``seq`` is set, only the messages before that sequence are purged. ``seq`` can be combined with ``subject``, but
+    not with ``keep``.
     """
 
     stream: Name = STREAM
@@ -319,7 +335,7 @@ class Purge(_Action, tag="purge", frozen=True):
 
 @final
 class Update(_Action, tag="update", frozen=True):
-    """An administrator changes a stream: ``config`` holds what is to be different from now on."""
+    """An administrator updates a stream. ``config`` holds the settings to change."""
 
     config: dict[str, object]
     stream: Name = STREAM
@@ -327,7 +343,7 @@ class Update(_Action, tag="update", frozen=True):
 
 @final
 class UpdateConsumer(_Action, tag="update_consumer", frozen=True):
-    """An administrator changes a consumer that the plan has added: ``config`` holds what is to be different."""
+    """An administrator updates a consumer that the plan created. ``config`` holds the settings to change."""
 
     config: dict[str, object]
     stream: Name = STREAM
@@ -336,7 +352,7 @@ class UpdateConsumer(_Action, tag="update_consumer", frozen=True):
 
 @final
 class PauseConsumer(_Action, tag="pause_consumer", frozen=True):
-    """An administrator lets a consumer deliver nothing for ``lasting_ms``; with 0 it goes on at once."""
+    """An administrator pauses a consumer for ``lasting_ms``. The value 0 resumes the consumer immediately."""
 
     lasting_ms: Millis
     stream: Name = STREAM
@@ -345,7 +361,7 @@ class PauseConsumer(_Action, tag="pause_consumer", frozen=True):
 
 @final
 class DeleteMessages(_Action, tag="delete_messages", frozen=True):
-    """An administrator deletes ``count`` messages of a stream one by one, each ``step`` behind the one before."""
+    """An administrator deletes ``count`` messages, starting at sequence ``first`` and advancing by ``step``."""
 
     first: Count
     count: Repeats = 1
@@ -355,7 +371,7 @@ class DeleteMessages(_Action, tag="delete_messages", frozen=True):
 
 @final
 class Delete(_Action, tag="delete", frozen=True):
-    """An administrator deletes a consumer, or, where none is named, the whole stream."""
+    """An administrator deletes a consumer, or the whole stream if no consumer is given."""
 
     stream: Name = STREAM
     consumer: Token = ""
@@ -363,7 +379,7 @@ class Delete(_Action, tag="delete", frozen=True):
 
 @final
 class RemovePeer(_Action, tag="remove_peer", frozen=True):
-    """An administrator takes a stream from a server, which is to be replaced; another one gets its replica."""
+    """An administrator removes a server from a stream's peers, and another server takes over the replica."""
 
     server: Name
     stream: Name = STREAM
@@ -371,13 +387,13 @@ class RemovePeer(_Action, tag="remove_peer", frozen=True):
 
 @final
 class Step(_Action, tag="step", frozen=True):
-    """A server of the scenario ``raft_steps`` does what ``event`` says; ``refjs models --plans`` writes such plans."""
+    """A server in the ``raft_steps`` scenario executes ``event``. ``refjs models --plans`` generates such plans."""
 
     event: str
 
 
 Administration: TypeAlias = Purge | Update | UpdateConsumer | PauseConsumer | Delete | DeleteMessages | RemovePeer
-"""What is asked once: the answer counts, whatever it says."""
+"""The administrator actions that are sent only once, and are not retried after an error response."""
 
 Action: TypeAlias = (
     AddStream
@@ -409,9 +425,9 @@ Action: TypeAlias = (
 )
 
 Serving: TypeAlias = Publish | Contend | KeyValue | Burst | Send | Pull | Work | Follow | Inspect
-"""What a client of its own does, under its name."""
+"""The workload actions that a named client performs."""
 Examination: TypeAlias = Converse | Play | Backup | Meddle
-"""What a client asks step by step, when those before it are done."""
+"""The actions that test the server step by step. Each of these actions starts after the previous one has finished."""
 
 
 _ENDINGS: Final = {
@@ -424,7 +440,7 @@ _ENDINGS: Final = {
 def usual(
     *, publishers: int = 2, workers: int = 1, every_ms: int = 200, count: int = 1_000, replicas: int = 3
 ) -> tuple[Action, ...]:
-    """Return what clients usually do: one stream, ``p1`` and so on that publish, ``c1`` and so on that pull."""
+    """Return the default workload: one stream, publishers named ``p1`` onwards, and workers named ``c1`` onwards."""
     adding: list[Action] = [AddStream(0, replicas=replicas)]
     if workers:
         adding.append(AddConsumer(0, config={"ack_wait": 5_000_000_000}))
@@ -433,17 +449,17 @@ def usual(
 
 
 def appending(*, publishers: int = 2, every_ms: int = 200, count: int = 1_000) -> tuple[Action, ...]:
-    """Return what is done to a log that knows neither streams nor IDs: ``p1`` and so on append to it."""
+    """Return a workload in which publishers append to a bare Raft log, without streams or message IDs."""
     return tuple(Publish(0, f"p{n}", count, every_ms, Ids.NONE) for n in range(1, publishers + 1))
 
 
 def clients_of(actions: tuple[Action, ...]) -> tuple[str, ...]:
-    """Return the names of the clients that publish or pull, in the order in which the plan names them."""
+    """Return the names of a plan's clients, in order of first appearance."""
     return tuple(dict.fromkeys(action.client for action in actions if isinstance(action, Serving | Examination)))
 
 
 def describe_action(action: Action) -> str:
-    """Return what a client does, in words."""
+    """Return a one-line description of a client action."""
     match action:
         case AddStream():
             copied = f" of {action.mirror or ', '.join(action.sources)}" if action.mirror or action.sources else ""
@@ -548,7 +564,7 @@ def _describe_administration(action: Administration) -> str:
 
 
 def _describe_ack_behaviour(work: Work) -> str:
-    """Return how a client treats what it is given."""
+    """Describe how a worker acknowledges the messages that it receives."""
     slowly = f", {work.work_ms / 1000:g} s on each message" if work.work_ms else ""
     delay = f" with a delay of {work.nak_delay_ms / 1000:g} s" if work.nak_delay_ms else ""
     again = f" {work.nak_again + 1} times" if work.nak_again else ""

@@ -1,4 +1,4 @@
-"""The nemesis: carries out a plan's faults, mends each when its time is over, and everything at the heal."""
+"""The nemesis injects a plan's faults, and heals each fault when it expires or at ``heal_ms``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ __all__ = ["Deployment", "Nemesis"]
 
 @final
 class Nemesis:
-    """Turns a plan into SimPy's processes, one for each fault."""
+    """Runs each fault of a plan as a SimPy process."""
 
     __slots__ = ("_context", "_environment", "_heal")
 
@@ -35,7 +35,7 @@ class Nemesis:
         self._heal = self._environment.event()
 
     def follow(self, plan: Plan) -> None:
-        """Let everything happen that the plan says, beginning now; raise ``BadPlanError`` where it cannot."""
+        """Schedule the plan's faults, or raise ``BadPlanError`` if the deployment does not support one of them."""
         deployment = self._context.deployment
         for fault in plan.faults:
             if isinstance(fault, Operation) and not isinstance(deployment, Operated):
@@ -58,7 +58,7 @@ class Nemesis:
         self._context.history.add(Quieted(self._context.world.now))
 
     def _run_fault(self, fault: Fault) -> ProcessGenerator:
-        """Live through a fault: it strikes at its time, lasts, and is mended, at the latest when everything is."""
+        """Inject a fault at its start time, and heal it when it expires or the fault phase ends."""
         yield self._environment.timeout(fault.at_ms * MILLISECOND) | self._heal
         if not self._heal.triggered:
             heal = fault.inject(self._context)

@@ -1,7 +1,8 @@
-"""A plan: everything that shapes a run, as data that a person can read, edit and run again; a seed only generates one.
+"""Defines ``Plan``, a complete description of a run that users can read, edit and replay.
 
-It says which scenario it belongs to, what the world looks like, what clients do and what befalls the servers.  Two runs
-of one plan have the same history, byte for byte.  Times are whole milliseconds since the beginning of the run.
+A plan holds the scenario name, the cluster setup, the client actions and the faults. A scenario generates a plan from a
+seed. Two runs of the same plan produce byte-identical histories. Times are whole milliseconds since the start of the
+run.
 """
 
 from __future__ import annotations
@@ -63,12 +64,12 @@ _HEADER: Final = (
 _READING_ORDER: Final = ("scenario", "seed", "setup", "clients", "faults", "heal_ms", "end_ms", "came_to")
 
 _SELDOM: Final = ("step_us", "profile", "quicker", "snapshot_entries", "snapshot_part", "tags")
-"""What a set-up says only where there is something to say."""
+"""The setup fields that are written to a plan only if they are set."""
 
 _SELDOM_DONE: Final = frozenset(
     {"again_after_ms", "ignore_one_in", "last", "nak_again", "seq", "max_memory", "sync_interval_ms", "together"}
 )
-"""What a step says only where it is not 0."""
+"""The fault and action fields that are written to a plan only if they are not 0."""
 
 _CHOICES: Final = {
     "fault": yaml_file.tags(Fault),
@@ -87,19 +88,19 @@ _CHOICES: Final = {
 
 @final
 class RecordedResult(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a run of the plan came to: a later run tells whether it came to the same."""
+    """The saved result of a run, which a replay compares with its own result."""
 
     verdict: str
     history: str
-    """The fingerprint of the history."""
+    """The fingerprint of the run's history."""
     violated: tuple[str, ...] = ()
 
 
 @final
 class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Two phases: faults until ``heal_ms``, when everything is mended; then quiet until ``end_ms``.
+    """A run in two phases: faults are active until ``heal_ms``, and the cluster then recovers until ``end_ms``.
 
-    What is left out is the scenario's: its clients, its set-up.  ``completed`` has filled that in.
+    If a plan omits its clients or setup, ``sim.scenarios.scenario.complete`` fills them in from the scenario.
     """
 
     heal_ms: Millis
@@ -113,12 +114,12 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def server_names(self) -> tuple[str, ...]:
-        """The servers of the beginning, and behind them those that may join."""
+        """The names of the initial servers, followed by the servers that may join later."""
         servers = (self.setup or Setup()).servers + max_joining(self.faults)
         return tuple(server_name(number) for number in range(1, servers + 1))
 
     def tags(self) -> dict[str, tuple[str, ...]]:
-        """Return the tags that servers may have at some time, for those that have any."""
+        """Return every tag that each server may have during the run, omitting servers without tags."""
         own, found = (self.setup or Setup()).tags, dict[str, tuple[str, ...]]()
         restarts = [fault for fault in self.faults if isinstance(fault, Reconfigure)]
         for name in self.server_names:
@@ -127,11 +128,11 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         return {name: tags for name, tags in found.items() if tags}
 
     def dump(self) -> str:
-        """Return the plan as YAML, a line for each fault and each action."""
+        """Return the plan as YAML, with one line for each fault and each action."""
         return _HEADER + yaml_file.dump(self.as_data())
 
     def as_data(self) -> dict[str, object]:
-        """Return the plan as plain data: its servers and clients, what happens, when it ends."""
+        """Return the plan as plain dicts and lists, with the fields in reading order."""
         plain: dict[str, object] = msgspec.to_builtins(self)
         if isinstance(plain["setup"], dict):
             plain["setup"] = {name: value for name, value in plain["setup"].items() if value or name not in _SELDOM}
@@ -144,11 +145,11 @@ class Plan(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class BadPlanError(BadInputError):
-    """What was given is no plan; ``str(error)`` is one sentence."""
+    """The input is not a valid plan. The error message is one sentence."""
 
 
 def load_plan(path: Path) -> Plan:
-    """Read a plan from a YAML file; raise ``BadPlanError`` where it is none."""
+    """Read a plan from a YAML file, or raise ``BadPlanError`` if the file is unreadable or invalid."""
     try:
         return parse_plan(as_utf8(path.read_bytes()).decode())
     except OSError as error:
@@ -158,7 +159,7 @@ def load_plan(path: Path) -> Plan:
 
 
 def parse_plan(text: str) -> Plan:
-    """Return the plan that ``text`` holds; raise ``BadPlanError`` where it holds none."""
+    """Parse a plan from YAML text, or raise ``BadPlanError`` if the text is not a valid plan."""
     try:
         plan = yaml_file.parse(text, Plan, choices=_CHOICES)
     except BadYamlError as error:
@@ -169,7 +170,7 @@ def parse_plan(text: str) -> Plan:
 
 
 def plan_of(history: History) -> Plan | None:
-    """Return the plan of the run that a history records; None where it was recorded elsewhere."""
+    """Return the plan stored in a history, or None if the history was not recorded by the simulator."""
     began = next(history.of(Began), None)
     if began is None or not began.plan:
         return None
@@ -181,7 +182,7 @@ def plan_of(history: History) -> Plan | None:
 
 
 def in_words(plan: Plan) -> list[str]:
-    """Return everything that happens in a plan, in the order of time."""
+    """Describe every action and fault of a plan, in chronological order."""
     steps = [(action.at_ms, f"{action.at_ms / 1000:.3f} s: {describe_action(action)}") for action in plan.clients or ()]
     steps += [(fault.at_ms, describe(fault)) for fault in plan.faults]
     steps.append((plan.heal_ms, f"{plan.heal_ms / 1000:.3f} s: all faults are healed"))
@@ -189,7 +190,7 @@ def in_words(plan: Plan) -> list[str]:
 
 
 def check(plan: Plan) -> None:
-    """Raise ``BadPlanError`` where a plan names an unknown server or client, or asks for what cannot be asked."""
+    """Raise ``BadPlanError`` if a plan names an unknown server or client, or contains an invalid request."""
     _check_servers(plan)
     _check_clients(plan)
     _check_products(plan)
@@ -215,7 +216,9 @@ def _check_servers(plan: Plan) -> None:
         for target in targets(fault):
             if target not in known:
                 there = ", ".join(servers)
-                raise BadPlanError(f"the fault at {fault.at_ms} ms names the server {target!r}; there are {there}")
+                raise BadPlanError(
+                    f"the fault at {fault.at_ms} ms names the unknown server {target!r}; choose from {there}"
+                )
         if isinstance(fault, Reshape) and LEADER in fault.members:
             raise BadPlanError(f"the fault at {fault.at_ms} ms must list its members by name, not as {LEADER!r}")
 
@@ -235,7 +238,7 @@ def _check_clients(plan: Plan) -> None:
 
 
 def _check_request(action: Action) -> None:
-    """Raise ``BadPlanError`` where a history could not hold what the servers are asked for."""
+    """Raise ``BadPlanError`` if an action's request cannot be recorded in a history."""
     try:
         match action:
             case AddStream() | Update() | Send() | Converse():
@@ -258,7 +261,7 @@ def _check_request(action: Action) -> None:
 
 
 def _time_first(step: dict[str, object]) -> dict[str, object]:
-    """Return a step with its time first and without what is empty."""
+    """Return a fault or action with its start time as the first field, and without empty fields."""
     said = {name: value for name, value in step.items() if value or name not in _SELDOM_DONE}
     if step.get("do") in ("update", "update_consumer") and not said["config"]:
         return {"at_ms": step["at_ms"]} | said  # `config` is required, even if it is empty

@@ -1,6 +1,7 @@
-"""The seed corpus: saved plans that together cover every mutation site that any run has covered, most productive first.
+"""Reads and writes the seed corpus, a set of saved plans that together cover every mutation site reached so far.
 
-``python -m sim.exploration`` writes the corpus.  New explorations start from it, and the tests run its first plans.
+The plans that add the most coverage come first. ``python -m sim.exploration`` regenerates the corpus. New explorations
+start from the corpus, and the test suite runs its first plans.
 """
 
 from __future__ import annotations
@@ -17,17 +18,17 @@ FILE: Final = Path(__file__).with_name("tour.jsonl")
 
 
 def read_seed_corpus(path: Path = FILE) -> list[Plan]:
-    """Return the plans."""
+    """Read the plans of the seed corpus."""
     return msgspec.json.Decoder(Plan).decode_lines(path.read_bytes())
 
 
 def write_seed_corpus(plans: Sequence[Plan], path: Path = FILE) -> None:
-    """Write the plans, one per line."""
+    """Write the plans of the seed corpus as JSON, one plan per line."""
     path.write_bytes(msgspec.json.Encoder().encode_lines([_compact(plan) for plan in plans]))
 
 
 def _compact(value: object) -> object:
-    """Return a value as plain data, without the fields that have their default."""
+    """Convert a value to plain data, omitting fields that have their default value."""
     if isinstance(value, tuple):
         return [_compact(each) for each in value]
     if not isinstance(value, msgspec.Struct):

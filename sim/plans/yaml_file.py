@@ -1,7 +1,8 @@
-"""Reads YAML into typed records, and reports a mismatch in one sentence with its line number.
+"""Reads YAML into typed records, and reports validation errors in one sentence with a line number.
 
-PyYAML implements YAML 1.1, which misreads some plain text.  This module corrects that: keys are always strings, a
-leading zero does not mean octal, ``1:30`` is not a number, and a field that expects a string gets the text as written.
+PyYAML implements YAML 1.1, which misinterprets some unquoted values. In this module, keys are always strings, a leading
+zero does not mean octal, and ``1:30`` is not a number. A field that expects a string receives the text exactly as
+written.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from sim.wording import explain_mismatch
 T = TypeVar("T")
 
 DEPTH_MAX: Final = 100
-"""The deepest nesting of lists and mappings, after aliases are expanded."""
+"""The maximum nesting depth of lists and mappings, after aliases are expanded."""
 EXPANSION_MAX: Final = 1_000_000
 """The number of characters that expanding aliases may add to a file."""
 DIGITS_MAX: Final = 100
@@ -37,11 +38,11 @@ _TOO_DEEP: Final = f"the YAML is nested too deeply (the limit is {DEPTH_MAX} lev
 
 
 class BadYamlError(Exception):
-    """The text does not hold the expected record; ``str(error)`` is one sentence."""
+    """The YAML text is not a valid record of the expected type. The error message is one sentence."""
 
 
 def parse(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]] = MappingProxyType({})) -> T:
-    """Return the record that ``text`` holds; raise ``BadYamlError`` if it holds none.
+    """Parse YAML text into a record of type ``kind``, or raise ``BadYamlError`` if the text is invalid.
 
     ``choices`` maps a field's name to its valid values, which the error message lists.
     """
@@ -58,7 +59,7 @@ def parse(text: str, kind: type[T], *, choices: Mapping[str, Sequence[str]] = Ma
         raise BadYamlError(f"line {mark.line + 1 if mark else 1}: {problem}") from error
     except yaml.YAMLError as error:
         raise BadYamlError(str(error).partition("\n")[0]) from error
-    except (ValueError, OverflowError) as error:  # an escape sequence beyond Unicode
+    except (ValueError, OverflowError) as error:  # An escape sequence is outside the Unicode range.
         raise BadYamlError(f"a value is invalid: {error}") from error
     except RecursionError as error:
         raise BadYamlError(_TOO_DEEP) from error
@@ -76,7 +77,7 @@ def tags(union: object) -> tuple[str, ...]:
 
 
 def dump(record: dict[str, object]) -> str:
-    """Return plain data as YAML: a line for each field, and for each element of a list."""
+    """Format plain data as YAML, with one line for each field and each list element."""
     lines: list[str] = []
     for name, value in record.items():
         if isinstance(value, list | tuple) and value:
@@ -96,12 +97,12 @@ def _refusal(node: yaml.Node, problem: str) -> BadYamlError:
 
 
 class _Inspection:
-    """Checks a document's structure before any value is built, visiting each node once however often it is aliased."""
+    """Validates a YAML document's structure before any value is built, visiting aliased nodes only once."""
 
     def __init__(self, size_max: int) -> None:
         self._size_max = size_max
         self._measured: dict[yaml.Node, tuple[int, int] | None] = {}
-        """The size and depth of each node; None while its children are being visited."""
+        """The size and depth of each node, or None while the node's children are being visited."""
 
     def measure(self, node: yaml.Node) -> tuple[int, int]:
         """Return the size in characters and the depth of ``node`` with its aliases expanded."""
@@ -127,7 +128,7 @@ class _Inspection:
 
 
 def _children(node: yaml.Node) -> Iterator[yaml.Node]:
-    """Yield a list's elements, or a mapping's keys and values; keys are made strings and must be unique."""
+    """Yield a list's elements or a mapping's keys and values. Keys are converted to strings and must be unique."""
     if isinstance(node, yaml.SequenceNode):
         yield from node.value
         return
@@ -144,7 +145,7 @@ def _children(node: yaml.Node) -> Iterator[yaml.Node]:
 
 
 def _read_as(node: yaml.Node, expected: inspect.Type) -> None:
-    """Let the expected type decide whether unquoted text such as ``no`` or ``089`` is a string or a number."""
+    """Use the expected type to decide whether unquoted text such as ``no`` or ``089`` is a string or a number."""
     match node, expected:
         case _, inspect.UnionType():
             for option in expected.types:
@@ -175,9 +176,9 @@ def _read_fields(node: yaml.MappingNode, expected: inspect.StructType) -> None:
 
 
 class _Constructor(yaml.constructor.SafeConstructor):
-    """Builds only values that JSON can hold, because a plan is copied into its history."""
+    """A YAML constructor that builds only JSON-compatible values, because histories store their plan as JSON."""
 
-    def construct_object(self, node: yaml.Node, deep: bool = False) -> object:  # noqa: FBT001, FBT002 - PyYAML's
+    def construct_object(self, node: yaml.Node, deep: bool = False) -> object:  # noqa: FBT001, FBT002 - inherited
         if not isinstance(node, yaml.ScalarNode):
             return super().construct_object(node, deep)
         text: str = node.value
@@ -191,7 +192,7 @@ class _Constructor(yaml.constructor.SafeConstructor):
             return int(text.replace("_", ""))
         try:
             value = super().construct_object(node, deep)
-        except (ValueError, LookupError, AttributeError) as error:  # an impossible date, or a tag that does not fit
+        except (ValueError, LookupError, AttributeError) as error:  # The date is invalid, or the tag is wrong.
             raise _refusal(node, f"{text!r} is not a valid {node.tag.removeprefix(_TAG)}") from error
         if isinstance(value, float) and not math.isfinite(value):
             raise _refusal(node, f"{text} is not a finite number")

@@ -1,1 +1,1 @@
-"""The scenarios: each asks one question of a cluster, and its seed draws the plan of faults."""
+"""The simulator's scenarios. Each scenario defines a cluster and a workload, and generates faults from a seed."""

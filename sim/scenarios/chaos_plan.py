@@ -1,4 +1,4 @@
-"""The plan of everything at once: every kind of fault, overlapping as they fall, within what the promise covers."""
+"""Generates the ``chaos`` plan: overlapping faults of many kinds, all of which the cluster must survive."""
 
 from __future__ import annotations
 
@@ -43,13 +43,14 @@ _END_MS: Final = 90_000
 _SPECIAL_ONE_IN: Final = 10
 
 FaultGenerator: TypeAlias = Callable[[Rng, tuple[str, ...], str, int, int], Fault]
-"""Draws one kind of fault: from the servers, one of them or the leader, and when it begins and how long it lasts."""
+"""Generates one kind of fault, given all server names, the target, the start time and the duration."""
 
 
 def chaos(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Draw a fault every few seconds for a minute, overlapping as they fall, and none that the promise does not cover.
+    """Generate a fault every few seconds for a minute. Faults can overlap, but the plan is always survivable.
 
-    Either one server's disk is damaged, again and again, or the group is reshaped: one of two is no minority.
+    A plan either damages one server's disk repeatedly or changes the group's membership. A plan never does both,
+    because one damaged server in a group of two is not a minority.
     """
     faults: list[Fault] = []
     at = _FIRST_MS
@@ -73,7 +74,7 @@ def _generate_fault(rng: Rng, servers: tuple[str, ...], at: int) -> Fault:
 
 
 def _damage(rng: Rng, victim: str, at: int) -> Fault:
-    """Draw what takes synced data from one server, and shows."""
+    """Generate a fault that destroys fsynced data on one server in a way that the server can detect."""
     lasting = rng.between(200, 12_000)
     files = (FileClass.LOGS, FileClass.META, FileClass.STREAMS)[rng.below(3)]
     damage: tuple[Fault, ...] = (
@@ -84,7 +85,7 @@ def _damage(rng: Rng, victim: str, at: int) -> Fault:
 
 
 def _part(rng: Rng, servers: tuple[str, ...], target: str, at: int, lasting: int) -> Fault:
-    """Draw a partition: of one server or several, wholly or in one direction, with the clients or without."""
+    """Generate a one-way or two-way partition that isolates one or more servers, possibly from clients too."""
     isolated = (target,) if rng.below(2) else _some(rng, servers)
     hears, heard = ((False, False), (True, False), (False, True))[rng.below(3)]
     return Partition(at, lasting, isolated, hears=hears, heard=heard, clients=rng.below(2) == 0)
@@ -96,7 +97,7 @@ def _swizzle(rng: Rng, servers: tuple[str, ...], target: str, at: int, lasting: 
 
 
 def _some(rng: Rng, servers: tuple[str, ...]) -> tuple[str, ...]:
-    """Draw one server or several, in order."""
+    """Return a random non-empty subset of the servers, in their original order."""
     chosen = tuple(server for server in servers if rng.below(2))
     return chosen or (servers[0],)
 

@@ -1,7 +1,7 @@
-"""Whole clusters of three servers under one kind of trouble each, with publishers and a worker throughout.
+"""Scenarios that run a complete cluster under one kind of fault, with publishers and a worker active throughout.
 
-Every scenario begins with a minute in which its faults come as the seed draws them; then all is mended, and what was
-promised must come true.
+Each scenario injects random faults during the first minute. All faults are then healed, and the checkers verify the
+cluster's guarantees.
 """
 
 from __future__ import annotations
@@ -27,22 +27,22 @@ _HEAL_MS: Final = 60_000
 _END_MS: Final = 95_000
 
 FaultGenerator: TypeAlias = Callable[[Rng, tuple[str, ...], int], tuple[Fault, ...]]
-"""How the faults that begin at a time (ms) are drawn."""
+"""Generates the faults that start at a given time, in milliseconds."""
 
 
 def leader_crash() -> Scenario:
-    """Return the scenario of a stream leader that is killed again and again."""
+    """Return the scenario that repeatedly kills the stream leader."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         del servers
         return (Kill(at, rng.between(1_000, 12_000)),)
 
-    question = "The stream's leader is killed under load, again and again: is anything lost, doubled or forgotten?"
+    question = "The stream leader is killed repeatedly under load. Are any messages or acks lost or duplicated?"
     return with_recurring_faults("leader_crash", question, generate_faults)
 
 
 def partition_leader() -> Scenario:
-    """Return the scenario of a leader that is cut off, in every way."""
+    """Return the scenario that isolates the leader with one-way and two-way partitions."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         del servers
@@ -50,24 +50,24 @@ def partition_leader() -> Scenario:
         lasting, clients = rng.between(1_000, 14_000), rng.below(2) == 0
         return (Partition(at, lasting, (LEADER,), hears=hears, heard=heard, clients=clients),)
 
-    question = "The leader is cut off from the others, wholly or in one direction: is there ever a second truth?"
+    question = "The leader is isolated by one-way and two-way partitions. Do the replicas ever diverge?"
     return with_recurring_faults("partition_leader", question, generate_faults)
 
 
 def lossy_network() -> Scenario:
-    """Return the scenario of links that lose, double and delay."""
+    """Return the scenario in which the network drops, duplicates and delays packets."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         del servers
         lasting = rng.between(2_000, 8_000)
         return (BadWeather(at, lasting, rng.below(300_000), rng.below(200_000), rng.below(30_000)),)
 
-    question = "Links lose up to a third, double and reorder: do clients and replicas still agree?"
+    question = "The network drops up to 30 % of packets, and duplicates and reorders them. Do replicas stay consistent?"
     return with_recurring_faults("lossy_network", question, generate_faults)
 
 
 def rolling_restart() -> Scenario:
-    """Return the scenario of an upgrade: every server in turn is stopped and started."""
+    """Return the scenario that restarts each server in turn."""
 
     def plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
         faults: list[Fault] = []
@@ -78,12 +78,12 @@ def rolling_restart() -> Scenario:
             at += down + rng.between(8_000, 11_000)
         return Plan(_HEAL_MS, _END_MS, tuple(faults))
 
-    question = "Every server in turn is stopped and started, as in an upgrade: does the stream come through?"
+    question = "The servers are restarted one at a time. Does the stream keep all its messages?"
     return Scenario("rolling_restart", question, JetStreamCluster, plan)
 
 
 def upgrade() -> Scenario:
-    """Return the scenario of servers that are replaced by those of another release while others are killed."""
+    """Return the scenario that upgrades the servers one at a time and then kills the leader."""
 
     def plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
         first = rng.below(len(servers))
@@ -93,41 +93,41 @@ def upgrade() -> Scenario:
         kill = Kill(_FIRST_MS + lasting + rng.below(6_000), rng.between(1_000, 3_000))
         return Plan(_HEAL_MS, _END_MS, (change, kill))
 
-    question = "Servers that follow nats-server 2.15 are replaced by refjs's one by one: does the stream come through?"
+    question = "Servers that imitate nats-server 2.15 are upgraded to refjs one at a time. Does the stream survive?"
     return Scenario("upgrade", question, JetStreamCluster, plan, setup=Setup(profile=Release.NATS_2_15))
 
 
 def power_failure() -> Scenario:
-    """Return the scenario of power that fails, for one machine or for all at once."""
+    """Return the scenario that cuts the power of the leader or of all servers at once."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         targets = servers if rng.below(2) else (LEADER,)
         return (PowerFailure(at, rng.between(500, 6_000), targets, list(Fate)[rng.below(len(Fate))]),)
 
-    question = "The power fails, on one machine or on all: does what was acknowledged survive on the disks?"
+    question = "The leader or the whole cluster loses power. Do all acknowledged messages survive?"
     return with_recurring_faults("power_failure", question, generate_faults)
 
 
 def chaos() -> Scenario:
-    """Return the scenario of all kinds of trouble at once."""
-    question = "Every kind of fault that the promise covers overlaps with others: does everything promised come true?"
+    """Return the scenario that injects many kinds of fault at the same time."""
+    question = "Survivable faults of many kinds overlap. Do all safety and liveness properties hold?"
     return Scenario("chaos", question, JetStreamCluster, chaos_plan.chaos)
 
 
 def chaos_of_five() -> Scenario:
-    """Return the same for five servers that all keep the stream."""
-    question = "The same as chaos, with five servers: are two that fail at once borne as well?"
+    """Return the ``chaos`` scenario for five servers and a stream with five replicas."""
+    question = "The `chaos` scenario runs on five servers. Does the cluster tolerate two simultaneous failures?"
     return replace(chaos(), name="chaos_of_five", question=question, setup=Setup(servers=5), clients=usual(replicas=5))
 
 
 def mirrors() -> Scenario:
-    """Return the scenario of a stream that others copy while servers end and are cut off."""
+    """Return the scenario that mirrors and sources a stream while servers are killed or partitioned."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         server, lasting = servers[rng.below(len(servers))], rng.between(1_000, 12_000)
         return (Kill(at, lasting, server),) if rng.below(2) else (Partition(at, lasting, (server,)),)
 
-    question = "A stream is copied while any server is killed or cut off: does each copy end as what it copies?"
+    question = "A stream is mirrored and sourced while servers are killed or partitioned. Do the copies match it?"
     scenario = with_recurring_faults("mirrors", question, generate_faults)
     copying = AddStream(0, "TWIN", mirror=STREAM), AddStream(0, "COPY", sources=(STREAM,))
     return replace(scenario, clients=(*usual(), *copying), properties=tuple(PROPERTY_IDS))

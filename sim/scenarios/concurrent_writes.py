@@ -1,4 +1,4 @@
-"""Writes in company: clients that contend for the same keys, bursts on one connection, atomic batches; one looks on."""
+"""A scenario with competing compare-and-set writers, pipelined publishes, atomic batches and an ordered consumer."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 
 
 def concurrent_writes() -> Scenario:
-    """Return the scenario."""
-    question = "Does one of several writers win each key, and is a batch stored whole, while leaders come and go?"
+    """Return the scenario that runs concurrent writers while the leader is killed or partitioned."""
+    question = "Clients write concurrently during leader changes. Do compare-and-set writes and batches stay atomic?"
     return Scenario("concurrent_writes", question, JetStreamCluster, _plan, _CLIENTS)
 
 

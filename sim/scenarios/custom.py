@@ -1,7 +1,6 @@
-"""Scenarios from a user's own file, named ``FILE.py:NAME``: a ``Scenario`` there, with properties of its own.
+"""Loads a user-defined ``Scenario``, which can have its own checkers, from a name of the form ``FILE.py:NAME``.
 
-The name is kept in plans and rows, so that ``replay``, ``shrinking`` and the processes of a campaign find the file
-again.
+Plans and campaign results store the full name, so that replay, shrinking and campaign workers can find the file again.
 """
 
 from __future__ import annotations
@@ -33,19 +32,19 @@ T = TypeVar("T")
 
 
 class BadScenarioError(BadInputError):
-    """A file has no such scenario, or what it has does not work; ``str(error)`` is one sentence."""
+    """A user's scenario is missing or broken. The error message is one sentence."""
 
 
 def file_of(name: str) -> Path | None:
-    """Return the file in a name such as ``FILE.py:NAME``; None where it names no file."""
+    """Return the file part of a name such as ``FILE.py:NAME``, or None if the name has no file part."""
     found = _NAME.fullmatch(name)
     return Path(found["file"]) if found else None
 
 
 def load_scenario(name: str) -> Scenario:
-    """Return the scenario ``FILE.py:NAME``, under that name; raise ``BadScenarioError`` where there is none."""
+    """Load the scenario ``FILE.py:NAME``, or raise ``BadScenarioError`` if it does not exist."""
     found = _NAME.fullmatch(name)
-    assert found is not None, "only what names a file is loaded"
+    assert found is not None, "the scenario name must contain a file name"
     path = Path(found["file"])
     try:
         module = _load(path.resolve(), path.read_bytes())
@@ -66,12 +65,15 @@ def load_scenario(name: str) -> Scenario:
 
 @cache
 def _load(path: Path, source: bytes) -> ModuleType:
-    """Run a file as a module, once as long as it stays the same; it may import what lies beside it."""
+    """Execute a file as a module, and cache the module until the file's contents change.
+
+    The file can import other modules from its own directory.
+    """
     if str(path.parent) not in sys.path:
         sys.path.append(str(path.parent))
-    module = ModuleType(f"scenarios of {path.stem}")  # a name that no other module has
+    module = ModuleType(f"scenarios of {path.stem}")  # This name cannot collide with a real module.
     module.__file__ = str(path)
-    sys.modules[module.__name__] = module  # where dataclasses look for the types of their fields
+    sys.modules[module.__name__] = module  # Dataclasses look up their field types in sys.modules.
     try:
         exec(compile(source, str(path), "exec"), vars(module))  # noqa: S102 - the user's own program
     except Exception as error:
@@ -80,7 +82,7 @@ def _load(path: Path, source: bytes) -> ModuleType:
 
 
 def _eager(checker: CustomChecker) -> CustomChecker:
-    """Return a property that has said all when it returns, also where it yields its findings."""
+    """Wrap a checker so that it returns a complete list of violations, even if it is a generator."""
 
     @wraps(checker)
     def checked(evidence: Evidence) -> Verdict | Iterable[str]:
@@ -97,7 +99,7 @@ def _is_verdict_like(found: object) -> bool:
 
 
 def _guarded(function: Callable[P, T], path: Path, is_right: Callable[[object], bool], what: str) -> Callable[P, T]:
-    """Return a function of the file that says in one sentence what is wrong with it, or with what it returns."""
+    """Wrap a user's function so that an exception or a bad return value raises ``BadScenarioError``."""
 
     @wraps(function)
     def guarded(*args: P.args, **kwargs: P.kwargs) -> T:
@@ -114,7 +116,7 @@ def _guarded(function: Callable[P, T], path: Path, is_right: Callable[[object], 
 
 
 def _broken(path: Path, error: Exception) -> BadScenarioError:
-    """Say what a file raised, and in which of its lines."""
+    """Return an error that names the exception raised by the user's file and its line number."""
     lines = [frame.lineno for frame in extract_tb(error.__traceback__) if frame.filename == str(path.resolve())]
     if isinstance(error, SyntaxError):
         lines, said = [error.lineno], error.msg

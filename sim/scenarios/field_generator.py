@@ -1,6 +1,7 @@
-"""Draws faults and client actions from their classes alone, so that a new kind takes part as soon as there is one.
+"""Generates random faults and client actions from their class definitions, so new classes are fuzzed automatically.
 
-Most fields are known by their name; others get what their type allows, or keep their default.
+Most fields have a generator that is selected by field name. Any other field gets a random value of its type or keeps
+its default.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from refjs.types.rng import Rng
 from sim.faults import LEADER, Fate, Fault, HandOver
 
 ELECTION_MS: Final = 600, 2_000
-"""About so long a leader of a quick cluster must be away until another one leads."""
+"""The approximate time range that a cluster with shortened timeouts needs to replace a lost leader."""
 
 T = TypeVar("T")
 S = TypeVar("S", bound=msgspec.Struct)
@@ -25,35 +26,35 @@ S = TypeVar("S", bound=msgspec.Struct)
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """What fields can refer to: the servers, clients, streams and consumers of a plan, and when things may begin."""
+    """The servers, clients, streams, consumers and time range that generated fields can refer to."""
 
     servers: tuple[str, ...]
     clients: tuple[str, ...]
     streams: tuple[str, ...]
     consumers: tuple[str, ...]
-    """As ``stream/consumer``."""
+    """The consumer names, in the form ``stream/consumer``."""
     from_ms: int
     until_ms: int
     joining: tuple[str, ...] = ()
-    """The servers that may join later."""
+    """The servers that may join the cluster later in the run."""
 
 
 FieldGenerator: TypeAlias = Callable[[Rng, Scope], object]
 
 
 def one(rng: Rng, choices: Sequence[T]) -> T:
-    """Return one of several."""
+    """Return a random element of ``choices``."""
     return choices[rng.below(len(choices))]
 
 
 def some(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
-    """Return at least one of several, in order."""
+    """Return a random non-empty subset of ``choices``, in the original order."""
     chosen = tuple(each for each in choices if rng.below(2))
     return chosen or (one(rng, choices),)
 
 
 def shuffled(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
-    """Return all in any order."""
+    """Return the elements of ``choices`` in random order."""
     left, order = list(choices), list[T]()
     while left:
         order.append(left.pop(rng.below(len(left))))
@@ -61,18 +62,18 @@ def shuffled(rng: Rng, choices: Sequence[T]) -> tuple[T, ...]:
 
 
 def any_size(rng: Rng, most: int) -> int:
-    """Return a number from 1 to ``most``, of which each size is as likely as any other: most are small."""
+    """Return a random number from 1 to ``most``, with a roughly logarithmic distribution that favours small values."""
     return 1 + rng.below(min(most, 1 << rng.below(most.bit_length() + 1)))
 
 
 def soon_after(rng: Rng, earlier: Sequence[Fault]) -> int:
-    """Draw a time just behind the beginning or the end of one of the last faults: servers are busy with it then."""
+    """Return a random time just after a recent fault starts or ends, while servers are still reacting to it."""
     before = one(rng, earlier[-3:])
     return before.at_ms + one(rng, (0, before.lasting_ms, before.lasting_ms)) + any_size(rng, 400) - 1
 
 
 def once_more(rng: Rng, earlier: Sequence[Fault]) -> Fault:
-    """Draw one of the last faults again, just behind its end: what had begun to heal is broken off."""
+    """Repeat a recent fault just after it ends, to interrupt the cluster's recovery."""
     before = one(rng, earlier[-3:])
     return msgspec.structs.replace(before, at_ms=before.at_ms + before.lasting_ms + any_size(rng, 400))
 
@@ -86,11 +87,11 @@ _THEMES: Final = {
     "recovery": "acdefilmnprstuw",
     "streams": "bcdefilmnprstuw",
 }
-"""The areas of the conformance corpus, with the first letters of what is in each."""
+"""Maps each area of the conformance corpus to the initial letters of its vector names."""
 
 
 def vectors(rng: Rng, most: int) -> tuple[str, ...]:
-    """Draw conversations of the conformance corpus by their names' beginnings."""
+    """Return random prefix patterns that select conformance vectors."""
     areas = [one(rng, ("streams", "streams", "consumers", "consumers", "recovery", *_THEMES)) for _ in range(most)]
     return tuple(dict.fromkeys(f"{area}/{one(rng, _THEMES[area])}*" for area in areas))
 
@@ -174,11 +175,14 @@ _KNOWN: Final[Mapping[str, FieldGenerator]] = {
 
 
 class CannotGenerateError(Exception):
-    """A field is needed of which nothing is known but that it must be there."""
+    """A required field has neither a generator nor a default value."""
 
 
 def generate_instance(rng: Rng, kind: type[S], scope: Scope, **given: object) -> S:
-    """Return a random fault or action of a kind; raise ``CannotGenerateError`` if a field has no generator."""
+    """Return a random instance of a fault or action class.
+
+    Raises ``CannotGenerateError`` if a required field has no generator.
+    """
     values = dict(given)
     if kind is HandOver:
         led = one(rng, ("", one(rng, scope.streams), one(rng, scope.consumers or ("",))))
@@ -194,7 +198,7 @@ def generate_instance(rng: Rng, kind: type[S], scope: Scope, **given: object) ->
 
 
 def regenerated(rng: Rng, step: S, scope: Scope) -> S:
-    """Return a fault or an action with another value in one of its fields."""
+    """Return a copy of a fault or action with a new random value in one field."""
     field = one(rng, msgspec.structs.fields(type(step)))
     if field.name in {"client", "consumer", "consumers", "stream", "subject", "ids"}:
         return step

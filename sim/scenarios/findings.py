@@ -1,6 +1,7 @@
-"""What others found in released servers: where it was published, the plan that shows it, and what judges must say.
+"""Published nats-server bugs, each with a link, a plan that reproduces it, and the expected violation.
 
-Each plan is small enough to be read: a few publishes, a few faults, and the release's own carelessness (``profiles``).
+Each plan has only a few publishes and faults, so that it is easy to read. A profile from ``sim.cluster.profiles`` makes
+the servers imitate the affected release.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ PULLS: Final = "https://github.com/nats-io/nats-server/pull/"
 @final
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One published finding: where, what, in which release, by which plan, and what the judges must say of it."""
+    """A published bug, the release that it affects, and a plan that reproduces it."""
 
     name: str
     link: str
@@ -47,32 +48,38 @@ class Finding:
     profile: Profile
     property_id: str
     says: str
-    """What the property's findings say under the profile, as a regular expression."""
+    """A regular expression that must match a violation of the property when the plan runs under the profile."""
     faults: tuple[Fault, ...]
     publishes: tuple[Publish, ...]
     heal_ms: int
     servers: int = 3
     seed: int = 1
-    """One that shows it: most need a certain leader or moment, so that a change of timing may ask for another."""
+    """A seed that reproduces the bug.
+
+    Most bugs depend on timing, so a timing change in the core can require a new seed.
+    """
     compact_every: int = 100
     streams: tuple[AddStream, ...] = ()
-    """What is created where whole servers take part, since the report is about their metadata; else Raft is alone."""
+    """The streams to create if the bug needs complete servers.
+
+    If no streams are given, the plan runs a bare Raft group.
+    """
     workers: tuple[Action, ...] = ()
-    """What clients do with a consumer, where the report is about one."""
+    """The client actions that create and use a consumer, if the bug involves consumers."""
     room: int = 0
-    """How many values a server may hold before it has reached its limits; 0 for any number."""
+    """The number of values that a server can store before it reaches its limit; 0 means unlimited."""
     known_bug: KnownBug | None = None
-    """Without which the release would not have failed here, where it is not a matter of its rules of Raft."""
+    """The imitated bug that causes the failure, or None if the release's Raft rules and fsync policy cause it."""
 
     @property
     def plan(self) -> Plan:
-        """What happens, whatever release the servers are."""
+        """The plan that reproduces the bug; the same plan is used for every release."""
         clients = *self.streams, *self.workers, *self.publishes
         return Plan(self.heal_ms, self.heal_ms + 30_000, self.faults, clients=clients)
 
 
 def _publishing(*times_ms: int, every_ms: int = 0, count: int = 1) -> tuple[Publish, ...]:
-    """Return clients that publish ``count`` values each, beginning at each of the times."""
+    """Return one publisher for each start time, each publishing ``count`` values."""
     return tuple(
         Publish(at, f"p{number}", count, every_ms, ids=Ids.NONE) for number, at in enumerate(times_ms, start=1)
     )
@@ -84,7 +91,10 @@ _HALF_A_MINUTE: Final = NATS_2_12_1.syncing(30 * SECOND)
 _ALWAYS: Final = NATS_2_12_1.syncing(0)
 _OLD: Final = NATS_2_10_22.syncing(0)
 _AROUND_A_CRASH: Final = _publishing(15_000, 45_000, 70_000, every_ms=700, count=3)
-"""Three values that are synced, three that only a majority with a crashed server knows, and three more."""
+"""Nine publishes in groups of three.
+
+The first group is fsynced, and the second reaches only a bare majority that includes the server that crashes.
+"""
 _CRASH_BETWEEN_PARTITIONS: Final = (
     Partition(31_000, 24_000, ("n1", "n2")),
     PowerFailure(52_000, 2_000, ("n3",)),
@@ -96,7 +106,7 @@ FINDINGS: Final = (
     Finding(
         name="power_failure",
         link=ISSUES + "7564",
-        story="All servers lose power: what was acknowledged since the last sync is gone.",
+        story="All servers lose power, and the messages acknowledged since the last fsync are lost.",
         profile=_TEN_SECONDS,
         property_id="P3",
         says=r"lost on every server \(middle\)",
@@ -107,7 +117,7 @@ FINDINGS: Final = (
     Finding(
         name="rolling_power_failures",
         link=ISSUES + "7564",
-        story="One server after the other loses power within the first sync_interval: there is no stream any more.",
+        story="The servers lose power one at a time before their first fsync, and the whole stream is lost.",
         profile=NATS_2_12_1,
         property_id="P3",
         says=r"no server holds the stream ORDERS",
@@ -119,7 +129,10 @@ FINDINGS: Final = (
     Finding(
         name="partition_and_crash",
         link=ISSUES + "7567",
-        story="One server crashes, and with two that were cut off it leads the group without what was acknowledged.",
+        story=(
+            "One server loses acknowledged messages in a power failure. It then forms a majority with two servers "
+            "that were partitioned and never received those messages."
+        ),
         profile=_HALF_A_MINUTE,
         property_id="P3",
         says=r"lost on every server",
@@ -131,7 +144,10 @@ FINDINGS: Final = (
     Finding(
         name="pause_and_crash",
         link=ISSUES + "7567",
-        story="The same with two servers paused before the crash, and the two others after it.",
+        story=(
+            "Two servers are paused before a third loses power, and the other two are paused afterwards. Some "
+            "replicas end up without acknowledged messages."
+        ),
         profile=_HALF_A_MINUTE,
         property_id="P3",
         says=r"alone lacks",
@@ -149,7 +165,10 @@ FINDINGS: Final = (
     Finding(
         name="split_brain_by_a_crash",
         link=ISSUES + "7567",
-        story="After that heals, the servers disagree for ever about what the stream holds.",
+        story=(
+            "After a power failure between two partitions, the replicas permanently disagree about the stream's "
+            "contents."
+        ),
         profile=_HALF_A_MINUTE,
         property_id="R11",
         says=r"part at sequence",
@@ -161,7 +180,7 @@ FINDINGS: Final = (
     Finding(
         name="bit_flips",
         link=ISSUES + "7549",
-        story="Two bits flip in one server's log: it goes on without what it cannot read, and its peers never notice.",
+        story="Two bits flip in one server's log. The server skips the unreadable entries, and its peers never notice.",
         profile=_ALWAYS,
         property_id="P3",
         says=r"n1 alone lacks",
@@ -174,7 +193,10 @@ FINDINGS: Final = (
     Finding(
         name="loss_by_one_bit",
         link=ISSUES + "7549",
-        story="One bit flips in the last entry of a log, which ends there now; its server elects one that lags, too.",
+        story=(
+            "A bit flip destroys the last entry of one server's log. That server and a lagging server then elect a "
+            "leader that lacks the entry."
+        ),
         profile=_ALWAYS,
         property_id="P3",
         says=r"lost on every server \(middle\)",
@@ -190,7 +212,10 @@ FINDINGS: Final = (
     Finding(
         name="spreading_damage",
         link=ISSUES + "7549",
-        story="The server with the damaged log leads, and brings one whose disk is sound up without what it lost.",
+        story=(
+            "A server with a corrupted log becomes leader. A healthy follower catches up from that leader and also "
+            "ends up without the lost messages."
+        ),
         profile=NATS_2_15.syncing(0),
         property_id="P3",
         says=r"n3 alone lacks",
@@ -207,7 +232,7 @@ FINDINGS: Final = (
     Finding(
         name="corrupt_metadata",
         link=ISSUES + "7556",
-        story="Two of five servers cannot read what streams there are, take that for none, and delete what they have.",
+        story="Two of five servers treat an unreadable metadata snapshot as empty, and delete their streams.",
         profile=_ALWAYS,
         property_id="M1",
         says=r"n1 knows nothing of create stream ORDERS",
@@ -223,7 +248,7 @@ FINDINGS: Final = (
     Finding(
         name="no_quorum_after_damage",
         link=ISSUES + "7556",
-        story="After that the stream has no quorum any more, though most servers are sound.",
+        story="After metadata corruption on two of five servers, a stream with three replicas never regains quorum.",
         profile=_ALWAYS,
         property_id="L1",
         says=r"ORDERS-.* has no leader",
@@ -239,7 +264,10 @@ FINDINGS: Final = (
     Finding(
         name="processes_only",
         link=ISSUES + "6888",
-        story="Processes end and start, nothing else, and the whole stream is gone: an empty snapshot was made.",
+        story=(
+            "A restarting server replaces its unapplied log with an empty snapshot, so a rolling restart deletes the "
+            "whole stream."
+        ),
         profile=NATS_2_10_22,
         property_id="P3",
         says=r"no server holds the stream ORDERS",
@@ -252,7 +280,10 @@ FINDINGS: Final = (
     Finding(
         name="late_metadata",
         link=PULLS + "5700",
-        story="A new leader tells what streams there are; that comes late to a server, which deletes what is newer.",
+        story=(
+            "A new leader's list of streams reaches one server late, and that server deletes a stream that was "
+            "created in the meantime."
+        ),
         profile=_OLD,
         property_id="M1",
         says=r"n5 knows nothing of create stream BILLS",
@@ -267,7 +298,10 @@ FINDINGS: Final = (
     Finding(
         name="stopped_early",
         link=PULLS + "6061",
-        story="A server is stopped before it has applied its log, deletes that, and then elects one that lags.",
+        story=(
+            "A server that is stopped before it has applied its log deletes the log. After restarting, the server "
+            "votes for a lagging peer, and acknowledged messages are lost."
+        ),
         profile=_OLD,
         property_id="P3",
         says=r"lost on every server",
@@ -285,7 +319,10 @@ FINDINGS: Final = (
     Finding(
         name="abandoned_catch_up",
         link=PULLS + "5939",
-        story="A catch-up fails too often, and the log is deleted: a server that lags leads, and gives numbers again.",
+        story=(
+            "A server deletes its log after repeated catch-up failures. A lagging server then becomes leader and "
+            "reuses sequence numbers."
+        ),
         profile=NATS_2_10_21.syncing(0),
         property_id="P2",
         says=r"^sequence \d was given to p2-\d and again to p3-\d",
@@ -304,7 +341,7 @@ FINDINGS: Final = (
     Finding(
         name="empty_voter",
         link=PULLS + "7038",
-        story="A server comes back with an empty disk, and elects one that lags: what it had acknowledged is lost.",
+        story="A server restarts with an empty disk and votes for a lagging peer, so acknowledged messages are lost.",
         profile=_OLD,
         property_id="P3",
         says=r"^6 .* lost on every server \(prefix\)",
@@ -315,7 +352,10 @@ FINDINGS: Final = (
     Finding(
         name="hasty_removal",
         link=ISSUES + "7545",
-        story="Members are removed before a quorum agrees: a leader that is cut off goes on alone, beside another one.",
+        story=(
+            "A membership change takes effect without a quorum, so a partitioned leader keeps accepting writes while "
+            "the majority elects another leader."
+        ),
         profile=_ALWAYS,
         property_id="P3",
         says=r"lost on every server",
@@ -330,7 +370,7 @@ FINDINGS: Final = (
     Finding(
         name="second_vote",
         link="https://github.com/nats-io/nats-server/pull/7698",
-        story="A vote can be given again in the same term: two servers lead in it.",
+        story="A server votes twice in the same term, so two leaders are elected in that term.",
         profile=replace(_ALWAYS, rules=replace(_ALWAYS.rules, double_vote=True)),
         property_id="R1",
         says=r"both led",
@@ -342,7 +382,7 @@ FINDINGS: Final = (
     Finding(
         name="entry_behind_a_snapshot",
         link="https://github.com/nats-io/nats-server/pull/8321",
-        story="A server that was away gets a snapshot, and never applies the entry behind it.",
+        story="A lagging server installs a snapshot and never applies the first entry after the snapshot.",
         profile=_ALWAYS,
         property_id="P3",
         says=r"n3 alone lacks 1 ",
@@ -356,7 +396,10 @@ FINDINGS: Final = (
     Finding(
         name="late_farewell",
         link=PULLS + "7297",
-        story="A leader that was just deposed is stopped, and says farewell in the term in which another one leads.",
+        story=(
+            "A leader is shut down just after being deposed, and sends its final message as the leader of its "
+            "successor's term."
+        ),
         profile=_OLD,
         property_id="R1",
         says=r"both led",
@@ -368,7 +411,7 @@ FINDINGS: Final = (
     Finding(
         name="term_moves_back",
         link=PULLS + "5684",
-        story="A server has voted in a new term, lags, and goes back to the old term to be caught up.",
+        story="A lagging server votes in a new term, and then reverts to an older term in order to catch up.",
         profile=_OLD,
         property_id="R6",
         says=r"n3 .* went back to term 1, after 2",
@@ -381,7 +424,10 @@ FINDINGS: Final = (
     Finding(
         name="deposed_catch_up",
         link=PULLS + "6072",
-        story="A server that is being caught up votes, and goes on with the old leader, which commits by its copy.",
+        story=(
+            "A server votes in a new term but continues to catch up from the old leader. The old leader counts that "
+            "server towards a quorum and commits a conflicting entry."
+        ),
         profile=NATS_2_10_22,
         property_id="R5",
         says=r"n1 .* term 1, .* and n2 .* term 2, .* committed different entries",
@@ -399,7 +445,7 @@ FINDINGS: Final = (
     Finding(
         name="committed_cut_off",
         link=PULLS + "7213",
-        story="After a crash a server removes from its log what it knew to be committed, because its leader has less.",
+        story="After a power failure, a server truncates committed entries because the new leader's log is shorter.",
         profile=_HALF_A_MINUTE,
         property_id="R7",
         says=r"of which \d+ was committed",
@@ -411,7 +457,7 @@ FINDINGS: Final = (
     Finding(
         name="writes_lost_by_a_pause",
         link=PULLS + "7594",
-        story="A process stands still until a sync is due; what it had not written out yet is gone from its stream.",
+        story="A server is paused until its next fsync is due, and its buffered writes are dropped from the stream.",
         profile=_TEN_SECONDS,
         property_id="P3",
         says=r"n3 alone lacks",
@@ -423,7 +469,10 @@ FINDINGS: Final = (
     Finding(
         name="no_room_to_catch_up",
         link=PULLS + "8265",
-        story="A server that was away has reached its limits: it does without what it has missed, and goes on.",
+        story=(
+            "A lagging server that has reached its storage limit skips the catch-up, and continues without the "
+            "messages that it missed."
+        ),
         profile=_ALWAYS,
         property_id="P3",
         says=r"n3 alone lacks [2-9] ",
@@ -437,7 +486,10 @@ FINDINGS: Final = (
     Finding(
         name="repeated_proposals",
         link=PULLS + "8370",
-        story="A leader goes on with the work of an earlier term: what it refused since then is stored after all.",
+        story=(
+            "A re-elected leader retries proposals from an earlier term, so publishes that it had rejected are "
+            "stored after all."
+        ),
         profile=_ALWAYS,
         property_id="P4",
         says=r"holds p1-\d+ \d times in log, and it was sent 1 time",
@@ -449,7 +501,10 @@ FINDINGS: Final = (
     Finding(
         name="entry_without_quorum",
         link=PULLS + "5957",
-        story="A leader is killed with an entry that no other server has, and keeps it in the place of the next one's.",
+        story=(
+            "A leader is killed with an unreplicated entry. After restarting, the server keeps that entry instead of "
+            "the new leader's entry."
+        ),
         profile=NATS_2_10_21.syncing(0),
         property_id="R11",
         says=r"part at sequence",
@@ -465,7 +520,7 @@ FINDINGS: Final = (
     Finding(
         name="restart_in_a_catch_up",
         link=PULLS + "6459",
-        story="A server is stopped while it is caught up, and never fetches what it still lacked.",
+        story="A server is restarted during a catch-up and never fetches the remaining messages.",
         profile=_OLD,
         property_id="P3",
         says=r"n3 alone lacks",
@@ -482,7 +537,10 @@ FINDINGS: Final = (
     Finding(
         name="resurrected_members",
         link=PULLS + "7602",
-        story="A server forgets that members were removed, and leads with their votes beside those that are left.",
+        story=(
+            "A restarted server forgets that two members were removed. Their votes make it leader while the "
+            "remaining members have another leader."
+        ),
         profile=_ALWAYS,
         property_id="P3",
         says=r"lost on every server",
@@ -500,7 +558,7 @@ FINDINGS: Final = (
     Finding(
         name="forgotten_deliveries",
         link=PULLS + "6469",
-        story="The leader changes while a client works; what the client did not acknowledge never comes again.",
+        story="After a leader change, messages that were delivered but not acknowledged are never redelivered.",
         profile=_OLD,
         property_id="C4",
         says=r"never acknowledged, and never delivered again",
@@ -516,4 +574,4 @@ FINDINGS: Final = (
         known_bug=KnownBug.FORGET_DELIVERIES,
     ),
 )
-"""Every finding, in the order of the list."""
+"""All findings, in the order in which the gallery lists them."""

@@ -1,4 +1,4 @@
-"""Scenarios in which nothing is given: all that can befall servers is drawn, or all that they can be asked for."""
+"""Scenarios that generate the whole run from the seed, including the cluster size and the client workload."""
 
 from __future__ import annotations
 
@@ -53,36 +53,43 @@ from sim.world.setup import Setup, Weather, server_name
 from sim.world.world import World
 
 _LATER: Final = frozenset({"P12", "L1", "L4"})
-"""What is asked of copies, and of longer runs than these."""
+"""The properties that apply only to mirrors and sources, or that need longer runs."""
 _OF_GROUPS: Final = ("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R9", "R10", "R11", "R12")
 _PASSING_MS: Final = 1_000
-"""How long one of the streams is there."""
+"""The lifetime of a short-lived stream."""
 _LAST_MS: Final = 90_000
-"""By when conversations are over."""
+"""The time by which all conformance vectors have finished."""
 _NEAR_NS: Final = 50_000
-"""Scripts have a step every 12 ms, which a cluster must keep up with."""
+"""A low network latency, because scripts take a step every 12 ms and the cluster must keep up."""
 _CASES: Final = 24
 _TRACES: Final = 3
-"""So many cases and random traces one server plays in a run; a cluster fewer."""
+"""The number of random traces that a standalone server plays in one run. A cluster plays fewer cases and traces."""
 _RESCUED_MS: Final = 20_000
-"""By when a leader has given up that has lost its majority, and the operator could begin."""
+"""The time for a leader without a majority to step down, after which the operator can rescue the cluster."""
 _ROUNDS: Final = 50
 _STABLE_MS: Final = 8_000
-"""After how long all streams have come to the servers that they were told to."""
+"""The time for all streams to finish moving to their assigned servers."""
 _SCRIPT_MS: Final = 1_500
 _RESTART_MS: Final = 3_000
 _LONGEST_MS: Final = 30_000
-"""How long the longest scripts take; a cluster has no time for them, where waiting costs something."""
+"""The duration of the longest scripts.
+
+Clusters do not get this time, because simulating an idle cluster is expensive.
+"""
 _GIVEN_UP: Final = frozenset({"P8", "R13"})
-"""Nothing expires in a stream that waits for its operator, and the only replica goes on without what it has lost."""
+"""The properties that severe corruption may violate.
+
+Messages do not expire in a stream that is waiting for an operator, and a single replica continues without the data that
+it lost.
+"""
 _DAMAGES: Final[tuple[type[Fault], ...]] = (BitFlips, BitFlips, Truncation, StaleRestore, MisdirectedWrites, LostDisk)
 
 
 def fuzz() -> Scenario:
-    """Return the scenario in which the size of the cluster, configurations, clients and faults are all drawn."""
+    """Return the scenario with a random cluster size, configuration, workload and fault schedule."""
     return Scenario(
         "fuzz",
-        "Limits, windows and waits are drawn, too, and so small that they matter: does everything promised come true?",
+        "The cluster, workload and faults are random, with small limits and timeouts. Do all properties hold?",
         partial(_deploy_cluster_or_standalone, as_served=True),
         generate,
         clients=(),
@@ -92,10 +99,10 @@ def fuzz() -> Scenario:
 
 
 def conformance_vectors() -> Scenario:
-    """Return the scenario in which clients ask, without any fault, for every feature that the catalogue has."""
+    """Return the scenario that runs conformance vectors without injecting faults."""
     return Scenario(
         "vectors",
-        "Do servers, alone and in clusters, answer as the catalogue of rules says, whatever they are asked for?",
+        "Standalone servers and clusters run conformance vectors. Do their responses match the specification?",
         _deploy_cluster_or_standalone,
         _talking,
         clients=(),
@@ -104,10 +111,10 @@ def conformance_vectors() -> Scenario:
 
 
 def conformance_traces() -> Scenario:
-    """Return the scenario in which neither replicas nor restarts may change what the oracle's scripts are answered."""
+    """Return the scenario that verifies that replication and restarts do not change the responses to scripts."""
     return Scenario(
         "traces",
-        "Does a cluster, or a server that is killed between two requests, answer like one server left in peace?",
+        "Clusters and restarted servers run conformance scripts. Do they respond like one fault-free server?",
         partial(_deploy_cluster_or_standalone, as_served=True),
         _playing,
         clients=(),
@@ -116,10 +123,10 @@ def conformance_traces() -> Scenario:
 
 
 def corruption() -> Scenario:
-    """Return the scenario in which files are damaged beyond what the promise covers: much may be lost."""
+    """Return the scenario that corrupts files beyond the durability guarantee, so data loss is allowed."""
     return Scenario(
         "corruption",
-        "Files of any servers are damaged, also the only ones: do they go on, and is nothing made up?",
+        "Files are corrupted on any number of servers. Do the servers keep running without serving corrupt data?",
         partial(_deploy_cluster_or_standalone, as_served=True),
         _damaging,
         clients=(),
@@ -128,10 +135,10 @@ def corruption() -> Scenario:
 
 
 def concurrent_admin() -> Scenario:
-    """Return the scenario in which administrators get in each other's way, amid faults."""
+    """Return the scenario in which administrators send conflicting requests while faults are injected."""
     return Scenario(
         "concurrent_admin",
-        "Streams are created, scaled, moved and deleted by several at once: do those that are left work?",
+        "Several clients create, scale, move and delete streams at once. Do the remaining streams work?",
         partial(_deploy_cluster_or_standalone, as_served=True),
         _concurrent_admin,
         clients=(),
@@ -140,13 +147,16 @@ def concurrent_admin() -> Scenario:
 
 
 def small(scenario: Scenario) -> Scenario:
-    """Return the scenario with thresholds so small that its dozens of messages are treated as millions are."""
-    question = f"Does `{scenario.name}` hold where pages, segments and parts of large work have a few messages each?"
+    """Return a variant of a scenario with tiny internal thresholds.
+
+    A few dozen messages then exercise the code paths that normally need millions.
+    """
+    question = f"Does `{scenario.name}` pass if pages, segments and incremental steps hold only a few messages each?"
     return dataclasses.replace(scenario, name=f"{scenario.name}_small", question=question, within=small_sizes)
 
 
 def with_scripts(plan: Plan, names: tuple[str, ...]) -> Plan:
-    """Return a plan of ``conformance_traces`` that plays others, and has the time for them."""
+    """Return a copy of a ``conformance_traces`` plan that plays the named scripts and lasts long enough for them."""
     (playing,) = plan.clients or ()
     assert isinstance(playing, Play)
     is_alone = plan.setup is not None and plan.setup.servers == 1
@@ -156,13 +166,13 @@ def with_scripts(plan: Plan, names: tuple[str, ...]) -> Plan:
 
 
 def single_vector(vector: str, servers: int) -> Plan:
-    """Return a plan of ``conformance_vectors`` in which nothing else goes on."""
+    """Return a ``conformance_vectors`` plan that runs one vector and has no other workload."""
     setup = Setup(servers=servers, quicker=8, snapshot_entries=10)
     return Plan(1, _LAST_MS, (), (Converse(FAULT_FREE_MS, "x1", (vector,)),), setup, "vectors", 0)
 
 
 def _concurrent_admin(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Draw servers with tags, how quickly they are asked, limits for the account, and a few faults."""
+    """Generate a plan with random server tags, request rate, account limits and faults."""
     del servers
     count, every_ms = one(rng, (1, 3, 3, 4, 4, 5)), one(rng, (3, 20, 100))
     tags = {server_name(number): some(rng, TAGS) for number in range(1, count + 1)}
@@ -179,7 +189,7 @@ def _concurrent_admin(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
 
 def _damaging(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Draw damage when streams hold something, and ends of the same servers before and behind it."""
+    """Generate a plan that damages disks after the streams have data, and sometimes kills the damaged servers."""
     del servers
     plan = generate_fault_free(rng)
     scope = dataclasses.replace(scope_of(plan), from_ms=BEGIN_MS + _PASSING_MS)
@@ -189,7 +199,7 @@ def _damaging(rng: Rng, servers: tuple[str, ...]) -> Plan:
         faults.append(generate_instance(rng, one(rng, _DAMAGES), scope, **lasting))
         if rng.below(2):
             faults.append(generate_instance(rng, Kill, scope, **lasting))
-    if len(scope.servers) > 1 and rng.below(4) == 0:  # most machines die, and the operator rescues the rest
+    if len(scope.servers) > 1 and rng.below(4) == 0:  # A majority fails permanently, so a rescue is needed.
         gone = scope.servers[len(scope.servers) // 2 :]
         faults += [Replace(plan.heal_ms - _PASSING_MS // 2, 500, server, 500) for server in gone]
         plan = replace(plan, end_ms=plan.end_ms + _RESCUED_MS)
@@ -199,8 +209,8 @@ def _damaging(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
 
 def _playing(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Draw how many servers there are, how often they are killed, and scripts of as many kinds as may be."""
-    from sim.clients.scripts import kinds  # noqa: PLC0415 - it takes seconds to write all cases
+    """Generate a plan with a random cluster size, number of restarts and mix of scripts."""
+    from sim.clients.scripts import kinds  # noqa: PLC0415 - generating all cases takes seconds
 
     del servers
     count, entries = one(rng, (1, 1, 1, 3)), one(rng, (3, 10))
@@ -215,13 +225,11 @@ def _playing(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
 
 def _talking(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Draw how many servers there are, and what they are asked for; only some conversations restart them."""
+    """Generate a plan with a random cluster size and random vectors, some of which restart the servers."""
     del servers
     setup = Setup(servers=one(rng, (1, 1, 3)), quicker=8, snapshot_entries=one(rng, (10, 50, 200)))
     stream = add_stream(rng, "S1", setup.servers)
-    stream = replace(
-        stream, config=stream.config | {"storage": "file"}
-    )  # servers that are killed forget what is in memory
+    stream = replace(stream, config=stream.config | {"storage": "file"})  # A killed server would lose a memory stream.
     work = (
         AddConsumer(BEGIN_MS, "S1", "c"),
         Publish(BEGIN_MS, "p1", 60, 20, stream="S1"),
@@ -241,9 +249,10 @@ def _deploy_cluster_or_standalone(
     *,
     as_served: bool = False,
 ) -> JetStreamCluster | StandaloneServer:
-    """Build a cluster, or one server that belongs to none, where no stream is in memory: it forgets those.
+    """Build a standalone server if the setup has one server and no memory streams, and a cluster otherwise.
 
-    Those that are ``as_served`` do long work in parts, and tell one another bytes.
+    A standalone server would lose memory streams on restart. With ``as_served``, servers run long operations
+    incrementally and exchange encoded messages, as ``refjs serve`` does.
     """
     in_memory = any(isinstance(each, AddStream) and each.config.get("storage") == "memory" for each in actions)
     if setup.servers == 1 and not in_memory:

@@ -1,9 +1,10 @@
-"""The gallery: what others found in released servers, each as a plan that takes less than a second.
+"""Runs the gallery of published nats-server bugs, each of which is reproduced in less than a second.
 
-A finding is reproduced with a few publishes, a few faults, and the carelessness of the release (``profiles``): with
-Raft alone, or where it is about what streams there are, with whole servers.  It is *reproduced* when the judges report
-under that release what the report describes, and *safe* when the same plan takes nothing from refjs.  What the newest
-release makes of it is shown, too.
+A reproduction consists of a few publishes, a few faults, and a profile that imitates the affected release. Most plans
+run a bare Raft group, but bugs in stream metadata need complete servers.
+
+A bug is *reproduced* if the checkers report the published violation under the affected release's profile. refjs is
+*safe* from the bug if the same plan passes with refjs. The gallery also shows the result for the newest release.
 """
 
 from __future__ import annotations
@@ -22,14 +23,14 @@ from sim.scenarios.scenario import Run, Scenario, run
 from sim.world.setup import Setup
 
 ROOM: Final = "gallery/"
-"""How the names of the findings' scenarios begin."""
+"""The prefix of all gallery scenario names."""
 _PROPERTIES: Final = ("P1", "P2", "P3", "P4", "C4", "R1", "R5", "R6", "R7", "R11", "M1", "L1", "L2")
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Reproduction:
-    """A finding, and what came of its plan under the release that it was found in, the newest one, and refjs."""
+    """A published bug, with the runs of its plan under the affected release, the newest release and refjs."""
 
     finding: Finding
     historic: Run
@@ -38,28 +39,31 @@ class Reproduction:
 
     @property
     def evidence(self) -> str:
-        """What the judges say that the report described; empty where they do not."""
+        """The violation that matches the bug report, or an empty string if the bug was not reproduced."""
         return evidence(self.finding, self.historic)
 
     @property
     def is_open(self) -> bool:
-        """Whether the newest release still behaves so."""
+        """Whether the bug also occurs under the profile of the newest release."""
         return bool(evidence(self.finding, self.newest))
 
     @property
     def as_expected(self) -> bool:
-        """Whether it was reproduced, and refjs is safe from it."""
+        """Whether the bug was reproduced under the affected release and does not occur with refjs."""
         return bool(self.evidence) and self.safe.result.kind is Kind.OK
 
 
 def show(finding: Finding) -> Reproduction:
-    """Run a finding's plan under its release, under the newest one with the same ``sync_interval``, and under refjs."""
+    """Run a finding's plan under the affected release, the newest release and refjs.
+
+    The newest release uses the same ``sync_interval`` as the affected release.
+    """
     newest = NATS_2_15.syncing(finding.profile.disk_behaviour.sync_every_ns)
     return Reproduction(finding, play(finding, finding.profile), play(finding, newest), play(finding, SAFE))
 
 
 def evidence(finding: Finding, played: Run) -> str:
-    """Return what the judges of a run say that the finding's report described; empty where they do not."""
+    """Return the run's violation that matches the bug report, or an empty string if no violation matches."""
     return next(
         (
             said
@@ -73,12 +77,12 @@ def evidence(finding: Finding, played: Run) -> str:
 
 
 def play(finding: Finding, profile: Profile) -> Run:
-    """Run a finding's plan under any profile."""
+    """Run a finding's plan under the given profile."""
     return run(scenario_of(finding, profile), finding.seed)
 
 
 def scenario_of(finding: Finding, profile: Profile) -> Scenario:
-    """Return the scenario in which a finding's plan happens, under any profile."""
+    """Return a scenario that runs a finding's plan under the given profile."""
     profile = replace(profile, compact_every=finding.compact_every, room=finding.room)
     whole = partial(JetStreamCluster, profile=profile, compact_every=finding.compact_every)
     return Scenario(

@@ -1,4 +1,4 @@
-"""Clusters whose machines fail in less simple ways: disks, clocks, lines, and the operators themselves."""
+"""Scenarios with disk faults, clock faults, network delays and operator actions."""
 
 from __future__ import annotations
 
@@ -32,11 +32,14 @@ from sim.world.setup import Setup
 from sim.world.topology import Shape
 
 _WRONG_MS: Final = 40_000
-"""How wrong a clock is set at most: two that differ by more than the window of duplicates forget them, and may."""
+"""The largest clock jump.
+
+If two clocks differ by more than the duplicate window, servers may legitimately miss duplicates.
+"""
 
 
 def damaged_disk() -> Scenario:
-    """Return the scenario of one server whose disk is lost or damaged, while another one lags or ends."""
+    """Return the scenario that wipes or corrupts one disk while the other servers lag or crash."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         victim, lagging, other = servers[0], *_two(rng, servers[1:])
@@ -45,12 +48,12 @@ def damaged_disk() -> Scenario:
         away = Partition(at, 3_000 + rng.below(1_000), (lagging,))
         return (away, damage[rng.below(2)], Kill(at + 3_500 + rng.below(1_000), rng.between(500, 6_000), other))
 
-    question = "One server's disk is lost or damaged while another lags: does it heal, and undo nothing?"
+    question = "One server's disk is wiped or corrupted while another server lags. Does the cluster recover all data?"
     return with_recurring_faults("damaged_disk", question, generate_faults)
 
 
 def silent_corruption() -> Scenario:
-    """Return the scenario of a log that has lost its end without a trace: losses are allowed, and told."""
+    """Return the scenario that silently truncates a log, after which data loss is reported as allowed."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         victim, lagging, other = servers[0], *_two(rng, servers[1:])
@@ -58,47 +61,47 @@ def silent_corruption() -> Scenario:
         return (Partition(at, 3_500, (lagging,)), cut, Kill(at + 3_500, 11_000, other))
 
     generated = with_recurring_faults("silent_corruption", "", generate_faults)
-    question = "A log loses its end, and nothing shows it: is a loss told as what no server could have known?"
+    question = "A server's log is silently truncated. Is any resulting data loss reported as an allowed loss?"
     return replace(raft_group(name="silent_corruption"), question=question, plan=generated.plan)
 
 
 def clock_skew() -> Scenario:
-    """Return the scenario of clocks that are set and that run wrong."""
+    """Return the scenario in which server clocks jump and drift."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         target = (LEADER, *servers)[rng.below(len(servers) + 1)]
         jump = ClockJump(at, rng.between(1_000, 9_000), target, rng.between(-_WRONG_MS, _WRONG_MS))
         return (jump,) if rng.below(2) else (ClockDrift(at, 9_000, target, rng.between(-300_000, 300_000)),)
 
-    question = "Clocks are set, and run wrong by up to a third: do leaders, deadlines and duplicates bear it?"
+    question = "Clocks jump, and drift by up to 30 %. Do elections, timeouts and deduplication still work?"
     return with_recurring_faults("clock_skew", question, generate_faults)
 
 
 def delayed_messages() -> Scenario:
-    """Return the scenario of servers whose links are clogged one by one, and freed in another order."""
+    """Return the scenario that stalls each server's traffic in turn and releases it in a different order."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         first, second, third = servers[0], *_two(rng, servers[1:])
         return (Swizzle(at, rng.between(3_000, 12_000), (first, second, third), (second, third, first)),)
 
-    question = "What goes from and to one server after the other arrives late, all at once: is it taken for new?"
+    question = "Each server's traffic is stalled and then delivered all at once. Are stale messages handled safely?"
     return with_recurring_faults("delayed_messages", question, generate_faults)
 
 
 def degraded_disks() -> Scenario:
-    """Return the scenario of disks that are full or slow."""
+    """Return the scenario in which disks are full or slow."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         target = (LEADER, *servers)[rng.below(len(servers) + 1)]
         lasting = rng.between(1_000, 9_000)
         return (DiskFull(at, lasting, target),) if rng.below(2) else (SlowDisk(at, lasting, target, rng.below(4_000)),)
 
-    question = "Disks are full, or take seconds to sync: is anything acknowledged that is not there afterwards?"
+    question = "Disks are full or take seconds to fsync. Are any acknowledged messages lost?"
     return with_recurring_faults("degraded_disks", question, generate_faults)
 
 
 def admin_operations() -> Scenario:
-    """Return the scenario of operators that change the cluster all the time."""
+    """Return the scenario in which operators repeatedly reconfigure and restart the cluster."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         lasting = rng.between(4_000, 9_000)
@@ -110,21 +113,21 @@ def admin_operations() -> Scenario:
         )
         return (orders[rng.below(len(orders))],)
 
-    question = "Leaders step down, streams are scaled, servers retire and restart: do clients see more than a pause?"
+    question = "Operators force step-downs, scale streams and restart servers. Do clients notice more than a delay?"
     return with_recurring_faults("admin_operations", question, generate_faults)
 
 
 def multi_region() -> Scenario:
-    """Return the scenario of three servers on three continents, each cut off now and then."""
+    """Return the scenario that spreads three servers over three continents and partitions them at random."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         return (Partition(at, rng.between(1_000, 9_000), (servers[rng.below(len(servers))],), clients=True),)
 
-    question = "Servers and clients are on three continents, and lines between them break: is there one truth?"
+    question = "Servers and clients span three continents, and links between them fail. Do replicas stay consistent?"
     return replace(with_recurring_faults("multi_region", question, generate_faults), setup=Setup(shape=Shape.REGIONS))
 
 
 def _two(rng: Rng, servers: tuple[str, ...]) -> tuple[str, str]:
-    """Return two servers in one order or the other."""
+    """Return the first two servers in random order."""
     one, other = servers[:2]
     return (one, other) if rng.below(2) else (other, one)

@@ -1,6 +1,6 @@
-"""Servers that are replaced and configured anew: streams are taken from them, scaled, and left with little room.
+"""Scenarios that replace and reconfigure servers, move and scale streams, and lower storage limits.
 
-Beside the scenarios stands what operators do in runs of which everything is drawn (``with_operator``).
+This module also generates the operator actions of fuzzed plans (``with_operator``).
 """
 
 from __future__ import annotations
@@ -51,9 +51,9 @@ _HEAL_MS: Final = 45_000
 _END_MS: Final = 80_000
 _SERVERS: Final = 5
 _STABLE_MS: Final = 13_000
-"""How long after the heal a run goes on in which servers have joined: they are taken in step by step."""
+"""How long a run continues after healing if servers have joined, because adding a member takes several steps."""
 _EMPTIED_MS: Final = 6_000
-"""How long it takes until a server that is decommissioned is gone, where nothing is in the way."""
+"""The time needed to decommission a server if no other fault interferes."""
 _JOINING_MAX: Final = 3
 _REPLICAS: Final = 3
 _KINDS: Final[tuple[type[Fault], ...]] = (
@@ -68,7 +68,7 @@ _KINDS: Final[tuple[type[Fault], ...]] = (
     Reconfigure,
 )
 _OF_ONE: Final[tuple[type[Fault], ...]] = (Quota, Reconfigure)
-"""What can be done to a server that is alone."""
+"""The operator actions that apply to a standalone server."""
 
 _CLIENTS: Final[tuple[Action, ...]] = (
     AddStream(0),
@@ -83,19 +83,22 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 
 
 def maintenance() -> Scenario:
-    """Return the scenario."""
-    question = "Streams move off servers that are replaced, and others get little room: is anything lost on the way?"
+    """Return the scenario that moves streams between servers and lowers storage limits."""
+    question = "Streams are moved between servers, and storage limits are lowered. Are any messages lost?"
     return Scenario("maintenance", question, JetStreamCluster, _plan, _CLIENTS, setup=Setup(servers=_SERVERS))
 
 
 def replacement() -> Scenario:
-    """Return the scenario of machines that go for good, and of others that come under new names."""
-    question = "Machines die or are retired, and others join under new names: do streams get their replicas back?"
+    """Return the scenario that permanently replaces servers with new servers under different names."""
+    question = "Servers fail or are decommissioned, and new servers join. Do streams regain all their replicas?"
     return Scenario("replacement", question, JetStreamCluster, _replacing, _CLIENTS)
 
 
 def _replacing(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Replace one machine that has died, or all as planned; meanwhile leaders change, and the first new one fails."""
+    """Generate a plan that replaces one failed server or decommissions every server.
+
+    During the replacement, leaders can change and the first new server can fail.
+    """
     at, new = rng.between(12_000, 16_000), server_name(len(servers) + 1)
     faults: list[Fault] = [Replace(at, rng.between(500, 12_000), one(rng, (LEADER, *servers)), rng.below(12_000))]
     if rng.below(3) == 0:
@@ -113,7 +116,7 @@ def _replacing(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
 
 def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Take the stream from one server after the other; each is down or emptied soon afterwards, or has little room."""
+    """Generate a plan that repeatedly removes a stream's peer and injects a fault soon afterwards."""
     faults: list[Fault] = []
     orders: list[Action] = []
     at = 14_000
@@ -134,19 +137,19 @@ def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
 
 def with_time(plan: Plan) -> Plan:
-    """Return the plan with an end by which servers that have joined have got their streams."""
+    """Extend the plan so that newly joined servers have time to receive their streams."""
     return replace(plan, end_ms=max(plan.end_ms, plan.heal_ms + _STABLE_MS)) if max_joining(plan.faults) else plan
 
 
 def can_be_operated(plan: Plan) -> bool:
-    """Tell whether there is a cluster for what operators do in a plan, and time for it to come to an end."""
+    """Return whether the plan has the cluster and the time that its operator actions need."""
     if (plan.setup or Setup()).servers == 1:
         return not any(isinstance(fault, Operation) for fault in plan.faults)
     return max_joining(plan.faults) <= _JOINING_MAX and with_time(plan) == plan
 
 
 def with_operator(rng: Rng, plan: Plan, scope_of: Callable[[Plan], Scope]) -> Plan:
-    """Return a plan that has no faults yet with an operator who changes machines, places and limits."""
+    """Add operator actions that change servers, stream placement and limits to a fault-free plan."""
     setup = plan.setup or Setup()
     if setup.servers == 1:
         return _with(plan, generate_instance(rng, one(rng, _OF_ONE), scope_of(plan)))
@@ -159,7 +162,7 @@ def with_operator(rng: Rng, plan: Plan, scope_of: Callable[[Plan], Scope]) -> Pl
 
 
 def _with(plan: Plan, fault: Fault) -> Plan:
-    """Return the plan with one more fault, and with the time that it needs before the heal."""
+    """Add a fault to the plan, and postpone healing if the fault needs more time."""
     if isinstance(fault, Decommission):
         fault = replace(fault, lasting_ms=fault.lasting_ms + _EMPTIED_MS)
     later = max(0, fault.at_ms + _EMPTIED_MS - plan.heal_ms) if max_joining([fault]) else 0
@@ -168,7 +171,7 @@ def _with(plan: Plan, fault: Fault) -> Plan:
 
 
 def _with_own_replicas(rng: Rng, plan: Plan) -> Plan:
-    """Let consumers ask for one replica now and then; of streams that forget what is acknowledged they may not."""
+    """Give some consumers a single replica, which is allowed only on streams with limits retention."""
     actions = list(plan.clients or ())
     keeping = {each.stream for each in actions if isinstance(each, AddStream) and "retention" not in each.config}
     for at, action in enumerate(actions):
@@ -178,7 +181,7 @@ def _with_own_replicas(rng: Rng, plan: Plan) -> Plan:
 
 
 def _with_placement(rng: Rng, plan: Plan, scope: Scope) -> Plan:
-    """Return the plan with a stream that is taken from a server, or placed by tags where there are enough founders."""
+    """Add peer removals to the plan, and tag-based stream placement if the initial cluster is large enough."""
     setup, stream = plan.setup or Setup(), one(rng, scope.streams)
     times = sorted(rng.between(scope.from_ms, scope.until_ms) for _ in range(2))
     added = [each for each in plan.clients or () if isinstance(each, AddStream) and each.stream == stream]

@@ -1,6 +1,6 @@
-"""What clients do in the field: they give messages back, terminate and forget them, are deaf to a pull's end, and look.
+"""A realistic workload in which clients nak, terminate and ignore messages, miss pull statuses, and request info.
 
-Administrators purge, delete, pause and change while that goes on, and servers end, lose power and are cut off.
+At the same time, administrators purge, delete, pause and update, and servers are killed, lose power or are partitioned.
 """
 
 from __future__ import annotations
@@ -58,9 +58,9 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 
 
 def mixed_workload() -> Scenario:
-    """Return the scenario."""
+    """Return the scenario that mixes client and administrator activity with server faults."""
     question = (
-        "Clients give back, forget and terminate, administrators purge, change and pause: do all counts stay true?"
+        "Clients nak and terminate messages while administrators purge, update and pause. Do counts stay correct?"
     )
     return Scenario("mixed_workload", question, JetStreamCluster, _plan, _CLIENTS)
 

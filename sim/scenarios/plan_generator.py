@@ -1,6 +1,6 @@
-"""Draws a whole run: the cluster, streams and consumers with small limits, clients of all kinds, faults of all kinds.
+"""Generates a complete random plan, including the cluster, streams, consumers, clients and faults.
 
-Everything is small and quick, so that windows, waits and limits matter within seconds, and a run costs little.
+Limits are small and timeouts are short, so a run reaches them within seconds and is cheap to simulate.
 """
 
 from __future__ import annotations
@@ -74,27 +74,27 @@ from sim.scenarios.survivable_faults import damages, survivable
 from sim.world.setup import Setup
 
 BEGIN_MS: Final = 1_200
-"""By when the metadata of a quick cluster has a leader."""
+"""The time by which a cluster with shortened timeouts has elected a meta leader."""
 QUIET_MS: Final = 8_000
-"""How long after the heal a run goes on: quick servers agree within two seconds, clients try again for six."""
+"""How long a run continues after healing. Servers converge within two seconds, and clients retry for six seconds."""
 _TALK_MS: Final = 15_000
-"""How much longer a run is in which servers are asked questions afterwards."""
+"""The extra run time for plans that end with conformance vectors or a backup."""
 FAULT_FREE_MS: Final = 5_000
-"""How long after the heal every group of a quick cluster has its leader for certain."""
+"""The time after healing by which every Raft group is certain to have a leader, given shortened timeouts."""
 _BEAT_MS: Final = 125
-"""Within so long a quick leader notices that a server is back."""
+"""The time within which a leader with shortened timeouts notices that a follower is reachable again."""
 _LATE_MS: Final = 2_000
-"""How long after the heal something may be deleted or lowered."""
+"""The latest time after healing at which a plan can delete a stream or consumer, or lower a limit."""
 SNAPSHOTS: Final = (5, 10, 20, 50, 200, 1_000)
-"""After how many entries logs become snapshots."""
+"""The possible numbers of log entries between snapshots."""
 _STREAMS: Final = ("S1", "S2")
 _CONSUMERS: Final = ("c", "d")
 _TOKENS: Final = ("a", "b")
-"""The last tokens of subjects that filters can name; what is published in bursts has another one."""
+"""The final subject tokens that consumer filters can select. Bursts are published with a different token."""
 _PUSHED: Final = "pushed"
-"""The consumer that sends its messages to a subject, where clients have to listen."""
+"""The name of the push consumer, whose clients must subscribe to its delivery subject."""
 _LONGER: Final = (1, 2)
-"""How many ack waits each delivery is waited for, where a consumer backs off."""
+"""A consumer's backoff schedule, in multiples of its ack wait."""
 _FEATURES: Final = (
     "consumers/overflow*",
     "consumers/pinned*",
@@ -111,13 +111,16 @@ _FEATURES: Final = (
     "streams/source*",
     "streams/ttl*",
 )
-"""Conversations about what the clients here do not ask for."""
+"""The conformance vectors that cover features which the generated clients do not use."""
 _CHANGING: Final = (Scale, Ask, Update, UpdateConsumer, Delete)
 _SPECIAL: Final = (AddStream, AddConsumer, *_CHANGING, Crash, Send, Converse, Play, Backup, Meddle, Step)
-"""The actions that are drawn here, or, as steps of Raft, not at all; all others are drawn by their fields."""
+"""The action types that are not generated from their field definitions.
+
+This module has dedicated generators for the types that it uses.
+"""
 _OTHERS: Final = tuple(kind for kind in get_args(Action) if kind not in _SPECIAL)
 _DURATIONS: Final = ("retention", "storage")
-"""What a stream cannot change."""
+"""The stream settings that cannot be updated."""
 _FAULTS: Final = tuple(kind for kind in get_args(Fault) if kind is not Upgrade)
 _OF_DISKS: Final = (Cue.STARTS, Cue.SYNCS, Cue.CREATES_A_FILE, Cue.REPLACES_A_FILE, Cue.REMOVES_A_FILE)
 _OF_SNAPSHOTS: Final = (Cue.SENDS_A_SNAPSHOT, Cue.HOLDS_PART_OF_A_SNAPSHOT, Cue.INSTALLS_A_SNAPSHOT)
@@ -125,7 +128,7 @@ _OF_ELECTIONS: Final = (Cue.CAMPAIGNS, Cue.VOTES, Cue.WINS, Cue.CUTS_ITS_LOG, Cu
 
 
 def generate_fault_free(rng: Rng) -> Plan:
-    """Draw the servers and what clients do, and no fault."""
+    """Generate a plan with a random cluster and workload, but no faults."""
     setup = Setup(
         servers=one(rng, (1, 1, 3, 3, 3, 3, 3, 5)),
         quicker=8,
@@ -138,7 +141,7 @@ def generate_fault_free(rng: Rng) -> Plan:
 
 
 def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
-    """Draw a plan; how many servers there are is drawn, too."""
+    """Generate a complete plan, including the number of servers."""
     del servers
     if rng.below(12) == 0:
         return _with_changing_leaders(rng, _concurrent_publishers(rng))
@@ -167,7 +170,7 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
 
 
 def _concurrent_publishers(rng: Rng) -> Plan:
-    """Draw clients on every server that have several publishes under way, and a log that is seldom compacted."""
+    """Generate a plan with concurrent in-flight publishes on every server and infrequent log compaction."""
     stream, heal_ms = _STREAMS[0], BEGIN_MS + 4_000
     config: dict[str, object] = {"storage": one(rng, ("file", "memory"))}
     clients: tuple[Action, ...] = (
@@ -180,19 +183,19 @@ def _concurrent_publishers(rng: Rng) -> Plan:
 
 
 def backup(rng: Rng, at_ms: int, *, consumers: bool) -> Backup:
-    """Draw how a backup of the first stream comes back."""
+    """Generate an action that backs up and restores the first stream."""
     is_compressed, damaged = rng.below(2) == 0, one(rng, (0, 0, 2))
     return Backup(at_ms, "x1", _STREAMS[0], consumers=consumers, compressed=is_compressed, damaged=damaged)
 
 
 def random_script(rng: Rng) -> str:
-    """Draw the name of one of the oracle's random traces; mostly of those whose answers are recorded."""
+    """Return the name of a random conformance trace, usually one with recorded responses."""
     number = rng.below(RECORDED_TRACES if rng.below(4) else 1 << 32)
     return f"random/{one(rng, ('streams', 'consumers'))}/{number}"
 
 
 def scope_of(plan: Plan) -> Scope:
-    """Return what faults and actions of a plan can refer to."""
+    """Return the names and the time range that the plan's faults and actions can refer to."""
     actions = plan.clients or ()
     return Scope(
         servers=(plan.setup or Setup()).server_names,
@@ -207,7 +210,7 @@ def scope_of(plan: Plan) -> Scope:
 
 
 def with_fault(rng: Rng, plan: Plan) -> Plan:
-    """Return the plan with one more fault, where one was drawn that the promise covers."""
+    """Add a random survivable fault to the plan, or leave the plan unchanged if three attempts fail."""
     for _ in range(3):
         with suppress(CannotGenerateError):
             fault = _next_fault(rng, plan)
@@ -218,7 +221,7 @@ def with_fault(rng: Rng, plan: Plan) -> Plan:
 
 
 def _next_fault(rng: Rng, plan: Plan) -> Fault:
-    """Draw a fault at any time, or just behind another one, or one of those again."""
+    """Generate a fault that starts at a random time, closely follows an earlier fault, or repeats one."""
     way = rng.below(6) if plan.faults else -1
     if way == 0:
         return once_more(rng, plan.faults)
@@ -228,9 +231,9 @@ def _next_fault(rng: Rng, plan: Plan) -> Fault:
 
 
 def _with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
-    """Return the plan with one leader after the other deposed amid its work, so that each leads more than once.
+    """Add faults that repeatedly depose the leader under load, so that each server leads more than once.
 
-    They live on, and with them whatever they have not forgotten.
+    The deposed leaders are not restarted, so any stale in-memory state survives into their next term.
     """
     faults, at = list(plan.faults), BEGIN_MS + rng.between(100, 1_000)
     while at < plan.heal_ms:
@@ -243,7 +246,7 @@ def _with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
 
 
 def with_loose_contact(rng: Rng, plan: Plan, from_ms: int) -> Plan:
-    """Return the plan with a server that is cut off again and again, each time while it catches up."""
+    """Add repeated partitions that interrupt one server each time it starts to catch up."""
     setup = plan.setup or Setup()
     server, trip_ms = one(rng, setup.server_names), 2 * setup.latency_ns // MILLISECOND
     faults, at = list(plan.faults), from_ms + rng.between(100, 1_000)
@@ -254,7 +257,7 @@ def with_loose_contact(rng: Rng, plan: Plan, from_ms: int) -> Plan:
 
 
 def _with_blackout(rng: Rng, plan: Plan) -> Plan:
-    """Return the plan with power that fails everywhere while disks are slow, or soon after one of them was lost."""
+    """Add a cluster-wide power failure that occurs while a disk is slow or soon after a disk is lost."""
     servers = (plan.setup or Setup()).server_names
     at, server = rng.between(BEGIN_MS + 300, plan.heal_ms - 100), one(rng, servers)
     before = SlowDisk(at - 300, 1_000, server, any_size(rng, 1_000)), LostDisk(at - 300, rng.between(50, 300), server)
@@ -267,7 +270,7 @@ def _with_blackout(rng: Rng, plan: Plan) -> Plan:
 
 
 def with_ambush(rng: Rng, plan: Plan, from_ms: int) -> Plan:
-    """Return the plan with an ambush, and with what makes servers give its cue."""
+    """Add an event-triggered fault (``Ambush``) to the plan, along with faults that provoke the event."""
     setup = plan.setup or Setup()
     cue = one(rng, _OF_DISKS if setup.servers == 1 else (*Cue, *_OF_SNAPSHOTS, Cue.REFILLS_ITS_LOG, Cue.SYNCS))
     at = rng.between(from_ms + 100, max(from_ms + 100, plan.heal_ms - 2_000))
@@ -293,7 +296,7 @@ def with_ambush(rng: Rng, plan: Plan, from_ms: int) -> Plan:
 
 
 def _provoke_cue(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
-    """Draw what makes a server give a cue, where it does not in its daily work."""
+    """Generate faults that provoke the event ``cue``, unless the event occurs in normal operation."""
     server, away = one(rng, servers), rng.between(*ELECTION_MS)
     lags: tuple[Fault, ...] = Partition(at, away, (server,)), Kill(at, away, server), LostDisk(at, 100, server)
     falls: tuple[Fault, ...] = Partition(at, away), Partition(at, away), Kill(at, away)
@@ -310,14 +313,14 @@ def _provoke_cue(rng: Rng, cue: Cue, at: int, servers: tuple[str, ...]) -> tuple
 
 
 def is_covered(plan: Plan) -> bool:
-    """Tell whether the promise covers the faults of a plan."""
+    """Return whether the plan's operator actions are feasible and its faults are survivable."""
     if not can_be_operated(plan):
         return False
     return not any(map(damages, plan.faults)) or survivable(plan, plan.setup or Setup()).survivable
 
 
 def with_action(rng: Rng, plan: Plan) -> Plan:
-    """Return the plan with one more thing that a client does, where one was drawn."""
+    """Add a random client action to the plan, or leave the plan unchanged if generation fails."""
     actions = plan.clients or ()
     with suppress(CannotGenerateError):
         name = next(f"x{number}" for number in itertools.count(len(actions)) if f"x{number}" not in clients_of(actions))
@@ -327,7 +330,7 @@ def with_action(rng: Rng, plan: Plan) -> Plan:
 
 
 def _any_action(rng: Rng, plan: Plan, name: str) -> Action:
-    """Draw what a client does that would be called ``name``, of every kind that there is."""
+    """Generate an action of a random type, using ``name`` if the action needs a client."""
     scope = scope_of(plan)
     kind = one(rng, (*_OTHERS, Publish, Publish, Pull))
     stream = one(rng, scope.streams)
@@ -354,18 +357,18 @@ def _any_action(rng: Rng, plan: Plan, name: str) -> Action:
 
 
 def _quick(work: Work) -> Work:
-    """Let a client keep up with what is pushed to it: else the same messages come by the thousands."""
+    """Make a push consumer's client fast enough to keep up, which avoids thousands of redeliveries."""
     return replace(work, work_ms=min(work.work_ms, 1)) if work.consumer == _PUSHED else work
 
 
 def _config_of(plan: Plan, stream: str) -> dict[str, object]:
-    """Return what a stream of the plan is configured as in the beginning."""
+    """Return the initial configuration of one of the plan's streams."""
     added = (action for action in plan.clients or () if isinstance(action, AddStream) and action.stream == stream)
     return next((action.config for action in added), {})
 
 
 def _again_later(rng: Rng, publisher: Publish, config: dict[str, object]) -> Publish:
-    """Let what is published again come late within the stream's window, or soon after it, or at once."""
+    """Schedule a publisher's duplicates immediately, late in the duplicate window, or just after the window."""
     window = config.get("duplicate_window")
     if not isinstance(window, int) or not publisher.again_one_in:
         return publisher
@@ -375,7 +378,7 @@ def _again_later(rng: Rng, publisher: Publish, config: dict[str, object]) -> Pub
 
 
 def publish(rng: Rng, scope: Scope, name: str, stream: str, **given: object) -> Publish:
-    """Draw a publisher; messages whose IDs others use, too, have one subject."""
+    """Generate a publisher. Publishers that share message IDs all use the same subject."""
     ids = one(rng, (Ids.OWN, Ids.OWN, Ids.SHARED, Ids.NONE))
     token = _TOKENS[0] if ids is Ids.SHARED else one(rng, _TOKENS)
     subject = f"{stream.lower()}.{token}"
@@ -383,7 +386,7 @@ def publish(rng: Rng, scope: Scope, name: str, stream: str, **given: object) -> 
 
 
 def _clients(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
-    """Draw streams, consumers and clients for them, and a few things more that clients do."""
+    """Generate streams, consumers, their clients, and a few additional client actions."""
     special = {0: _two_paces, 1: _too_slow, 2: _full_stream}.get(rng.below(12))
     actions = _mixture(rng, setup, heal_ms) if special is None else special(rng, setup.servers)
     plan = Plan(heal_ms, heal_ms + 1, (), actions, setup)
@@ -393,7 +396,7 @@ def _clients(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
 
 
 def _two_paces(rng: Rng, servers: int) -> tuple[Action, ...]:
-    """Draw an interest stream for a quick client and a slow one, of which each never answers some messages."""
+    """Generate an interest stream with a fast and a slow client, each of which may leave messages unacknowledged."""
     stream, *_ = _STREAMS
     config: dict[str, object] = {"ack_wait": 200 * MILLISECOND, "max_deliver": rng.between(2, 4)}
     quick, slow = _CONSUMERS
@@ -410,7 +413,7 @@ def _two_paces(rng: Rng, servers: int) -> tuple[Action, ...]:
 
 
 def _too_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
-    """Draw a client whose answers come after the ack wait: for messages that are due again, or went out again."""
+    """Generate a client that responds after the ack wait, when the message is due or already redelivered."""
     stream, consumer, wait = _STREAMS[0], _CONSUMERS[0], one(rng, (50, 200))
     config: dict[str, object] = {"ack_wait": wait * MILLISECOND, "max_deliver": one(rng, (-1, -1, 3))}
     late = {"work_ms": wait + any_size(rng, wait), "nak_delay_ms": one(rng, (0, 500, 1_000)), "nak_one_in": 2}
@@ -424,7 +427,7 @@ def _too_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
 
 
 def _full_stream(rng: Rng, servers: int) -> tuple[Action, ...]:
-    """Draw a stream that is full again and again, for a client or the age of its messages makes room."""
+    """Generate a stream that repeatedly fills up and is drained by acknowledgements or by ``max_age``."""
     stream, consumer, age = _STREAMS[0], _CONSUMERS[0], one(rng, (100, 300)) * MILLISECOND
     most = rng.between(4, 20)
     limits: tuple[dict[str, object], ...] = (
@@ -445,7 +448,7 @@ def _full_stream(rng: Rng, servers: int) -> tuple[Action, ...]:
 
 
 def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
-    """Draw one or two streams, a few consumers, and clients for all of them."""
+    """Generate one or two streams, a few consumers, and the clients that use them."""
     streams = [_featured(rng, add_stream(rng, name, setup.servers)) for name in _STREAMS[: 1 + (rng.below(3) == 0)]]
     consumers = [
         AddConsumer(BEGIN_MS, stream.stream, name, _varied(rng, stream, consumer_config(rng, stream, name)))
@@ -486,7 +489,7 @@ def _mixture(rng: Rng, setup: Setup, heal_ms: int) -> tuple[Action, ...]:
 
 
 def _own(rng: Rng, servers: int) -> Send:
-    """Draw a client that uses what few clients use: messages with a life of their own, counters, fast batches."""
+    """Generate a client that uses a less common feature, such as message TTLs, counters or fast batches."""
     second = rng.between(2, 9)
     wishes: tuple[tuple[dict[str, object], dict[str, str]], ...] = (
         ({"allow_msg_ttl": True}, {"Nats-TTL": one(rng, ("1s", "2s"))}),
@@ -522,7 +525,7 @@ def _own(rng: Rng, servers: int) -> Send:
 
 
 def _erasing(rng: Rng, servers: int) -> Send:
-    """Draw a client that has some of its messages erased, amid others that stay or go."""
+    """Generate a client that securely erases some messages, while stream limits may remove other messages."""
     config: dict[str, object] = one(rng, ({}, {"max_msgs_per_subject": 4}, {"max_msgs": 40}))
     replicas, text = one(rng, (1, min(3, servers))), "own " * one(rng, (1, 60))
     count, every_ms, often = one(rng, (30, 100)), one(rng, (10, 50)), one(rng, (2, 5))
@@ -532,7 +535,10 @@ def _erasing(rng: Rng, servers: int) -> Send:
 
 
 def _flood(rng: Rng) -> tuple[Action, ...]:
-    """Draw a stream of so many messages that a lone server removes them in parts; a cluster takes too long for it."""
+    """Generate a stream so large that a standalone server removes its messages incrementally.
+
+    Clusters do not get this workload, because simulating it would take too long.
+    """
     interest = rng.below(2) == 0
     kind = "interest" if interest else "limits"
     keeping: tuple[Action, ...] = (AddConsumer(BEGIN_MS, "MANY", "idle"),) if interest else ()
@@ -551,7 +557,7 @@ def _flood(rng: Rng) -> tuple[Action, ...]:
 
 
 def _copies(rng: Rng, streams: list[AddStream], servers: int) -> tuple[AddStream, ...]:
-    """Draw a mirror, or a stream with sources, of streams that copying takes nothing from."""
+    """Sometimes generate a mirror or a sourcing stream whose origins use limits retention."""
     origins = tuple(stream.stream for stream in streams if "retention" not in stream.config)
     if not origins or rng.below(2):
         return ()
@@ -562,20 +568,20 @@ def _copies(rng: Rng, streams: list[AddStream], servers: int) -> tuple[AddStream
 
 
 def _consumers_of(rng: Rng, stream: AddStream) -> tuple[str, ...]:
-    """Draw the consumers of a stream by name; a work queue has one."""
+    """Choose the names of a stream's consumers. A work queue gets exactly one consumer."""
     if stream.config.get("retention") == "workqueue":
         return (one(rng, (*_CONSUMERS, _PUSHED)),)
     return tuple(name for name in (*_CONSUMERS, _PUSHED) if rng.below(2))
 
 
 def add_stream(rng: Rng, name: str, servers: int) -> AddStream:
-    """Draw a stream whose limits can be reached within seconds."""
+    """Generate a stream whose limits can be reached within seconds."""
     replicas = one(rng, tuple(number for number in (1, 3, 3, 3, 5) if number <= servers))
     return AddStream(BEGIN_MS, name, replicas, config=stream_config(rng))
 
 
 def _featured(rng: Rng, stream: AddStream) -> AddStream:
-    """Return the stream with what clients may need that write in other ways than one message after the other."""
+    """Randomly enable atomic batches, rollups and the ``discard: new`` policy on a stream."""
     more: dict[str, object] = {"allow_atomic": True} if rng.below(2) else {}
     if rng.below(2):
         more["allow_rollup_hdrs"] = True
@@ -585,7 +591,7 @@ def _featured(rng: Rng, stream: AddStream) -> AddStream:
 
 
 def stream_config(rng: Rng) -> dict[str, object]:
-    """Draw what a stream keeps, and how long it remembers message IDs."""
+    """Generate a stream configuration with random retention, limits and duplicate window."""
     config: dict[str, object] = {}
     retention = one(rng, ("limits", "limits", "workqueue", "interest"))
     if retention != "limits":
@@ -611,7 +617,7 @@ def stream_config(rng: Rng) -> dict[str, object]:
 
 
 def consumer_config(rng: Rng, stream: AddStream, name: str) -> dict[str, object]:
-    """Draw how a consumer of a stream waits, gives up, and holds back."""
+    """Generate a consumer configuration with a random ack wait, delivery limits and filter."""
     config: dict[str, object] = {"ack_wait": one(rng, (50, 200, 500, 1_000, 3_000)) * MILLISECOND}
     if name == _PUSHED:
         config |= {"deliver_subject": f"out.{stream.stream.lower()}", "deliver_group": "clerks"}
@@ -632,7 +638,7 @@ def consumer_config(rng: Rng, stream: AddStream, name: str) -> dict[str, object]
 
 
 def _varied(rng: Rng, stream: AddStream, config: dict[str, object]) -> dict[str, object]:
-    """Return a consumer's configuration with a wider filter, another beginning, or longer waits, now and then."""
+    """Sometimes give a consumer configuration a wider filter, a start sequence, a backoff or ack sampling."""
     wait, most = config["ack_wait"], config.get("max_deliver", 0)
     more: dict[str, object] = {}
     if "filter_subject" in config and rng.below(2):
@@ -647,7 +653,7 @@ def _varied(rng: Rng, stream: AddStream, config: dict[str, object]) -> dict[str,
 
 
 def _with_priorities(rng: Rng, config: dict[str, object]) -> dict[str, object]:
-    """Return a consumer's configuration, now and then with a priority group for the clients that pull."""
+    """Sometimes add a priority group to a pull consumer's configuration."""
     if "deliver_subject" in config or rng.below(4):
         return config
     policy = one(rng, ("overflow", "pinned_client", "prioritized"))
@@ -656,7 +662,7 @@ def _with_priorities(rng: Rng, config: dict[str, object]) -> dict[str, object]:
 
 
 def _rare(rng: Rng, plan: Plan) -> tuple[Action, ...]:
-    """Draw the end of a client, a stream or a consumer, or another number of replicas or other limits for a stream."""
+    """Generate a client crash, a deletion, or a change to a stream's replica count or limits."""
     scope = scope_of(plan)
     at, stream = rng.between(scope.from_ms, scope.until_ms), one(rng, scope.streams)
     late = rng.between(scope.until_ms // 2, scope.until_ms + _LATE_MS)
@@ -673,7 +679,7 @@ def _rare(rng: Rng, plan: Plan) -> tuple[Action, ...]:
 
 
 def _lowered(rng: Rng, at: int, stream: str) -> Update:
-    """Draw one limit that is lowered when most messages are there, so that no publish applies it."""
+    """Generate an update that lowers one limit late in the run, when no later publish would enforce it."""
     age = one(rng, (200, 1_000)) * MILLISECOND
     limits: tuple[dict[str, object], ...] = (
         {"max_msgs": any_size(rng, 50)},
@@ -684,7 +690,7 @@ def _lowered(rng: Rng, at: int, stream: str) -> Update:
 
 
 def _deleted(rng: Rng, plan: Plan, at: int) -> tuple[Action, ...]:
-    """Draw the deletion of a consumer, or of a stream, whose name another one may have soon afterwards."""
+    """Generate the deletion of a consumer or a stream. A deleted stream is sometimes recreated soon afterwards."""
     scope = scope_of(plan)
     if scope.consumers and rng.below(3):
         stream, _, consumer = one(rng, scope.consumers).partition("/")

@@ -1,6 +1,6 @@
-"""Servers whose power fails again and again in the middle of their writes: one without others, and a group of three.
+"""Scenarios that repeatedly cut the power in the middle of a write, on a standalone server or a three-server cluster.
 
-The runs are short, so that a campaign of ten thousand takes an hour or less.
+The runs are short, so a campaign of ten thousand runs takes an hour or less.
 """
 
 from __future__ import annotations
@@ -23,22 +23,25 @@ _FIRST_MS: Final = 500
 _HEAL_MS: Final = 3_500
 _END_MS: Final = 9_000
 _ELECTED_MS: Final = 1_200
-"""By when the metadata of a quick cluster has a leader."""
+"""The time by which a cluster with shortened timeouts has elected a meta leader."""
 _QUICKER: Final = 8
 _WRITES_MAX: Final = 40
 
 _LATER: Final = frozenset({"P12", "L1", "L2", "L4"})
-"""What is asked of copies, and of longer runs than these."""
+"""The properties that apply only to mirrors and sources, or that need longer runs."""
 
 _OF_GROUPS: Final = _LATER | {"M3", *(f"R{number}" for number in range(1, 12))}
 
 FORGOTTEN: Final = frozenset({"C1", "C2"})
-"""Deliveries are no promise, and wait for no sync: what was delivered last may come again as if for the first time."""
+"""The properties that a standalone server does not guarantee.
+
+The server does not fsync before a delivery, so after a crash it may repeat recent deliveries as first deliveries.
+"""
 
 
 def standalone() -> Scenario:
-    """Return the scenario of a lone server that syncs always."""
-    question = "A lone server syncs always, and its power fails in the middle of any write: is anything taken back?"
+    """Return the scenario that cuts the power of a standalone server with ``sync_interval: always``."""
+    question = "A standalone server with `sync_interval: always` loses power mid-write. Is acknowledged data lost?"
     return Scenario(
         "standalone",
         question,
@@ -51,8 +54,8 @@ def standalone() -> Scenario:
 
 
 def power_cuts() -> Scenario:
-    """Return the scenario of a group whose machines lose power in the middle of writes."""
-    question = "Power fails in the middle of any write of a group's leader, or of all: is anything taken back?"
+    """Return the scenario in which the servers of a cluster lose power in the middle of writes."""
+    question = "The leader or the whole cluster loses power in the middle of a write. Is acknowledged data lost?"
     return Scenario(
         "power_cuts",
         question,
@@ -75,7 +78,7 @@ def _plan(after_ms: int, rng: Rng, servers: tuple[str, ...]) -> Plan:
 
 
 def _clients(replicas: int, begin_ms: int) -> tuple[Action, ...]:
-    """Return two publishers in a row, one of messages that arrive together, and a quick worker."""
+    """Return a workload with two sequential publishers, one burst publisher and one fast worker."""
     adding = AddStream(begin_ms, replicas=replicas), AddConsumer(begin_ms, config={"ack_wait": 2_000_000_000})
     publishing = [Publish(0, f"p{n}", 1_000, every_ms=20 * replicas, again_one_in=10) for n in (1, 2)]
     return (*adding, *publishing, Burst(0, "b1", 1_000, every_ms=100), Pull(0, "c1", batch=50, work_ms=1))

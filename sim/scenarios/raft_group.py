@@ -1,6 +1,6 @@
-"""Raft alone under everything at once: kills, power failures, pauses, partitions of every shape, bad weather.
+"""Scenarios that run a bare Raft group under kills, power failures, pauses, partitions and packet loss.
 
-Does a group of three that keeps Raft's rules lose, reorder or fork anything that it acknowledged?
+The checkers verify that the group never loses or reorders acknowledged entries, and that its logs never diverge.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ from sim.world.setup import Setup
 from sim.world.world import World
 
 _ELECTION_MS: Final = 200
-"""The shortest time without a leader after which a server campaigns."""
+"""The minimum election timeout."""
 _BEGIN_MS: Final = 4 * _ELECTION_MS
 _HEAL_MS: Final = 6_000
 _END_MS: Final = 20_000
@@ -71,10 +71,10 @@ _KINDS: Final[tuple[type[Fault], ...]] = (
 
 
 def raft_group(rules: RaftRules | None = None, *, name: str = "raft_group") -> Scenario:
-    """Return the scenario, for a group that breaks ``rules``, or none of them."""
+    """Return the bare Raft scenario. If ``rules`` is given, the group deliberately breaks those Raft rules."""
     return Scenario(
         name=name,
-        question="Does Raft alone keep what it acknowledged through every kind of fault at once?",
+        question="A bare Raft group runs under many overlapping faults. Does it keep every acknowledged entry?",
         deploy=partial(RaftGroup, rules=rules),
         plan=chaos,
         clients=appending(publishers=2),
@@ -83,10 +83,10 @@ def raft_group(rules: RaftRules | None = None, *, name: str = "raft_group") -> S
 
 
 def raft_steps() -> Scenario:
-    """Return the scenario of a counterexample: its plan says what every server does, and when."""
+    """Return the scenario that replays a model checker counterexample, one server step at a time."""
     return Scenario(
         name="raft_steps",
-        question="Does Raft keep its promises when servers do exactly this?",
+        question="Raft servers execute the exact steps in the plan. Do Raft's safety properties hold?",
         deploy=RaftSteps,
         plan=lambda _rng, _servers: Plan(1_000, 10_000),
         clients=(),
@@ -95,20 +95,20 @@ def raft_steps() -> Scenario:
 
 
 def raft_fuzz() -> Scenario:
-    """Return the scenario in which all is drawn, and so small that a few entries make a snapshot of many parts."""
+    """Return the scenario that fuzzes Raft with sizes so small that a few entries need a multi-part snapshot."""
     usual = raft_group()
     return dataclasses.replace(
         usual,
         name="raft_fuzz",
-        question="Does Raft alone hold with any timers, windows and sizes, where each fault strikes as another ends?",
+        question="A bare Raft group runs with random settings and back-to-back faults. Do all properties hold?",
         deploy=_tuned,
         plan=_generate,
-        properties=tuple(name for name in usual.properties if name not in {"L1", "L4"}),  # they need a longer calm
+        properties=tuple(name for name in usual.properties if name not in {"L1", "L4"}),  # L1 and L4 need more time.
     )
 
 
 def _tuned(world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]) -> RaftGroup:
-    """Build a group whose configuration the seed draws; some ask for no pre-vote, and campaign close to each other."""
+    """Build a Raft group with a random configuration, which may disable pre-vote or make split votes likely."""
     rng, election = world.stream("tuning"), _ELECTION_MS * MILLISECOND
     careful = rng.below(2) == 0
     tuning = RaftConfig(
@@ -134,7 +134,7 @@ def _tuned(world: World, network: Network, history: History, setup: Setup, actio
 
 
 def _generate(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Draw faults of a few kinds, of which most begin just behind the beginning or the end of an earlier one."""
+    """Generate faults of a few kinds, most of which start just after an earlier fault starts or ends."""
     del servers
     latency = one(rng, (1, 5, 15)) * MILLISECOND
     setup = Setup(one(rng, (3, 3, 5)), latency, snapshot_entries=one(rng, (5, 20, 1_000)))
@@ -159,20 +159,20 @@ def _generate(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
 
 def _short_leader_terms(rng: Rng) -> Ambush:
-    """Draw the end of one leader after the other, with entries that it alone has: logs are cut again and again."""
+    """Generate a fault that isolates each new leader with unreplicated entries, forcing log truncations."""
     away, reign = rng.between(2 * _ELECTION_MS, 3 * _ELECTION_MS), rng.between(20, _ELECTION_MS)
     return Ambush(0, _HEAL_MS, Cue.WINS, Blow.PARTITION, down_ms=away, times=_FAULTS_MAX, late_ms=reign)
 
 
 def _slowness(rng: Rng, kind: type[Fault]) -> dict[str, int]:
-    """Draw how late links and disks are: up to a few elections, so that what was said in one term comes in another."""
+    """Generate network and disk delays of up to three election timeouts, so messages arrive in a later term."""
     late = rng.between(_ELECTION_MS // 10, 3 * _ELECTION_MS)
     fields = {"delay_ms": late, "sync_ms": late, "jitter_us": late * 1_000}
     return {name: value for name, value in fields.items() if name in kind.__struct_fields__}
 
 
 def _timing(rng: Rng, earlier: tuple[Fault, ...]) -> dict[str, int]:
-    """Draw when a fault strikes, and for how long: for a moment, or for a few elections."""
+    """Generate a fault's start time and duration, which is either very short or several election timeouts."""
     timing = {"lasting_ms": one(rng, (any_size(rng, _ELECTION_MS), rng.between(_ELECTION_MS, 8 * _ELECTION_MS)))}
     if earlier and rng.below(4):
         timing["at_ms"] = soon_after(rng, earlier)

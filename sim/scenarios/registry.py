@@ -1,4 +1,4 @@
-"""Every scenario by its name."""
+"""Looks up scenarios by name."""
 
 from __future__ import annotations
 
@@ -80,10 +80,10 @@ _BY_NAME: Final = {scenario.name: scenario for scenario in _ALL}
 
 
 class _Scenarios(Mapping[str, Scenario]):
-    """Lists the current names, and accepts the former ones too.
+    """A mapping that lists the current scenario names and also accepts the former names.
 
-    A history begins with the name of its scenario, so the name is part of the fingerprint.  A scenario that is looked
-    up by its former name therefore runs under that name, and a stored run replays with the same fingerprint.
+    A history begins with the name of its scenario, so the name is part of the fingerprint. A scenario that is looked up
+    by its former name runs under that name, so that a stored run replays with the same fingerprint.
     """
 
     def __getitem__(self, name: str) -> Scenario:
@@ -98,27 +98,28 @@ class _Scenarios(Mapping[str, Scenario]):
 
 
 SCENARIOS: Final[Mapping[str, Scenario]] = _Scenarios()
-"""What ``refjs sim`` can run, in the order of its list."""
+"""The scenarios that ``refjs sim`` can run, in the order in which they are listed."""
 
 
 _FOR_PLANS: Final = {
     scenario.name: scenario for scenario in [raft_steps(), *(scenario_of(each, each.profile) for each in FINDINGS)]
 }
-"""Scenarios that need their plans: of a counterexample, and of findings under the release in which they were found."""
+"""The unlisted scenarios, which exist to replay model checker counterexamples and gallery plans."""
 
 
 class UnknownScenarioError(BadInputError):
-    """There is no scenario of that name; ``str(error)`` is one sentence that lists what there is."""
+    """No scenario has the requested name. The error message lists the available scenarios."""
 
 
 def scenario_named(name: str) -> Scenario:
-    """Return the scenario, from the user's file where it is named ``FILE.py:NAME``.
+    """Return a built-in scenario, or load a user's scenario if the name has the form ``FILE.py:NAME``.
 
-    Raises ``UnknownScenarioError`` where there is none of that name, ``BadScenarioError`` where the file has none.
+    Raises ``UnknownScenarioError`` for an unknown built-in name, and ``BadScenarioError`` if the file does not define
+    the scenario.
     """
     if file_of(name) is not None:
         return load_scenario(name)
     scenario = SCENARIOS.get(name) or _FOR_PLANS.get(name)
     if scenario is None:
-        raise UnknownScenarioError(f"there is no scenario {name!r}; there are {', '.join(SCENARIOS)}")
+        raise UnknownScenarioError(f"there is no scenario {name!r}; choose from {', '.join(SCENARIOS)}")
     return scenario

@@ -1,7 +1,7 @@
-"""Streams that do not keep everything: a work queue, a stream that lives by interest, and one with limits.
+"""A scenario with one stream for each retention policy: work queue, interest and limits.
 
-Each has its own publisher and workers; a consumer is paused, and the limited stream is purged, while servers end and
-are cut off.
+Each stream has its own publisher and workers. While servers are killed and partitioned, one consumer is paused and the
+limits stream is purged.
 """
 
 from __future__ import annotations
@@ -44,8 +44,8 @@ _CLIENTS: Final[tuple[Action, ...]] = (
 
 
 def retention() -> Scenario:
-    """Return the scenario."""
-    question = "Do work queues, interest and limits let go what they may, on every replica, and nothing else?"
+    """Return the scenario that tests the three retention policies under server faults."""
+    question = "Do work queue, interest and limits retention remove exactly the right messages on every replica?"
     return Scenario("retention", question, JetStreamCluster, _plan, _CLIENTS)
 
 

@@ -1,4 +1,4 @@
-"""The verdict on a history in the light of its plan: a loss that no cluster could have prevented is allowed."""
+"""Checks a history against its plan, and allows data loss if no cluster could have survived the plan's faults."""
 
 from __future__ import annotations
 
@@ -20,38 +20,40 @@ from sim.scenarios.survivable_faults import survivable
 from sim.world.setup import Setup
 
 LOSSES: Final = frozenset({"P1", "P2", "P3", "P6", "P12", "C3", "C4", "C6"})
-"""What breaks where acknowledged state is gone: a sequence given again, an ID or an acknowledgement forgotten."""
+"""The properties that fail when acknowledged state is lost, for example if a sequence is reused or an ack is forgotten.
+"""
 FOLLOWS: Final = LOSSES | {
     "P7", "P9", "P11", "P13", "P14", "P15", "P16", "C1", "C2", "C7", "C10", "C11", "C12", "C13", "W1", "W2", "W3",
     "R1", "R3", "R4", "R5", "R6", "R7", "R8", "R10", "R11", "R12", "M1", "M4", "M5", "M6", "M7",
     "L1", "L2", "L3", "L4", "L5",
 }  # fmt: skip
-"""What may break besides, once that has happened: survivors and empty servers disagree, a lost stream has no leader.
+"""The properties that may also fail as a consequence of an allowed loss.
 
-Leaders lack then what was committed, other entries take its place, and an old vote counts again.
+For example, intact and wiped servers can disagree, and a lost stream can have no leader. A leader can also lack
+committed entries, other entries can replace them, and a server can vote twice.
 """
 STANDS: Final = frozenset({"P4", "P5", "P8", "P10", "C5", "C8", "C9", "R2", "R9", "R13", "M2", "M3"})
-"""What no lost disk excuses; every property is in this table or in the other."""
+"""The properties that must hold even after disks are lost. Every property is in either ``STANDS`` or ``FOLLOWS``."""
 
 _RUNS: Final = {
     "time": ("simulated time advances", Kind.STUCK),
     "core": ("the core raises no exception and its assertions hold", Kind.SAFETY),
     "clients": ("the clients' setup requests succeed", Kind.STUCK),
 }
-"""What a run itself must come up to, by the names in ``Failed``."""
+"""The requirements on the run itself, keyed by the names that ``Failed`` records use."""
 
 
 CustomChecker: TypeAlias = Callable[[Evidence], Verdict | Iterable[str]]
-"""Judges a property of one's own, named after the function, its docstring says what must hold.
+"""A user-defined checker. The function's name is the property's name, and its docstring describes the property.
 
-It returns its findings, none where the property holds, or a whole verdict.
+The checker returns either a ``Verdict`` or its violations, which are empty if the property holds.
 """
 
 
 def check_run(
     history: History, properties: Iterable[str] = PROPERTY_IDS, checkers: Iterable[CustomChecker] = ()
 ) -> CheckResult:
-    """Judge a history, and the run itself; of one that broke off there is nothing else to say."""
+    """Check a history and report failures of the run itself. An aborted run reports only why it aborted."""
     failed = tuple(_failure(failure) for failure in history.of(Failed))
     if failed and next(history.of(Ended), None) is None:
         return CheckResult(failed)
@@ -60,7 +62,7 @@ def check_run(
 
 
 def _check_custom(history: History, checker: CustomChecker) -> Verdict:
-    """Judge a property that the catalogue does not have."""
+    """Run a user-defined checker on a history."""
     found = checker(collect(history, without_deleted=True))
     if isinstance(found, Verdict):
         return found
@@ -75,7 +77,7 @@ def _failure(failure: Failed) -> Verdict:
 
 
 def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult:
-    """Judge a history; where its plan cannot be survived, losses are allowed, and the note says why."""
+    """Check a history, and mark losses as allowed, with the reason, if the plan is not survivable."""
     result = check_history(history, properties=properties, bounds=_bounds(history))
     plan = None if result.kind is Kind.OK else plan_of(history)
     if plan is None:
@@ -88,10 +90,11 @@ def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult
 
 
 def _bounds(history: History) -> Bounds:
-    """Return what the judges allow: where the plan has quicker elections, a leader is due sooner.
+    """Return the time bounds for the checkers, with a shorter election deadline if the plan shortens timeouts.
 
-    Simulated clients pull anew when a pull is over, or when it should be, and one asks on and on where consumers stand
-    that are added as such.  What a client does that crashes says nothing.
+    Simulated clients send a new pull request when the previous one ends or times out, so the pull bound applies unless
+    a client crashes. The ack floors of consumers are polled regularly, so the ack floor bound applies unless the plan
+    contains raw ``ask`` requests.
     """
     began = next(history.of(Began), None)
     if began is None or not began.plan:
@@ -112,7 +115,10 @@ def _is_a_loss(verdict: Verdict, plan: Plan) -> bool:
 
 
 def _is_misdirected(verdict: Verdict, plan: Plan) -> bool:
-    """Tell whether a lone server holds messages of other streams, which its disk may have put there unnoticeably."""
+    """Return whether a violation is explained by misdirected writes on a standalone server.
+
+    A misdirected write can put one stream's messages into another stream without the server noticing.
+    """
     is_alone = (plan.setup or Setup()).servers == 1
     strays = is_alone and any(isinstance(fault, MisdirectedWrites) for fault in plan.faults)
     return strays and verdict.property_id == "P4" and all(ELSEWHERE in finding for finding in verdict.findings)

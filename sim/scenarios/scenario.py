@@ -1,4 +1,4 @@
-"""What a scenario is, and how one run of it goes: build the world, let the plan happen, heal, wait, observe, judge."""
+"""Defines ``Scenario`` and executes one run: build the cluster, inject and heal faults, then check the history."""
 
 from __future__ import annotations
 
@@ -33,33 +33,36 @@ from sim.world.topology import build
 from sim.world.world import StuckError, World
 
 DRAIN_NS: Final[Nanos] = 5 * SECOND
-"""How long before the end the clients stop, so that what is under way can arrive."""
+"""How long before the end of a run the clients stop, so that in-flight messages can arrive."""
 
 COLLECTIONS: Final = (200_000, 20, 100)
-"""When garbage is looked for (``gc.set_threshold``) while a run is under way."""
+"""The garbage collector thresholds (``gc.set_threshold``) that apply during a run."""
 
 
 class Cluster(Deployment, Protocol):
-    """A deployment that a scenario can run: it also starts, stops its clients, and says what it holds."""
+    """A deployment that a scenario can start, stop and inspect."""
 
     @property
     def consumers(self) -> tuple[str, ...]:
-        """The consumers that must receive everything, as ``stream/consumer``."""
+        """The consumers that must receive every message, in the form ``stream/consumer``."""
 
     def start(self) -> None:
-        """Start the servers and, a little later, the clients."""
+        """Start the servers, and start the clients shortly afterwards."""
 
     def finish(self) -> None:
-        """Let the clients begin nothing new."""
+        """Stop the clients from starting new operations."""
 
     def observe(self) -> None:
-        """Record what every live server holds."""
+        """Record the state of every running server in the history."""
 
     def undone(self) -> list[str]:
-        """Return what the plan's clients asked for and never got, so that others could not begin."""
+        """Return the setup requests that never succeeded and therefore blocked other client actions."""
 
     def unseed(self) -> int:
-        """Draw once more from every server's randomness: differing draws betray a run that is not deterministic."""
+        """Return a value derived from the next random number of every server.
+
+        If two runs of the same seed return different values, the simulation is not deterministic.
+        """
 
 
 Deploy: TypeAlias = Callable[[World, Network, History, Setup, tuple[Action, ...]], Cluster]
@@ -69,7 +72,7 @@ Planner: TypeAlias = Callable[[Rng, tuple[str, ...]], Plan]
 @final
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """A question, its cluster, how the seed draws the faults, what clients do, and which properties must hold."""
+    """A simulation test, consisting of a cluster, a fault generator, a workload and the properties to check."""
 
     name: str
     question: str
@@ -77,19 +80,20 @@ class Scenario:
     plan: Planner
     clients: tuple[Action, ...] = usual()
     setup: Setup = field(default_factory=Setup)
-    properties: tuple[str, ...] = tuple(name for name in PROPERTY_IDS if name != "P12")  # which is about copies
+    # P12 applies to mirrors and sources.
+    properties: tuple[str, ...] = tuple(name for name in PROPERTY_IDS if name != "P12")
     checkers: tuple[CustomChecker, ...] = ()
-    """Properties of the scenario alone, behind those of the catalogue."""
+    """Additional checkers for this scenario, which run after the built-in checkers."""
     only_of_groups: frozenset[str] = frozenset()
-    """Properties that one server does not promise that is alone."""
+    """The properties that are not checked if the plan has only one server."""
     within: Callable[[], AbstractContextManager[None]] = nullcontext
-    """What holds for the whole process while a run is under way."""
+    """A context manager that applies process-wide settings for the duration of a run."""
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Run:
-    """One run: what was done to the cluster, what was recorded, what the judges say, and how fast it went."""
+    """The outcome of one run, including its plan, history, check result and timing."""
 
     scenario: str
     seed: int
@@ -101,27 +105,27 @@ class Run:
 
     @property
     def judgement(self) -> CheckResult:
-        """The name of ``result`` up to version 0.2.0."""
+        """An alias of ``result``, which had this name up to version 0.2.0."""
         return self.result
 
     @property
     def speed(self) -> float:
-        """Simulated seconds per second of one processor."""
+        """The simulation speed, in simulated seconds per CPU second."""
         return self.simulated_ns / SECOND / self.cpu_seconds
 
 
 def generate_plan(scenario: Scenario, seed: int, profile: Release | None = None) -> Plan:
-    """Return the plan that the seed draws; only the seed and the scenario decide it, but for the servers' profile."""
+    """Generate a scenario's plan from a seed. ``profile`` selects the release that the servers imitate."""
     plan = complete(scenario, seed, scenario.plan(World(seed).stream("plan"), scenario.setup.server_names))
     return with_profile(plan, profile)
 
 
 draw_plan: Final = generate_plan
-"""The name of ``generate_plan`` up to version 0.2.0."""
+"""An alias of ``generate_plan``, which had this name up to version 0.2.0."""
 
 
 def with_profile(plan: Plan, profile: Release | None) -> Plan:
-    """Return a plan whose servers follow the rules of a release; None leaves them as they are."""
+    """Return a plan whose servers imitate the given release, or the unchanged plan if ``profile`` is None."""
     if profile is None:
         return plan
     setup = msgspec.structs.replace(plan.setup or Setup(), profile=profile)
@@ -129,7 +133,7 @@ def with_profile(plan: Plan, profile: Release | None) -> Plan:
 
 
 def complete(scenario: Scenario, seed: int, plan: Plan) -> Plan:
-    """Return the plan with everything that it leaves to the scenario; what it says itself stands, but for the seed."""
+    """Fill in a plan's missing setup and clients from the scenario, and set its scenario name and seed."""
     return msgspec.structs.replace(
         plan,
         scenario=scenario.name,
@@ -141,10 +145,11 @@ def complete(scenario: Scenario, seed: int, plan: Plan) -> Plan:
 
 
 def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: bool = False, film: bool = False) -> Run:
-    """Run a scenario with a given plan, or with the one the seed draws; raise ``BadPlanError`` if it does not fit.
+    """Run a scenario with the given plan, or with a plan generated from the seed.
 
-    ``capture`` also records the messages and log positions that pictures need, without changing the history.
-    ``film`` is its name up to version 0.2.0.
+    Raises ``BadPlanError`` if the plan is not valid for the scenario. ``capture`` also records the messages and log
+    positions that diagrams need, without changing the history. ``film`` is an alias of ``capture``, which had this name
+    up to version 0.2.0.
     """
     plan = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     check(plan)
@@ -154,11 +159,11 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
     try:
         with infrequent_gc(), scenario.within():
             _play(scenario, world, history, plan)
-    except (BadPlanError, BdbQuit):  # the second is how a debugger ends what it stopped
+    except (BadPlanError, BdbQuit):  # A debugger raises BdbQuit when the user quits.
         raise
     except StuckError as error:
         history.add(Failed(world.now, "time", (str(error),)))
-    except Exception as error:  # noqa: BLE001 - whatever the core raises is a finding, and ends this run only
+    except Exception as error:  # noqa: BLE001 - any exception in the core is a violation of this run only
         history.add(Failed(world.now, "core", (_where(error),)))
     history = history.detached()
     spent = process_time() - started
@@ -167,7 +172,11 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
 
 
 def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
-    """Return the properties to judge: of releases that acknowledge before the disk has it, only what comes of that."""
+    """Return the properties to check for a plan.
+
+    R8 and R13 are skipped if an imitated release acknowledges before fsync, so that only the consequences of that
+    behaviour are reported.
+    """
     setup = plan.setup or scenario.setup
     first, properties = setup.profile, scenario.properties
     if setup.servers == 1:
@@ -179,9 +188,10 @@ def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
 
 @contextmanager
 def infrequent_gc() -> Iterator[None]:
-    """Look for garbage seldom, which else takes a fifth of the time: little of it is for the collector alone.
+    """Run the garbage collector less often, because it would otherwise take a fifth of the run time.
 
-    A campaign does it around all of its runs: the end of this looks through everything that is left of the last.
+    Reference counting frees most objects anyway. A campaign wraps all its runs in one such block, because leaving the
+    block triggers a scan of every object left by the last run.
     """
     usual = gc.get_threshold()
     gc.set_threshold(*COLLECTIONS)
@@ -192,15 +202,16 @@ def infrequent_gc() -> Iterator[None]:
 
 
 def collect_garbage() -> None:
-    """Free what a run has left; a campaign calls it between its runs, when the last one is not used any more.
+    """Free the objects of the previous run. Campaigns call this function between runs.
 
-    The servers of a run hold one another, and the collector finds them at half the cost while nothing else is new.
+    The servers of a run form reference cycles. Collecting the cycles costs half as much before the next run has
+    allocated new objects.
     """
     gc.collect(0)
 
 
 def _where(error: Exception) -> str:
-    """Return what was raised, and where: SimPy raises it anew on behalf of a process."""
+    """Describe an exception and its original location, looking through SimPy's re-raised copies."""
     origin: BaseException = error
     while origin.__cause__ is not None and origin.__cause__.__traceback__ is not None:
         origin = origin.__cause__
@@ -210,7 +221,7 @@ def _where(error: Exception) -> str:
 
 
 def _play(scenario: Scenario, world: World, history: History, plan: Plan) -> None:
-    """Let the plan happen."""
+    """Execute the plan and record its history."""
     setup, actions = plan.setup or Setup(), plan.clients or ()
     endpoints = (ADMINISTRATOR, *clients_of(actions))
     topology = build(setup.shape, plan.server_names, endpoints, setup.latency_ns)
@@ -232,4 +243,4 @@ def _play(scenario: Scenario, world: World, history: History, plan: Plan) -> Non
         history.add(Failed(world.now, "clients", tuple(undone)))
     history.add(Ended(world.now, world.actions, cluster.unseed()))
     for host in cluster.hosts:
-        host.kill()  # which frees most of what it holds
+        host.kill()  # Killing a server frees most of its memory.

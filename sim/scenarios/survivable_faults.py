@@ -1,14 +1,17 @@
-"""The fault atlas: which combinations of faults the promise covers (docs/durability.md).
+"""Decides which combinations of faults the durability guarantee covers (docs/durability.md).
 
-What was acknowledged stands on the synced disks of a quorum.  Kills, pauses, partitions, clocks and power failures of
-any number of servers therefore take nothing.  What takes synced data from a disk must stay with a minority: with two
-damaged servers of three, a message may have stood on those two alone.  Where an operator leaves the group to fewer
-servers, or a stream has fewer replicas, a minority is smaller.  A machine that dies for good takes its disk with it.
-One that is decommissioned keeps no stream by then, and only one at a time is missed by the metadata.
+Acknowledged data has been fsynced on a quorum of servers. Kills, pauses, partitions, clock faults and power failures
+therefore cannot lose acknowledged data, however many servers they affect.
 
-Damage must also be seen: a server that knows of a hole has no vote before it is healed.  A log that has lost its end,
-or a file that is an old one again, shows nothing, and its server may elect another one that lags.  That is not covered,
-even with one server.  A loss under a plan that is not covered is *allowed loss*.
+Faults that destroy fsynced data must be limited to a minority of the servers. If two of three disks are damaged, a
+message may have been stored on only those two disks. The tolerated minority is smaller if an operator shrinks the group
+or a stream has fewer replicas. A server that fails permanently counts as a lost disk. A decommissioned server no longer
+holds any stream, and the meta group lacks only one decommissioned server at a time.
+
+Disk damage must also be detectable, because a server that detects a gap in its log does not vote until the gap is
+repaired. A truncated log or a stale file looks intact, so the affected server may help to elect a lagging leader. The
+guarantee does not cover undetectable damage, even on a single server. Data loss under a plan that the guarantee does
+not cover is reported as *allowed loss*.
 """
 
 from __future__ import annotations
@@ -36,21 +39,21 @@ from sim.plans.plan import Plan
 from sim.wording import listed
 from sim.world.setup import Setup
 
-_SILENT: Final = "{who} loses the synced end of a file, which looks like a write that a crash cut short"
-_BYZANTINE: Final = "{who} gets back an old piece of a file, which may look as good as the last one"
+_SILENT: Final = "{who} loses the fsynced end of a file, which looks like a write interrupted by a crash"
+_BYZANTINE: Final = "{who} restarts with a stale block in a file, which may be indistinguishable from current data"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Cover:
-    """Whether the promise covers a plan, and if not, why, in words."""
+    """Whether the durability guarantee covers a plan and, if it does not, the reasons."""
 
     survivable: bool
     reasons: tuple[str, ...] = ()
 
 
 def survivable(plan: Plan, setup: Setup) -> Cover:
-    """Tell whether everything acknowledged must survive ``plan``."""
+    """Determine whether all acknowledged data must survive ``plan``."""
     reasons = [_BYZANTINE.format(who=fault.target) for fault in plan.faults if isinstance(fault, StaleRestore)]
     reasons += [
         _SILENT.format(who=fault.target) for fault in plan.faults if isinstance(fault, Truncation | MisdirectedWrites)
@@ -62,21 +65,21 @@ def survivable(plan: Plan, setup: Setup) -> Cover:
     for faults, members in ((_one_at_a_time(plan.faults), servers), (of_streams, min([servers, *replicas]))):
         damaged, quorum = _damaged(faults, replace(plan, setup=setup).server_names), members // 2 + 1
         if len(damaged) > members - quorum:
-            what = "loses what it" if len(damaged) == 1 else "lose what they"
-            reasons.append(f"{listed(damaged)} {what} had synced, where {quorum} of {members} servers are a quorum")
+            verb = "loses" if len(damaged) == 1 else "lose"
+            reasons.append(f"{listed(damaged)} {verb} fsynced data, and the quorum is {quorum} of {members}")
             break
     return Cover(not reasons, tuple(dict.fromkeys(reasons)))
 
 
 def damages(fault: Fault) -> bool:
-    """Tell whether a fault takes from a disk what was synced."""
+    """Return whether a fault destroys fsynced data."""
     return isinstance(
         fault, LostDisk | BitFlips | Truncation | StaleRestore | MisdirectedWrites | Replace | Decommission
     )
 
 
 def _one_at_a_time(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
-    """Return the faults with one for all planned replacements, of whichever server."""
+    """Return the faults with all decommissions merged into one, because they happen one at a time."""
     planned = [fault for fault in faults if isinstance(fault, Decommission)]
     if len(planned) <= 1:
         return faults
@@ -84,15 +87,15 @@ def _one_at_a_time(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
 
 
 def _is_about_metadata(fault: Fault) -> bool:
-    """Tell whether a fault strikes the metadata alone, which all servers have, however few replicas a stream has."""
+    """Return whether a fault affects only the metadata, which is replicated on every server."""
     if isinstance(fault, Decommission):
         return True
     return isinstance(fault, BitFlips | Truncation | StaleRestore) and fault.files is FileClass.META
 
 
 def _damaged(faults: tuple[Fault, ...], servers: tuple[str, ...]) -> list[str]:
-    """Return the damaged servers; the leader of the time may be another server each time."""
+    """Return the damaged servers, counting each fault that targets the leader as a different server."""
     struck = [target for fault in faults if damages(fault) for target in fault.servers()]
     named = [server for server in servers if server in struck]
-    leaders = [f"the leader of the moment ({number})" for number in range(1, struck.count(LEADER) + 1)]
+    leaders = [f"the current leader ({number})" for number in range(1, struck.count(LEADER) + 1)]
     return (named + leaders)[: len(servers)]

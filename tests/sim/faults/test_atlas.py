@@ -72,9 +72,7 @@ def test_the_atlas_says_why() -> None:
     """The reason names who is damaged and what a quorum is."""
     plan = Plan(10, 20, (LostDisk(1, 1, "n1"), BitFlips(5, 1, "n2")))
 
-    assert survivable(plan, Setup()).reasons == (
-        "n1 and n2 lose what they had synced, where 2 of 3 servers are a quorum",
-    )
+    assert survivable(plan, Setup()).reasons == ("n1 and n2 lose fsynced data, and the quorum is 2 of 3",)
 
 
 def test_what_a_client_has_alone_is_stored_on_disks_too() -> None:
