@@ -309,7 +309,7 @@ class Meddle(_Action, tag="meddle", frozen=True):
 
     Without waiting for responses, the client creates, scales, moves and deletes the streams and their consumers.
     ``wishes`` is the seed for these random requests. At ``try_ms``, the remaining streams must work and report
-    consistent counts. One stream must then complete a leader change, a move to another server, and its own deletion.
+    consistent counts. One stream must then complete a leader change, a peer removal, and its own deletion.
     """
 
     client: Name

@@ -339,4 +339,6 @@ def test_a_cluster_that_is_not_there_gets_one_sentence(capsys: pytest.CaptureFix
     pytest.importorskip("distributed")
 
     assert main(["sim", "campaign", "raft_group", "--seeds", "2", "--scheduler", "tcp://127.0.0.1:9"]) == 2
-    assert capsys.readouterr().err.splitlines()[-1] == "refjs sim: no Dask scheduler answers at tcp://127.0.0.1:9"
+    assert (
+        capsys.readouterr().err.splitlines()[-1] == "refjs sim: cannot connect to a Dask scheduler at tcp://127.0.0.1:9"
+    )

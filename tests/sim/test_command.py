@@ -110,8 +110,8 @@ def test_a_campaign_reports_each_seed(capsys: pytest.CaptureFixture[str]) -> Non
 @pytest.mark.parametrize(
     ("words", "says"),
     [
-        (["run", "nowhere"], "there is no scenario 'nowhere'; there are "),
-        (["campaign", "nowhere"], "there is no scenario 'nowhere'; there are "),
+        (["run", "nowhere"], "there is no scenario 'nowhere'; choose from "),
+        (["campaign", "nowhere"], "there is no scenario 'nowhere'; choose from "),
         (["run", "raft_group", "--report", "run.png"], "--report writes HTML; use --picture for a .png file"),
         (["run", "raft_group", "--picture", "run.txt"], "must end in one of .png, .svg, .pdf, not '.txt'"),
         (["run", "raft_group", "--plan", "/nowhere.json"], "cannot read the plan /nowhere.json: No such file"),

@@ -141,7 +141,7 @@ def test_a_plan_is_the_same_however_it_is_saved(tmp_path: Path) -> None:
 
 def test_unknown_names_are_refused() -> None:
     """A fault names a server that there is, and a crash a client."""
-    with pytest.raises(BadPlanError, match="the fault at 3 ms names the server 'n9'; there are n1, n2, n3"):
+    with pytest.raises(BadPlanError, match="the fault at 3 ms names the unknown server 'n9'; choose from n1, n2, n3"):
         check(Plan(5, 6, (Partition(3, 1, ("n9",)),)))
     with pytest.raises(BadPlanError, match="the crash at 4 ms names the unknown client 'p9'; choose from p1, p2, c1"):
         check(Plan(5, 6, clients=(*usual(), Crash(4, "p9", 1))))

@@ -59,7 +59,7 @@ def test_a_loss_that_nobody_can_prevent_is_allowed(lost: Path, capsys: pytest.Ca
     notes = {verdict["id"]: verdict["note"] for verdict in reported["properties"] if verdict["verdict"] != "ok"}
 
     assert reported["verdict"] == "allowed-loss"
-    assert "n1 and n2 lose what they had synced" in notes["P3"]
+    assert "n1 and n2 lose fsynced data" in notes["P3"]
 
 
 def test_each_property_is_excused_by_lost_state_or_is_not() -> None:
@@ -223,7 +223,7 @@ def test_a_history_of_another_version_gets_one_sentence(
 
 def test_what_holds_is_not_shrunk() -> None:
     """A run without a failure has nothing to shrink."""
-    with pytest.raises(NothingToShrinkError, match="every property that was judged holds"):
+    with pytest.raises(NothingToShrinkError, match="the run has no violations"):
         next(shrink(run(raft_group(), 1, Plan(1_000, 30_000)), lambda _: pytest.fail("nothing is to be run")))
 
 
@@ -234,7 +234,7 @@ def test_what_holds_is_not_shrunk() -> None:
         (["replay", "/nowhere"], "/nowhere: No such file or directory"),
         (["shrink", "power_failure", "--out", "/nowhere/small.yaml"], "/nowhere: No such file or directory"),
         (["shrink", "nowhere"], "'nowhere' is neither a file nor a scenario; the scenarios are "),
-        (["shrink", "raft_group"], "every property that was judged holds in this run"),
+        (["shrink", "raft_group"], "the run has no violations in this run"),
     ],
 )
 def test_bad_input_gets_one_sentence(capsys: pytest.CaptureFixture[str], words: list[str], says: str) -> None:

@@ -194,7 +194,7 @@ def test_stories_and_pictures_know_who_came_and_went() -> None:
 @pytest.mark.parametrize(
     ("scenario", "plan", "says"),
     [
-        ("fuzz", planned(Grow(1, 1), Kill(2, 1, "n5")), "names the server 'n5'; there are n1, n2, n3, n4"),
+        ("fuzz", planned(Grow(1, 1), Kill(2, 1, "n5")), "names the unknown server 'n5'; choose from n1, n2, n3, n4"),
         ("fuzz", planned(Grow(1, 1), clients=(AddStream(BEGIN_MS), Pull(0, "n4"))), "no client can be called 'n4'"),
         ("fuzz", planned(Grow(1, 1), servers=1), "needs a cluster"),
         ("raft_group", Plan(10, 20, (Replace(1, 1),)), "needs a cluster"),
