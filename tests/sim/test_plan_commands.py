@@ -234,7 +234,7 @@ def test_what_holds_is_not_shrunk() -> None:
         (["replay", "/nowhere"], "/nowhere: No such file or directory"),
         (["shrink", "power_failure", "--out", "/nowhere/small.yaml"], "/nowhere: No such file or directory"),
         (["shrink", "nowhere"], "'nowhere' is neither a file nor a scenario; the scenarios are "),
-        (["shrink", "raft_group"], "the run has no violations in this run"),
+        (["shrink", "raft_group"], "the run has no violations"),
     ],
 )
 def test_bad_input_gets_one_sentence(capsys: pytest.CaptureFixture[str], words: list[str], says: str) -> None:
