@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 from collections.abc import Iterator
 from functools import cache
@@ -11,12 +12,14 @@ from typing import Final
 import pytest
 
 from benchmarks.generated import headlines
-from tests.tools.tidy import ROOT
+from tests.tools.tidy import ROOT, sources
 
 PAGES: Final = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md"), *(ROOT / "notebooks").glob("*.md")])
 _FENCED: Final = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
 _LINK: Final = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]+))?\)")
 _PATH: Final = re.compile(r"`((?:refjs|sim|models|tests|benchmarks|notebooks|docs)/[\w./*-]+)`")
+_PATH_IN_DOCSTRING: Final = re.compile(r"(?<![\w/.])((?:refjs|sim|models|tests|benchmarks|docs)/[\w./-]*\w)")
+_DOTTED_NAME: Final = re.compile(r"``((?:refjs|sim|tests|benchmarks|storage|raft|wire|broker|replica)(?:\.\w+)+)``")
 _CLASS: Final = re.compile(r"^class (\w+)", re.MULTILINE)
 _HEADING: Final = re.compile(r"^#+ +(.+)$", re.MULTILINE)
 _ANCHOR: Final = re.compile(r'<a id="([^"]+)">')
@@ -53,6 +56,39 @@ def test_paths_exist() -> None:
         for path in _PATH.findall(page.read_text(encoding="utf-8"))
     }
     assert [name for name in sorted(named) if not any(ROOT.glob(name[1].rstrip("/").replace("NNNN", "0001*")))] == []
+
+
+def stale_references(docstring: str) -> Iterator[str]:
+    """Yield each path and each dotted module name in ``docstring`` that does not exist."""
+    for path in _PATH_IN_DOCSTRING.findall(docstring):
+        if not any(ROOT.glob(f"{path}*")):
+            yield path
+    for name in _DOTTED_NAME.findall(docstring):
+        if not any(is_defined(root, name.split(".")) for root in (ROOT, ROOT / "refjs")):
+            yield name
+
+
+def is_defined(folder: Path, parts: list[str]) -> bool:
+    """Return whether ``parts`` name a module below ``folder``, followed only by words that occur in that module."""
+    if parts and (folder / parts[0] / "__init__.py").is_file():
+        return is_defined(folder / parts[0], parts[1:])
+    is_module = bool(parts) and (folder / f"{parts[0]}.py").is_file()
+    module = folder / f"{parts[0] if is_module else '__init__'}.py"
+    return module.is_file() and set(parts[is_module:]) <= set(re.findall(r"\w+", module.read_text(encoding="utf-8")))
+
+
+def test_docstrings_name_what_exists() -> None:
+    """Every path and every dotted module name in a docstring of the source exists."""
+    stale = [
+        (source.name, name)
+        for source in sources("refjs", "sim", "models")
+        for node in source.nodes
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+        for name in stale_references(str(node.value.value))
+    ]
+    assert stale == []
+    sample = "``storage.usage``, ``refjs.raft.following``, docs/gone.md, ``refjs.raft.node.Raft``, docs/plans.md."
+    assert sorted(stale_references(sample)) == ["docs/gone.md", "refjs.raft.following", "storage.usage"]
 
 
 def classes(*folders: str) -> frozenset[str]:
