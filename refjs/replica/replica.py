@@ -99,7 +99,7 @@ class Replica:
         # Consumers with unacknowledged deliveries that no longer match their filters.
         self._strayed: dict[str, Consumer] = {}
         self.late_counts = LateCounts()
-        self.terminated: list[tuple[str, Delivery]] = []
+        self.terminated: list[tuple[str, Delivery | None]] = []
         """Deliveries that ended because their message was removed. The leader drains this list to send advisories."""
         self.erased: list[StoredMessage] = []
         """Securely deleted messages. The log's owner drains this list and overwrites the messages on disk."""
@@ -239,8 +239,8 @@ class Replica:
                 self.late_counts.removed(message)
             for consumer in self._concerned(message.subject):
                 delivery = consumer.removed(message, self.stream.timestamp, purged=purged)
-                if delivery is not None and consumer.wants(message.subject):
-                    self.terminated.append((consumer.name, delivery))
+                if delivery is not None:  # None wakes the consumer without an advisory (CON-PRG-004).
+                    self.terminated.append((consumer.name, delivery if consumer.wants(message.subject) else None))
 
     def _notify_marked(self, markers: list[Stored]) -> None:
         """Notify the consumers of new delete markers, except for markers that have already been removed."""

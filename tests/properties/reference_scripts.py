@@ -176,11 +176,6 @@ class Session:
         if name in self.model.queues and self.random.random() < 0.9:
             config = self.model.queues[name].consumer.config
         filters = self.rarely(self.pick(*FILTERS), ("b.>", "b.x"), odds=30)
-        if name in self.model.queues:
-            # The core does not wake a consumer if a message is removed that is ack pending but outside its new filter.
-            consumer, new = self.model.queues[name].consumer, ConsumerConfig(filter_subjects=filters)
-            if any(m.seq in consumer.ack_pending and not new.accepts(m.subject) for m in self.model.stream.messages):
-                filters = consumer.config.filters()
         config = replace(
             config,
             filter_subject=filters[0] if len(filters) == 1 else "",

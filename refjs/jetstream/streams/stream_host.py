@@ -655,7 +655,7 @@ class StreamHost(SweptStream):
             host = self.consumers.get(name)
             if host is not None:
                 host.wake()
-                if not purged:
+                if ended is not None and not purged:
                     self.advisories.deleted(name, ended.seq, ended.consumer_seq, ended.deliveries)
         self.replica.terminated.clear()
 

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from refjs import reference
 from refjs.api_json.delivery_requests import PullDemand
 from refjs.jetstream.consumers.pull_requests import refusal_of
 from refjs.testing.virtual import VirtualClient, VirtualServer
@@ -13,6 +14,7 @@ from refjs.types.config import ConsumerConfig, PriorityPolicy
 from refjs.types.units import MILLISECOND, SECOND
 from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
+from tests.support.wire_jetstream import VirtualLink, WireJetStream
 
 LIMITED = ConsumerConfig(name="C", max_batch=1, max_expires=MILLISECOND, max_bytes=1)
 NOT_OVERFLOW = "400 Bad Request - Not a Overflow Priority consumer"
@@ -207,3 +209,21 @@ def test_a_heartbeat_tells_how_far_was_searched(*, waits: bool) -> None:
     server.advance(SECOND)
     (beat,) = received(client)
     assert beat.headers.split(b"\r\n")[1:3] == [b"Nats-Last-Consumer: 0", b"Nats-Last-Stream: 3"]
+
+
+@pytest.mark.req("CON-PRG-004", "CON-CFG-035")
+def test_removing_a_pending_message_outside_the_filter_wakes_the_consumer() -> None:
+    """The removal makes room under ``max_ack_pending``, so a waiting request is served. No advisory is published."""
+    link = VirtualLink()
+    js, listener = WireJetStream(link), connect(link.server)
+    listener.send(wire.sub(b"$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.>", b"9"))
+    for subject in "ab":
+        js.publish(subject)
+        js.add_consumer("c", reference.ConsumerConfig(ack_policy="explicit", filter_subject=subject, max_ack_pending=1))
+        request = js.pull("c")
+    assert repr(request) == "<received [], waiting>"
+    js.delete_message(1)
+    assert repr(request) == "<received [2], complete>"
+    assert b"MSG_TERMINATED" not in listener.receive()
+    js.delete_message(2)
+    assert b"MSG_TERMINATED" in listener.receive()
