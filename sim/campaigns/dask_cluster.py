@@ -33,7 +33,7 @@ def on_cluster(play: Callable[[int], Row], seeds: Sequence[int], address: str) -
     if "@" in address:  # The error messages below would reveal credentials in the address.
         raise ConnectionError("a Dask scheduler address cannot contain a user name or password")
     if address.partition("://")[0] not in backends:
-        raise ConnectionError(f"a Dask scheduler's address is one such as tcp://host:8786, not {address!r}")
+        raise ConnectionError(f"a Dask scheduler address must have the form tcp://host:8786, not {address!r}")
     for part in _LOGGERS:  # Silence Dask, because this module reports failures in one sentence.
         logging.getLogger(part).setLevel(logging.CRITICAL)
     try:

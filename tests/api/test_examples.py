@@ -65,6 +65,7 @@ def marked(example: Example) -> object:
 
 
 @pytest.mark.parametrize("example", [marked(each) for each in EXAMPLES if "serve_forever" not in each.code])
+@pytest.mark.long
 def test_an_example_prints_what_the_page_says(example: Example, tmp_path: Path) -> None:
     """Each program runs in a folder of its own, without a warning, and prints what stands below it."""
     command = [sys.executable, "-W", "error", "-c", example.code]

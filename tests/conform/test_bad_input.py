@@ -163,6 +163,7 @@ def test_a_hunt_reports_neither_secrets_nor_control_characters(
     ],
     ids=lambda words: " ".join(words)[-50:],
 )
+@pytest.mark.long
 def test_no_error_contains_a_secret(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     """Errors that quote a URL, a start command or a server's log leave the secrets out."""
     assert main(["conform", *words]) in {2, 3}

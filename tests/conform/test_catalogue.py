@@ -133,6 +133,7 @@ def test_a_property_names_rules_that_exist(repository: Path) -> None:
         matrix.read(repository)
 
 
+@pytest.mark.long
 def test_everything_cited_here_exists() -> None:
     """No test, vector or property of this repository cites a requirement that the catalogue does not have."""
     known = matrix.read(ROOT)

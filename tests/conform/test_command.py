@@ -129,6 +129,7 @@ def test_what_is_no_must_fails_no_run(tmp_path: Path) -> None:
     ],
     ids=" ".join,
 )
+@pytest.mark.long
 def test_wrong_usage_ends_with_two(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     """Wrong usage gets a sentence and ends with 2."""
     assert main(["conform", *arguments]) == WRONG_USAGE
@@ -144,6 +145,7 @@ def test_an_unknown_option_is_told_with_its_command(capsys: pytest.CaptureFixtur
     assert capsys.readouterr().err == reported
 
 
+@pytest.mark.long
 def test_a_release_may_be_chosen_in_process(capsys: pytest.CaptureFixture[str]) -> None:
     """Refjs is judged as an older release where one is named, and an unknown one is refused."""
     assert main(["conform", "run", "in-process:2.10.25", "--vector", "streams/publish_ack*"]) == MET
@@ -159,6 +161,7 @@ def test_what_is_no_address_ends_with_three(url: str, capsys: pytest.CaptureFixt
     assert "address" in capsys.readouterr().err
 
 
+@pytest.mark.long
 def test_a_server_that_asks_for_a_user(capsys: pytest.CaptureFixture[str]) -> None:
     """The user that the URL names logs in, and is not shown; without one the server is not judged."""
     with RefjsServer("--user", "shop", "--pass", "counter") as server:
@@ -178,6 +181,7 @@ def test_nobody_there_ends_with_three(capsys: pytest.CaptureFixture[str]) -> Non
     assert CANNOT_CONNECT in capsys.readouterr().err
 
 
+@pytest.mark.long
 def test_skipped_vectors_take_one_line(capsys: pytest.CaptureFixture[str]) -> None:
     """All skipped vectors are counted in one line, and ``--verbose`` lists each with its reason."""
     words = ["conform", "run", "in-process:2.10.25", "--vector", "STR-DIR-006/[12]"]
@@ -189,6 +193,7 @@ def test_skipped_vectors_take_one_line(capsys: pytest.CaptureFixture[str]) -> No
 
 
 @pytest.mark.parametrize("words", [["run", "in-process"], ["compare", "in-process", "in-process"]], ids=" ".join)
+@pytest.mark.long
 def test_progress_counts_each_vector(words: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     """The progress indicator advances once for each vector on each target."""
     steps: list[None] = []

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from pathlib import Path
 
+import pytest
+
 from refjs.conform import catalogue
 from refjs.conform.families import cases
 from refjs.conform.families.needs import needed_level
@@ -18,6 +20,7 @@ SAMPLE = 293
 """One case in so many is played: each family has several."""
 
 
+@pytest.mark.long
 def test_cases_are_the_same_each_time_and_have_names_of_their_own() -> None:
     """A case is found again by its name, also in another run."""
     found = list(cases())
@@ -36,6 +39,7 @@ def test_titles_are_sentences() -> None:
     assert [case.title for case in cases() if not case.title[0].isupper() or not case.title.endswith(".")] == []
 
 
+@pytest.mark.long
 def test_a_release_gets_what_it_can_answer() -> None:
     """An old release is spared what came later, and the newest gets everything."""
     old, new = profile("2.10.25"), profile("2.15.3")
@@ -55,6 +59,7 @@ def test_streams_take_nothing_that_others_publish() -> None:
     assert {subject for subject in subjects if trace.MARK not in str(subject)} == {"", ">"}
 
 
+@pytest.mark.long
 def test_the_reference_plays_cases() -> None:
     """What is sent is answered, and leaves streams whose books balance."""
     for case in list(cases())[::SAMPLE]:

@@ -72,6 +72,7 @@ def test_nothing_is_found_where_nothing_differs() -> None:
     assert _hunt(DEFAULT, 40) == []
 
 
+@pytest.mark.long
 def test_each_cause_is_told_once_in_a_small_trace() -> None:
     """What differs often is one cause with a few steps, and does not hide what differs besides."""
     causes = _hunt(profile("2.11.0"), 60)
@@ -108,6 +109,7 @@ def _first(need: Need) -> Iterator[Case]:
 
 
 @pytest.mark.parametrize("need", list(Need))
+@pytest.mark.long
 def test_scripts_are_of_the_kind_that_was_asked_for(need: Need) -> None:
     """Each search gets what it can play, the same for the same seed."""
     tried = list(_first(need))

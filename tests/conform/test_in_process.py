@@ -65,6 +65,7 @@ def test_every_vector_passes_in_process(area: str) -> None:
 
 
 @pytest.mark.parametrize("release", ["2.10.25", "2.11.0", "2.11.11", "2.12.0", "2.12.6", "2.14.0", "2.14.6", "2.15.0"])
+@pytest.mark.long
 def test_every_vector_of_a_release_passes_in_its_profile(release: str) -> None:
     """With the profile of an older release refjs meets the vectors that hold for that release."""
     report = run(release, in_process(release), ENTRIES, salt="test")
@@ -88,6 +89,7 @@ def test_a_chance_failure_is_judged_again(broken: int, *, stay: bool) -> None:
     assert bool(complaints(report)) == stay
 
 
+@pytest.mark.long
 def test_a_run_in_process_repeats_itself() -> None:
     """Two runs with the same names exchange the same bytes."""
     first, second = (run("in-process", in_process(), ENTRIES, salt="same") for _ in range(2))
@@ -136,6 +138,7 @@ def spoiled(vector: Any, position: list[Any]) -> Any:  # noqa: ANN401 (any JSON)
 
 
 @pytest.mark.parametrize("area", sorted({entry.area for entry in ENTRIES}))
+@pytest.mark.long
 def test_every_literal_of_an_expectation_matters(area: str) -> None:
     """A vector in which any expected value is replaced by another one fails: nothing is written for show."""
     entries, positions = [], []

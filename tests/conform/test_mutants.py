@@ -169,6 +169,7 @@ def failing(report: Report) -> set[str]:
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
+@pytest.mark.long
 def test_a_fault_fails_exactly_the_vectors_about_it(mutant: Mutant) -> None:
     """A server with a known fault fails exactly the vectors that the fault concerns."""
     noticed = failing(run("mutant", mutant.link, ENTRIES, salt="mutant"))

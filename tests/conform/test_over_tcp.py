@@ -22,6 +22,7 @@ OPERATED: Final = ("clusters/*", "configuration/*", "recovery/*", "reload/*")
 
 
 @pytest.mark.peer
+@pytest.mark.long
 def test_every_vector_passes_on_the_released_server(nats_server_binary: Path) -> None:
     """The released nats-server meets every vector but those that are about other releases, or about its defects."""
     excused = defects_of(followed().release)

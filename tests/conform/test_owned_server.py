@@ -152,6 +152,7 @@ def test_a_server_that_ended_by_itself_is_started_for_the_next_vector(command: s
         rack.close()
 
 
+@pytest.mark.long
 def test_vectors_that_restart_are_judged_on_an_owned_server() -> None:
     """With a command vectors may restart the server; without one they are skipped as not judged."""
     with OwnedServer(f"{REFJS} -js -p {{port}} -sd {{store}}") as server:

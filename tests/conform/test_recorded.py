@@ -10,12 +10,14 @@ from sim.clients.scripts import all_recorded
 from tests.tools.recorded_answers import answers_to
 
 
+@pytest.mark.long
 def test_each_case_is_recorded_and_nothing_else() -> None:
     """A new or changed case, or one of the first random traces, has its answers written down with it."""
     assert {key_of(script.trace) for script in all_recorded()} == recorded().keys()
 
 
 @pytest.mark.parametrize("every", [20, pytest.param(1, marks=pytest.mark.slow)])
+@pytest.mark.long
 def test_the_reference_answers_as_was_recorded(every: int) -> None:
     """No answer to a generated case changes unnoticed."""
     changed = [case.name for case in [*cases()][::every] if answers_to(case.trace) != recorded()[key_of(case.trace)]]

@@ -109,6 +109,7 @@ def test_a_program_says_what_a_server_does_otherwise(tmp_path: Path) -> None:
     assert "state.messages\n    got:      2\n    expected: 1" in ran.stdout.decode()
 
 
+@pytest.mark.long
 def test_the_author_of_a_server_reads_what_to_do(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """What a server does wrong is told once, with its rule, and what it does not have in one line."""
     page = tmp_path / "report.html"

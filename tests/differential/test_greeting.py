@@ -40,6 +40,7 @@ def told(server: ServerProcess) -> list[str]:
 
 @pytest.mark.req("CFG-CLI-010", "CFG-TOP-002", "CFG-TOP-012", "CFG-JS-002")
 @pytest.mark.parametrize("config", CONFIGS)
+@pytest.mark.long
 def test_greetings(config: str) -> None:
     """The log names the same file and digest, sizes, flags and warnings, in the same order."""
     text = f"server_name: named\n{config}\n"

@@ -56,6 +56,7 @@ def infos(address: tuple[str, int]) -> Shape:
 @pytest.mark.peer
 @pytest.mark.req("PRO-INF-001", "PRO-INF-002", "PRO-INF-003", "PRO-INF-004", "PRO-INF-005", "PRO-INF-006")
 @pytest.mark.parametrize("config", [pytest.param(config, id=name) for name, config in CONFIGS.items()])
+@pytest.mark.long
 def test_info_has_the_same_members(config: str) -> None:
     """Under each configuration INFO has the same members in the same order, and what can be equal is."""
     with RealServer(config=config, jetstream=False) as real, FollowingServer(config=config, jetstream=False) as ours:

@@ -265,6 +265,7 @@ def test_coming_and_going(pair: Pair) -> None:
 
 
 @pytest.mark.req("EVT-SYS-005")
+@pytest.mark.long
 def test_statsz(pair: Pair) -> None:
     """Servers tell their figures soon after somebody listens, again and again."""
     for _, system, _, server_id in pair:

@@ -194,6 +194,7 @@ def outcome(server: ServerProcess, site: Site, scripts: tuple[Script, ...]) -> t
         ),
     ],
 )  # fmt: skip
+@pytest.mark.long
 def test_outcomes(site: Site, keys: tuple[str, ...], rest: str, scripts: tuple[Script, ...]) -> None:
     """Clients of every kind get through, or do not, as on the real server, and the log says the same of it."""
     config = site.block(*keys) + rest

@@ -33,6 +33,7 @@ def test_the_demo_passes_on_a_bare_machine(tmp_path: Path) -> None:
 
 
 @pytest.mark.peer
+@pytest.mark.long
 def test_the_demo_fails_if_refjs_fails_a_vector(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

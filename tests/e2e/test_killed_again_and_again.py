@@ -125,6 +125,7 @@ async def judge(url: str, witness: Witness) -> None:
 
 @pytest.mark.req("STR-SEQ-004", "STR-DUP-001")
 @pytest.mark.parametrize("kills", [5, pytest.param(200, marks=pytest.mark.slow)])
+@pytest.mark.long
 def test_nothing_acknowledged_is_lost(kills: int, tmp_path: Path) -> None:
     """However often it is killed: acknowledged messages stay, none is there twice, and ack floors never fall."""
     rng, witness = random.Random(kills), Witness()

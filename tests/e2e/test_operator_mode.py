@@ -128,6 +128,7 @@ async def look(server: ServerProcess, realm: Realm, tmp_path: Path) -> None:
 @pytest.mark.req("CFG-TOP-013", "EVT-REQ-006")
 @pytest.mark.parametrize("start", SERVERS)
 @pytest.mark.parametrize(("kind", "updated"), [("full", "jwt updated"), ("cache", "jwt updated cache")])
+@pytest.mark.long
 def test_an_empty_folder_is_filled(start: Start, kind: str, updated: str, tmp_path: Path) -> None:
     """A server whose folder of tokens is empty lets the key of the system account in, which pushes the first claims."""
     realm = Realm()

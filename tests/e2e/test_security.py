@@ -14,6 +14,7 @@ SCRIPTS = (*guide_cases.CASES, login_cases.PASSWORDS, login_cases.NKEYS, securit
 @pytest.mark.parametrize(
     "script", [pytest.param(each, id=each.name, marks=pytest.mark.req(*each.requirements)) for each in SCRIPTS]
 )
+@pytest.mark.long
 def test_a_configuration_file_means_what_the_core_is_told(script: Script) -> None:
     """The clients of a script get the same from the process, which reads a file, as from the core."""
     core, process = on_refjs(script), on_process(script, FollowingServer)

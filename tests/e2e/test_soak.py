@@ -27,6 +27,7 @@ def besiege(plan: Plan) -> Report:
     return report
 
 
+@pytest.mark.long
 def test_a_short_siege() -> None:
     """Whatever vandals send, and however they go, a healthy client gets every message, and no memory is lost."""
     report = besiege(Plan(connections=50, subscriptions=100, seconds=3.0, seed=2))
@@ -34,6 +35,7 @@ def test_a_short_siege() -> None:
     assert second.memory_after <= first.memory_after + 16 * KIB
 
 
+@pytest.mark.long
 def test_a_crowd_leaves_its_memory_behind() -> None:
     """Of the memory that clients with many subscriptions took, the system has most again when they are gone."""
     report = besiege(Plan(connections=100, subscriptions=1000, seconds=0.1, rounds=1))

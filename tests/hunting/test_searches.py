@@ -6,6 +6,8 @@ import sys
 import time
 from itertools import islice
 
+import pytest
+
 from refjs.conform.families import cases
 from refjs.conform.families.streams import expiry
 from refjs.conform.hunting.causes import Cause, Causes
@@ -40,6 +42,7 @@ def test_a_sound_server_has_no_cause() -> None:
     assert _causes(f"{sys.executable} -m refjs {_SERVE}") == []
 
 
+@pytest.mark.long
 def test_a_broken_rule_is_found_behind_what_breaks_it() -> None:
     """A purge that keeps one message too many is told as a purge, in a few steps."""
     number = next(number for number, rule in enumerate(BROKEN) if "doomed[: max(" in rule.sound)
@@ -60,6 +63,7 @@ def test_what_came_late_may_tell_of_something_else() -> None:
         assert [lane for lane in (*lanes, "never") if is_outlived(trace, recording, lane)] == outlived
 
 
+@pytest.mark.long
 def test_what_differs_while_the_machine_is_busy_is_played_again() -> None:
     """Its steps were late, so that it tells nothing; the only case that shows a fault is not lost by that."""
     number = next(number for number, rule in enumerate(BROKEN) if rule.sound.startswith("self.window.window ="))

@@ -30,6 +30,7 @@ def seen(scope: Scope) -> Exploration:
 @pytest.mark.req("CON-ACK-010", "CON-ACK-012", "CON-DLV-003", "CON-DLV-007", "CON-POS-011")
 @pytest.mark.req("STR-RET-001", "STR-RET-005")
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name.partition(":")[0])
+@pytest.mark.long
 def test_no_reachable_state_loses_a_message(scope: Scope) -> None:
     """In every reachable state of a scope each property of consumers holds, and there are exactly so many states."""
     expected = EXPECTED[scope.name.partition(":")[0]]

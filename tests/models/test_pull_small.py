@@ -11,6 +11,7 @@ from refjs.models.pull_small import LARGE_SCOPES, MUTANTS, SCOPES, PullsModel, S
 @pytest.mark.req("CON-DLV-006", "CON-DLV-007", "CON-DLV-010", "CON-PUL-007", "CON-PUL-012", "CON-PAU-002")
 @pytest.mark.req("CON-PRI-002", "CON-PRI-003", "CON-PRI-004", "CON-PRI-007")
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name.partition(":")[0])
+@pytest.mark.long
 def test_each_request_gets_what_the_model_says(scope: Scope) -> None:
     """Whatever the order of requests, messages, answers and time, each request gets what the rules say."""
     seen = explore(PullsModel(scope), states_max=100_000)

@@ -22,6 +22,7 @@ NAMES = [ServerId(name) for name in "abc"]
 
 @pytest.mark.req("CLU-PUB-004", "CLU-REC-001")
 @pytest.mark.parametrize("scope", RECOVERIES, ids=lambda scope: scope.name.partition(":")[0])
+@pytest.mark.long
 def test_a_group_comes_back_from_every_state(scope: Scope) -> None:
     """Whatever has happened, there is a leader again, every member has its log, and every member has its vote."""
     found = explore(RaftModel(scope), states_max=1_000_000)
@@ -41,6 +42,7 @@ def _started(name: ServerId) -> Server:
     return server
 
 
+@pytest.mark.long
 def test_a_server_that_takes_its_youth_for_a_loss_keeps_the_group_from_coming_back() -> None:
     """One log is damaged, another server has heard of nothing yet and believes it lost its disk: neither votes."""
     loss = next(scope for scope in RECOVERIES if scope.damage)

@@ -62,6 +62,7 @@ def seen(scope: Scope) -> Exploration:
 
 
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name.partition(":")[0])
+@pytest.mark.long
 def test_no_reachable_state_breaks_a_promise(scope: Scope) -> None:
     """In every reachable state of a scope every property of Raft holds, and there are exactly so many of them."""
     expected = EXPECTED[scope.name.partition(":")[0]]
@@ -79,6 +80,7 @@ def test_a_broken_rule_is_found_by_the_shortest_way(mutant: Mutant) -> None:
 
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize(("name", "where", "property_id"), SNAPSHOT_FAULTS)
+@pytest.mark.long
 def test_a_snapshot_that_is_taken_wrongly_is_found(name: str, where: str, property_id: str) -> None:
     """A snapshot that is incomplete, or undoes what came after it, breaks a property after some steps."""
     scope = next(scope for scope in SCOPES if scope.name.startswith(f"{where}:"))
@@ -148,6 +150,7 @@ def test_answering_at_once_hides_nothing() -> None:
 
 
 @pytest.mark.parametrize("scope", [scope for scope in SCOPES if not scope.stored], ids=lambda scope: scope.name)
+@pytest.mark.long
 def test_answering_at_once_comes_to_the_same_verdict(scope: Scope) -> None:
     """With answers sent at once a scope has no more states, and holds as well."""
     found = seen(replace(scope, eager=True))

@@ -10,6 +10,7 @@ from refjs.models.stream_small import MUTANTS, SCOPES, Scope, SmallStream
 
 @pytest.mark.req("STR-SEQ-001", "STR-LIM-001", "STR-LIM-004", "STR-LIM-010", "STR-DUP-001", "STR-DUP-002")
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name.partition(":")[0])
+@pytest.mark.long
 def test_a_stream_is_the_list_of_its_model_in_every_state(scope: Scope) -> None:
     """Whatever the order of publishes, removals and ticks, the stream answers and holds what the model does."""
     seen = explore(SmallStream(scope), states_max=100_000)

@@ -289,7 +289,7 @@ def test_an_environment(extra: str, wheel: Path, place: Path) -> None:
     if extra == "campaign":
         environment.succeed("refjs", "sim", "campaign", "raft_group", "--seeds", "1", "--out", "runs.parquet")
         refused = environment.run("refjs", "sim", "campaign", "raft_group", "--scheduler", "nonsense")
-        assert "a Dask scheduler's address is one such as" in refused.stderr
+        assert "a Dask scheduler address must have the form" in refused.stderr
     if extra == "notebooks":
         (environment.project / "all.ipynb").write_text(notebook("\n".join(sorted(set(imports_of_notebooks())))))
         environment.succeed("jupyter-execute", "all.ipynb")

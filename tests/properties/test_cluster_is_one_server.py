@@ -44,6 +44,7 @@ def mixed_traces(seed: int) -> list[Trace]:
 
 @pytest.mark.req("CLU-PUB-006", "CLU-CON-001", "CLU-MET-002")
 @pytest.mark.parametrize("part", range(PARTS))
+@pytest.mark.long
 def test_a_cluster_answers_as_one_server_does(part: int) -> None:
     """In a trace without faults a replicated stream answers, delivers and expires as one on a lone server does."""
     for number, trace in enumerate(mixed_traces(SEED + part)):
@@ -53,6 +54,7 @@ def test_a_cluster_answers_as_one_server_does(part: int) -> None:
 
 @pytest.mark.req("CLU-PUB-004", "CLU-PUB-006", "CLU-CON-001", "CLU-CON-002")
 @pytest.mark.parametrize("part", FIRST_OF_MANY)
+@pytest.mark.long
 def test_a_lost_leader_changes_nothing_for_those_who_did_not_wait(part: int) -> None:
     """Where leaders crash or hand over between two bursts of a trace, clients observe what one server does."""
     traces = mixed_traces(SEED + PARTS + part)
@@ -68,6 +70,7 @@ def stream_traces(part: int) -> list[Trace]:
 
 @pytest.mark.req("CLU-PUB-006", "STR-PUB-007", "STR-SCH-005", "STR-MIR-004", "STR-SRC-007")
 @pytest.mark.parametrize("part", range(PARTS))
+@pytest.mark.long
 def test_a_replicated_stream_is_like_any_other(part: int) -> None:
     """Whatever is asked of streams, three replicas answer, copy and let schedules fire as one does, and end equal."""
     for number, trace in enumerate(stream_traces(part)):
@@ -76,6 +79,7 @@ def test_a_replicated_stream_is_like_any_other(part: int) -> None:
 
 @pytest.mark.req("CLU-PUB-004", "CLU-PUB-006", "STR-SCH-007", "STR-SRC-007")
 @pytest.mark.parametrize("part", FIRST_OF_MANY)
+@pytest.mark.long
 def test_a_lost_leader_changes_no_stream(part: int) -> None:
     """Where leaders are lost between two bursts, the next one knows ids, schedules, batches and copies as they were."""
     traces = stream_traces(part)

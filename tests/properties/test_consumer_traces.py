@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from itertools import chain
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -16,6 +17,7 @@ from refjs.conform.traces.trace import Request, Restart
 
 @settings(max_examples=60)
 @given(seed=st.integers(0, 1 << 32), number=st.integers(0, 1000))
+@pytest.mark.long
 def test_random_traces_of_consumers(seed: int, number: int) -> None:
     """A trace is the same for the same numbers, survives being written down, and does the same each time."""
     written = consumer_trace(seed, number)

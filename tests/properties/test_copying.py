@@ -149,6 +149,7 @@ ACTIONS: Final[dict[str, Callable[[Pair, int], None]]] = {
 @pytest.mark.req("STR-MIR-004", "STR-SRC-001", "STR-SRC-005", "STR-SRC-007")
 @settings(max_examples=40)
 @given(st.lists(st.tuples(st.sampled_from(sorted(ACTIONS)), st.integers(0, 12)), max_size=25))
+@pytest.mark.long
 def test_copies_follow_their_origins(actions: list[tuple[str, int]]) -> None:
     """A mirror is its origin's prefix, and a source has each message of each origin once and in order (P12)."""
     pair = Pair()

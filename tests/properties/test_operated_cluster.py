@@ -110,6 +110,7 @@ class Operators:
 
 @pytest.mark.req("CLU-CON-001", "CLU-CON-004", "CLU-CHG-006")
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.long
 def test_no_server_ends_whatever_is_asked_for(seed: int) -> None:
     """After many operations at once every server is there, and its state is sound and like that of the others."""
     operators = Operators(seed)

@@ -154,6 +154,7 @@ class PullsAreTheirModel(RuleBasedStateMachine):
     "CON-PUL-005", "CON-PUL-006", "CON-PUL-007", "CON-PUL-008", "CON-PUL-012", "CON-PUL-020", "CON-PRI-002",
     "CON-PRI-003", "CON-PRI-004", "CON-PRI-007", "CON-PAU-001", "CON-PAU-002",
 )  # fmt: skip
+@pytest.mark.long
 def test_pulls_are_their_model() -> None:
     """Whatever happens, each request gets the messages and the status that the model names."""
     run_state_machine_as_test(PullsAreTheirModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))

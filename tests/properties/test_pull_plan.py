@@ -88,6 +88,7 @@ class PlansAreTheirModel(RuleBasedStateMachine):
     "CON-DLV-006", "CON-DLV-007", "CON-DLV-010", "CON-PUL-007", "CON-PUL-008", "CON-PUL-012", "CON-PRI-002",
     "CON-PRI-003", "CON-PRI-004", "CON-PRI-007", "CON-PUL-020", "CON-PAU-002",
 )  # fmt: skip
+@pytest.mark.long
 def test_plans_are_their_model() -> None:
     """Whatever waits, and whatever is due, each request gets the messages and the status that the model names."""
     run_state_machine_as_test(PlansAreTheirModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))

@@ -108,6 +108,7 @@ def long_run(seed: int, *, size: int, steps: int, rules: RaftRules | None = None
 
 @pytest.mark.parametrize("size", [3, 5])
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.long
 def test_long_runs_keep_the_promises_and_get_somewhere(seed: int, size: int) -> None:
     """Thousands of random events break nothing, and entries commit in spite of them."""
     chance = long_run(seed, size=size, steps=3_000)
@@ -155,6 +156,7 @@ def many_runs(rules: RaftRules) -> None:
     ],
     ids=["vote-before-sync", "ack-before-sync", "double-vote", "blind-vote"],
 )
+@pytest.mark.long
 def test_a_broken_rule_is_noticed(rules: RaftRules) -> None:
     """A group that breaks one rule of Raft is caught by the watch, or by an assertion of its own, within a few runs."""
     with pytest.raises(AssertionError):

@@ -166,6 +166,7 @@ def one_by_one(entry: GroupEntry) -> Sequence[GroupEntry]:
 
 @pytest.mark.req("CLU-PUB-006", "CLU-REC-001")
 @given(config=stream_configs, log=entries(), restored_at=st.integers(0, 16))
+@pytest.mark.long
 def test_replicas_that_applied_the_same_prefix_are_equal(
     config: StreamConfig, log: list[GroupEntry | Send], restored_at: int
 ) -> None:

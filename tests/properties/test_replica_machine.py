@@ -484,6 +484,7 @@ def image_of_model(model: ConsumerModel) -> dict[str, object]:
     "STR-RET-004", "STR-RET-005", "STR-RET-006", "STR-RET-007", "STR-RET-008", "STR-UPD-008", "STR-ROL-004",
     "CON-RST-001", "CON-RST-003", "STR-ROL-005",
 )  # fmt: skip
+@pytest.mark.long
 def test_the_replica_is_its_model() -> None:
     """Whatever happens to a stream and its consumers, they stand where the model stands, and so do their copies."""
     run_state_machine_as_test(ReplicaIsItsModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))

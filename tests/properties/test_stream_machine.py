@@ -253,6 +253,7 @@ class StreamIsAList(RuleBasedStateMachine):
     "STR-PRG-008", "STR-MDEL-002", "STR-MDEL-003", "STR-MDEL-004", "STR-MDEL-006", "STR-UPD-007", "STR-INF-007",
     "STR-CFG-011",
 )  # fmt: skip
+@pytest.mark.long
 def test_the_stream_is_a_list() -> None:
     """Whatever entries arrive, the stream answers and holds what the model does, and so do its copies."""
     run_state_machine_as_test(StreamIsAList, settings=settings(stateful_step_count=40, report_multiple_bugs=False))

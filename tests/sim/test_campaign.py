@@ -80,6 +80,7 @@ def test_the_longest_waits_are_those_of_the_history() -> None:
     assert waits(history(acked(1, 1, 1, 4), Ended(9, 1, 1))) == (3, None)
 
 
+@pytest.mark.long
 def test_a_file_holds_campaigns_under_several_releases(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Rows tell the release whose rules held, and only those of the same release are not run again."""
     out = tmp_path / "runs.jsonl"
@@ -177,6 +178,7 @@ def test_who_closes_a_campaign_waits_for_nothing_new() -> None:
 
 
 @pytest.mark.parametrize("signals", [[signal.SIGTERM], [signal.SIGINT] * 3], ids=["terminated", "impatiently"])
+@pytest.mark.long
 def test_a_campaign_that_is_ended_keeps_what_is_done_and_leaves_nobody_behind(
     tmp_path: Path, signals: list[signal.Signals]
 ) -> None:
@@ -330,10 +332,11 @@ def test_what_is_no_address_of_a_scheduler_is_refused(capfd: pytest.CaptureFixtu
     pytest.importorskip("distributed")
 
     assert main(["sim", "campaign", "raft_group", "--seeds", "2", "--scheduler", address]) == 2
-    says = f"refjs sim: a Dask scheduler's address is one such as tcp://host:8786, not {address!r}"
+    says = f"refjs sim: a Dask scheduler address must have the form tcp://host:8786, not {address!r}"
     assert capfd.readouterr().err.strip() == says
 
 
+@pytest.mark.long
 def test_a_cluster_that_is_not_there_gets_one_sentence(capsys: pytest.CaptureFixture[str]) -> None:
     """An address at which no scheduler listens is told, in one line."""
     pytest.importorskip("distributed")

@@ -29,6 +29,7 @@ def whole_run(name: str) -> Run:
     "CLU-CON-003", "STR-DUP-001", "STR-SEQ-001", "CON-ACK-002", "CON-ACK-010",
 )  # fmt: skip
 @pytest.mark.parametrize("name", WHOLE)
+@pytest.mark.long
 def test_a_cluster_comes_through(name: str) -> None:
     """Whatever the trouble, nothing acknowledged is lost or doubled, and after the heal everything comes true."""
     outcome = whole_run(name)
@@ -57,6 +58,7 @@ def test_the_trouble_happens() -> None:
     assert any(isinstance(record, AckConfirmed) for record in records)
 
 
+@pytest.mark.long
 def test_acknowledging_before_the_disk_has_it_is_found() -> None:
     """Servers that acknowledge what is not yet durable lose it when the power fails, and the judges say so."""
     hasty = partial(JetStreamCluster, rules=RaftRules(ack_before_sync=True))

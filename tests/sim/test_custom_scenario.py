@@ -53,6 +53,7 @@ def test_a_property_may_yield_what_breaks_it(mine: Path, capsys: pytest.CaptureF
     assert "odd: it is odd" in capsys.readouterr().out
 
 
+@pytest.mark.long
 def test_a_campaign_takes_it_to_its_processes(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Rows of a file that has changed since are run anew."""
     words = ["sim", "campaign", "mine.py:crash", "--seeds", "2", "--jobs", "2", "--out", "rows.jsonl", "--json"]

@@ -38,6 +38,7 @@ def drawn(seed: int) -> Plan:
     return generate_plan(SCENARIOS[FUZZ], seed)
 
 
+@pytest.mark.long
 def test_drawn_plans_are_plans_that_the_promise_covers() -> None:
     """Each can be written down and read again, and asks for nothing that no cluster could give."""
     for seed in range(200):
@@ -128,6 +129,7 @@ def test_a_folder_holds_what_was_new_and_takes_one_exploration_at_a_time(tmp_pat
     again.close()
 
 
+@pytest.mark.long
 def test_the_command_explores_and_goes_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """It ends when its budget is spent, and a second one knows the plans of the first."""
     budget = "--runs", "3", "--jobs", "1", "--seed", "1"
@@ -183,6 +185,7 @@ def test_plans_come_back_from_a_tour_as_they_were(tmp_path: Path) -> None:
     "begin",
     [pytest.param(at, marks=[pytest.mark.slow] if at >= FIRST else []) for at in range(0, len(SEED_CORPUS), PIECE)],
 )
+@pytest.mark.long
 def test_the_tour_is_borne(begin: int) -> None:
     """No judge objects to any of the plans that together come by most of the core."""
     for plan in SEED_CORPUS[begin : begin + PIECE]:

@@ -114,6 +114,7 @@ def test_what_was_kept_is_repeated(lost: Path, tmp_path: Path, capsys: pytest.Ca
     assert "The history differs: " in capsys.readouterr().out
 
 
+@pytest.mark.long
 def test_what_fails_under_a_release_is_made_small_under_it(capsys: pytest.CaptureFixture[str]) -> None:
     """``shrink --profile`` finds the failure of a release, and the small plan names it."""
     words = ["sim", "shrink", "power_failure", "--seed", "4"]

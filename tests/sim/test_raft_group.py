@@ -46,6 +46,7 @@ def fingerprints(scenario: str, seed: int) -> list[str]:
 
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-002", "CLU-PUB-004", "CLU-REC-001")
 @pytest.mark.parametrize("seed", range(12))
+@pytest.mark.long
 def test_raft_keeps_what_it_acknowledged(seed: int) -> None:
     """Through kills, power failures, pauses, partitions and bad weather every property of the log holds."""
     assert failed(run(SAFE, seed)) == []
@@ -54,6 +55,7 @@ def test_raft_keeps_what_it_acknowledged(seed: int) -> None:
 @pytest.mark.parametrize(
     "rules", [RaftRules(ack_before_sync=True), RaftRules(blind_vote=True)], ids=["unsynced", "blind"]
 )
+@pytest.mark.long
 def test_broken_rules_are_found(rules: RaftRules) -> None:
     """A group that acknowledges before it is durable, or votes blindly, loses what it acknowledged within 60 runs."""
     scenario = raft_group(rules)
@@ -63,6 +65,7 @@ def test_broken_rules_are_found(rules: RaftRules) -> None:
     assert lost.kind is Kind.SAFETY
 
 
+@pytest.mark.long
 def test_the_same_seed_gives_the_same_history_under_any_hash_seed() -> None:
     """Two processes with different orders of hashes record byte-identical histories."""
     first, second = fingerprints("raft_group", 11)

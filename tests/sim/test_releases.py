@@ -35,6 +35,7 @@ def test_a_plan_says_whose_rules_hold(name: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.long
 def test_a_stream_comes_through_an_upgrade(seed: int) -> None:
     """Servers of another release are replaced under load, and nothing is lost."""
     upgraded = run(SCENARIOS["upgrade"], seed)

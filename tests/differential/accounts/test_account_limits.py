@@ -105,6 +105,7 @@ def judge(config: str, steps: list[Step]) -> None:
 @pytest.mark.req("STR-ACC-001", "STR-ACC-002", "STR-BAT-017", "STR-CFG-042", "STR-UPD-009", "STR-LIM-012", "CFG-JS-003")
 @pytest.mark.req("ERR-10002", "ERR-10026", "ERR-10027", "ERR-10028", "ERR-10047", "ERR-10113", "ERR-10121", "ERR-10122")
 @pytest.mark.parametrize("limits", ACCOUNTS)
+@pytest.mark.long
 def test_limits_of_an_account(limits: str) -> None:
     """A stream, a consumer or a message beyond an account's limit is refused alike, and changes nothing."""
     account = f"A {{ users: [{{user: a, password: p}}], jetstream: {{ {limits} }} }}"

@@ -34,6 +34,7 @@ _mappings = st.builds(
         max_size=5,
     ),
 )
+@pytest.mark.long
 def test_random_accounts(
     security: SecurityConfig,
     mappings: list[MappingConfig],

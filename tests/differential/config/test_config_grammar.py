@@ -164,6 +164,7 @@ FRAMES: Final = [
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(frame=st.sampled_from(FRAMES), pieces=st.lists(st.sampled_from(PIECES), max_size=8))
 @example(frame="{}", pieces=["k", " ", '"', "\\n", "\n", "1", "\\x41"])
+@pytest.mark.long
 def test_any_text(home: Path, frame: str, pieces: list[str]) -> None:
     """Of any text, both say that it is broken, and why, or agree on what it means."""
     path = home / "t.conf"

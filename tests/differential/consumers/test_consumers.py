@@ -45,6 +45,7 @@ def test_each_script_is_played_to_its_end() -> None:
         for case in ALL
     ],
 )
+@pytest.mark.long
 def test_consumers_do_the_same(case: Case, findings: Mapping[str, Finding]) -> None:
     """Both servers answer, deliver and count alike, at the same times."""
     if case.name in findings:

@@ -77,6 +77,7 @@ async def _scenario(server: ServerProcess) -> list[str]:
 
 @pytest.mark.req("CON-DLV-002", "CON-PSH-004", "CFG-TOP-012")
 @pytest.mark.parametrize(("flag", "domain", "place"), [(FLAG, "", "_"), (FLAG, "hub", "hub"), ("", "hub", "S")])
+@pytest.mark.long
 def test_where_a_client_answers_is_told_alike(flag: str, domain: str, place: str) -> None:
     """Pulled, pushed over an import, unacknowledged or asked for flow control: the subject is the same, and works."""
     config = flag + SHARED + (f"jetstream {{ domain: {domain} }}\n" if domain else "")

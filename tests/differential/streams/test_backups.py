@@ -170,6 +170,7 @@ def _described(requester: Requester, name: str) -> object:
 
 @pytest.mark.parametrize("directions", ["real to refjs", "refjs to real", "refjs to refjs"])
 @pytest.mark.req("STR-SNAP-001", "STR-SNAP-003", "STR-SNAP-004", "STR-SNAP-005", "STR-RST-001", "STR-RST-003")
+@pytest.mark.long
 def test_each_server_restores_what_the_other_wrote(directions: str) -> None:
     """Messages, sequences, times, consumers and where they stand are the same on the other side."""
     kinds: dict[str, type[RealServer | FollowingServer]] = {"real": RealServer, "refjs": FollowingServer}

@@ -176,6 +176,7 @@ _COMMITS: Final = ("", "1", "eob", "EOB", "x")
 
 @pytest.mark.req("STR-BAT-004", "STR-BAT-005", "STR-BAT-016", "ERR-10175", "ERR-10176", "ERR-10199", "ERR-10200")
 @pytest.mark.parametrize("taken", range(4))
+@pytest.mark.long
 def test_a_message_at_any_place(small: Pair, taken: int) -> None:
     """Whatever place and end a message names, in a batch of up to its limit, it and the next are answered alike."""
     begun = [Message("b", str(position)) for position in range(1, taken + 1)]

@@ -113,6 +113,7 @@ def _play(cluster: ClusterProcesses) -> list[object]:
 
 
 @pytest.mark.req("STR-RST-004", "STR-RST-001", "STR-RST-002", "STR-RST-003")
+@pytest.mark.long
 def test_clusters_restore_alike() -> None:
     """Streams with one replica and with three, asked for anywhere; what is refused, and what is seen meanwhile."""
     kinds: tuple[type[ServerProcess], ...] = (RealServer, FollowingServer)

@@ -201,6 +201,7 @@ FIELDS: Final = (
 
 
 @pytest.mark.req("STR-SCH-001", "STR-SCH-005")
+@pytest.mark.long
 def test_a_pattern_means_the_same_next_time() -> None:
     """When the real server says that it fires next is what refjs finds, in every zone, over changes of clocks."""
     zones = KnownZones()

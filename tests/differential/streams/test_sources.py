@@ -41,6 +41,7 @@ def remove_all(server: Requester) -> None:
     "STR-SEQ-005", "STR-BAT-013", "STR-SRC-013", "STR-SRC-014", "ERR-10055", "ERR-10214", "ERR-10217", "ERR-10227",
 )  # fmt: skip
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.__name__)
+@pytest.mark.long
 def test_copies(servers: list[Requester], scene: Callable[[Stage], None]) -> None:
     """Both servers end every scene with the same streams."""
     stages = [Stage(server) for server in servers]

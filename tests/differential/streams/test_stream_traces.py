@@ -27,6 +27,7 @@ COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
 
 @pytest.mark.peer
 @pytest.mark.req("STR-API-016", "STR-PUB-007", "STR-BAT-005", "STR-CTR-002", "STR-FST-009", "STR-CFG-031")
+@pytest.mark.long
 def test_random_traces_of_streams_show_no_difference(nats_server_binary: Path) -> None:
     """Whatever is asked of streams, and published with whatever headers, both servers answer and keep the same."""
     with RealServer(binary=nats_server_binary) as server:

@@ -46,6 +46,7 @@ def _assert_same(target: Target, traces: Mapping[str, Trace]) -> None:
 
 
 @pytest.mark.peer
+@pytest.mark.long
 def test_random_traces_show_no_difference(target: Target) -> None:
     """In random traces refjs answers, delivers, redelivers and expires as nats-server does, at the same times."""
     _assert_same(target, {f"{SEED}/{number}": mixed_trace(SEED, number) for number in range(COUNT)})
@@ -54,6 +55,7 @@ def test_random_traces_show_no_difference(target: Target) -> None:
 @pytest.mark.peer
 @pytest.mark.req("STR-BAT-010", "STR-BAT-014", "STR-BAT-015", "STR-SRC-011", "STR-CTR-002")
 @pytest.mark.req("STR-SCH-005", "STR-SCH-008")
+@pytest.mark.long
 def test_traces_that_showed_a_difference_show_none_any_more(target: Target) -> None:
     """refjs and nats-server agree on every saved trace in which they once differed."""
     _assert_same(target._replace(factors=UNSTRETCHED), {path.name: trace.read(path) for path in CORPUS})

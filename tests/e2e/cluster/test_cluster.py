@@ -29,6 +29,7 @@ def _cluster() -> Iterator[ClusterProcesses]:
 
 @pytest.mark.req("CLU-PUB-002", "CLU-PUB-004", "CLU-REC-001")
 @pytest.mark.parametrize("trouble", ["kill", "stop", "cut"])
+@pytest.mark.long
 def test_no_acknowledged_message_is_lost(trouble: str) -> None:
     """While each server in turn is killed, stopped or cut off, all that is acknowledged stays, once and in order."""
 
@@ -45,6 +46,7 @@ def test_no_acknowledged_message_is_lost(trouble: str) -> None:
 
 
 @pytest.mark.req("CLU-REC-001", "CLU-MET-009")
+@pytest.mark.long
 def test_servers_come_back_without_their_disk_and_come_anew() -> None:
     """While messages are published, a wiped server gets all that it had from the others, and a fourth one joins."""
 

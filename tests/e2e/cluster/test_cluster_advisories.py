@@ -95,6 +95,7 @@ async def _lead(client: Client, leader: str) -> None:
 
 
 @pytest.mark.req("EVT-ADV-014", "EVT-ADV-015", "EVT-GEN-004")
+@pytest.mark.long
 def test_leaders_are_announced(cluster: ClusterProcesses) -> None:
     """The system account hears who leads a new consumer, and who leads the metadata after another one."""
 

@@ -12,6 +12,7 @@ from tests.support.cluster_load import STREAM, connect, create_stream, until
 
 
 @pytest.mark.req("CFG-JS-005")
+@pytest.mark.long
 def test_no_disk_of_a_cluster_tells_anything() -> None:
     """Neither subjects nor headers nor payloads are in any file; a server with another key does not start."""
 

@@ -52,6 +52,7 @@ def page(cluster: ClusterProcesses, server: str, name: str) -> dict[str, object]
 
 
 @pytest.mark.req("EVT-MON-013", "EVT-MON-014")
+@pytest.mark.long
 def test_every_server_shows_its_routes(cluster: ClusterProcesses) -> None:
     """A server has routes to all others, and says which."""
     for name in cluster.servers:

@@ -36,6 +36,7 @@ async def outlive(cluster: ClusterProcesses, publisher: Publisher) -> None:
 
 
 @pytest.mark.req("CLU-PUB-002", "CLU-PUB-004", "CLU-REC-001")
+@pytest.mark.long
 def test_no_acknowledged_message_is_lost_with_two_of_five_gone() -> None:
     """Whatever befalls two of five servers at once, all that is acknowledged stays, once and in order."""
 

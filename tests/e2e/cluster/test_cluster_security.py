@@ -77,6 +77,7 @@ STRANGERS: Final[dict[str, tuple[Callable[[Site], str], str, str]]] = {
 
 @pytest.mark.req("CFG-CLS-001")
 @pytest.mark.parametrize("name", STRANGERS)
+@pytest.mark.long
 def test_who_has_not_both_is_refused_with_the_reason(site: Site, name: str) -> None:
     """A server without the password or the right certificate gets no route, and both logs say why."""
     block, theirs, own = STRANGERS[name]

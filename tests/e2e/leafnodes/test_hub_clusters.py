@@ -25,6 +25,7 @@ KINDS = [
 
 @pytest.mark.req("LEAF-RMT-001", "LEAF-CON-001")
 @pytest.mark.parametrize(("hub_kind", "leaf_kind"), KINDS)
+@pytest.mark.long
 def test_a_leaf_goes_on_with_a_server_that_came_later(hub_kind: Kind, leaf_kind: Kind) -> None:
     """A leaf that knows one server of its hub is told of another one that joins, and goes there in its place."""
     listening = 'leafnodes { listen: "127.0.0.1:-1" }'

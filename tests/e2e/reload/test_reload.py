@@ -155,6 +155,7 @@ def test_both_servers_say_the_same(pair: tuple[ServerProcess, ServerProcess], af
 @pytest.mark.peer
 @pytest.mark.req("CFG-RLD-001", "CFG-RLD-002", "CFG-RLD-006", "CFG-RLD-005")
 @pytest.mark.parametrize(("before", "after"), FROM_SOMETHING)
+@pytest.mark.long
 def test_what_is_given_up(before: str, after: str) -> None:
     """What is configured and then no more, or otherwise, is taken over or refused as by the released server."""
     assert play(RefjsServer, before, after) == play(RealServer, before, after)
@@ -178,6 +179,7 @@ CLUSTERS = [
 @pytest.mark.peer
 @pytest.mark.req("CFG-RLD-002", "CFG-RLD-005", "CFG-RLD-006")
 @pytest.mark.parametrize(("cluster", "more", "accepted"), CLUSTERS)
+@pytest.mark.long
 def test_a_cluster_is_configured_anew(cluster: str, more: str, accepted: bool) -> None:  # noqa: FBT001 - a parameter
     """Of the block all may change but where routes come in, and both servers say the same of it."""
     reported = play(RefjsServer, f"cluster {{{CLUSTER}}}", f"{cluster}\n{more}")

@@ -110,6 +110,7 @@ def _heard(server: VirtualServer) -> list[object]:
     securities(),
     st.lists(st.tuples(securities(), st.sets(st.sampled_from(NAMES)), st.sampled_from(("", "", *NAMES))), max_size=3),
 )
+@pytest.mark.long
 def test_reloads_leave_the_ways_that_a_start_lays(
     first: SecurityConfig, reloads: list[tuple[SecurityConfig, set[str], str]]
 ) -> None:

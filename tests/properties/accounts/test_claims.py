@@ -6,6 +6,7 @@ import contextlib
 import json
 from typing import Final
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -77,6 +78,7 @@ def signed(kind: object, body: dict[str, object], **claims: object) -> str:
 
 @settings(max_examples=150)
 @given(st.sampled_from(["account", "user", "activation", "operator", "authorization_response"]), BODIES)
+@pytest.mark.long
 def test_claims_are_read_or_refused(kind: str, body: dict[str, object]) -> None:
     """A signed token is read by whoever reads its kind, or refused as claims are."""
     text = signed(kind, body)

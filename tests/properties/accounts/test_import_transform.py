@@ -40,6 +40,7 @@ def _named(subject: bytes, to: bytes) -> Transform:
 @pytest.mark.req("PRO-ACC-002")
 @settings(max_examples=60, suppress_health_check=[HealthCheck.filter_too_much])
 @given(_imports(), literals, patterns)
+@pytest.mark.long
 def test_interest_covers_what_is_wanted(names: tuple[bytes, bytes], literal: bytes, wanted: bytes) -> None:
     """Whoever wants a message by its name there has, in the words used here, interest in it and in nothing else."""
     subject, to = names

@@ -96,6 +96,7 @@ class Deliveries:
 
 
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.long
 def test_many_deliveries_are_a_dict(seed: int) -> None:
     """Whatever is delivered, settled, refused and late, in bursts, is known as in a dict that is searched."""
     run = Deliveries(Random(seed))

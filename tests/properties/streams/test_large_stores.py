@@ -171,6 +171,7 @@ class Stores:
 
 @pytest.mark.parametrize("kind", [StorageKind.MEMORY, StorageKind.FILE])
 @pytest.mark.parametrize("seed", range(8))
+@pytest.mark.long
 def test_a_store_is_a_dict(seed: int, kind: StorageKind) -> None:
     """Whatever is stored, removed, left out and put on the disk, every way to look for messages finds what is there."""
     run = Stores(Random(seed), kind)

@@ -239,6 +239,7 @@ def test_anything_draws_all_that_operators_do() -> None:
 @pytest.mark.parametrize(
     ("name", "judge"), [("a removed server keeps its streams", "L5"), ("a new server gets no stream", "M3")]
 )
+@pytest.mark.long
 def test_a_replacement_that_goes_wrong_is_objected_to(name: str, judge: str) -> None:
     """A stream that counts on a server that is gone, or does without the new one, is found."""
     mutant = next(each for each in load() if each.name == name)

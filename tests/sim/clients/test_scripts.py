@@ -102,6 +102,7 @@ def test_a_name_that_no_script_has_is_refused() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.long
 def test_drawn_scripts_go_as_with_one_server(seed: int) -> None:
     """The scenario plays what it has drawn, and judges it."""
     done = run(SCENARIOS["traces"], seed)

@@ -74,6 +74,7 @@ def test_a_lone_server_gives_the_cues_of_its_files(cue: Cue) -> None:
 
 
 @pytest.mark.parametrize("cue", [cue for cue in Cue if cue not in OF_FILES])
+@pytest.mark.long
 def test_every_cue_is_given(cue: Cue) -> None:
     """Where servers have a reason to give it; timers and sizes are the seed's, so a few are tried."""
     ambush, entries = Ambush(1_900, 4_000, cue, Blow.KILL, down_ms=100), 10 if cue in OF_SNAPSHOTS else 1_000

@@ -112,6 +112,7 @@ def live(seeds: int, *, sync_always: bool) -> None:
 
 @pytest.mark.req("CFG-JS-002", "STR-SEQ-004")
 @pytest.mark.parametrize("seeds", [25, pytest.param(500, marks=pytest.mark.slow)])
+@pytest.mark.long
 def test_what_was_acknowledged_survives_power_failures(seeds: int) -> None:
     """Power failures at any write, torn or not, take nothing that was acknowledged under ``sync_interval: always``."""
     live(seeds, sync_always=True)
@@ -126,6 +127,7 @@ def test_the_judge_finds_what_an_early_acknowledgement_loses() -> None:
 @pytest.mark.req("CFG-JS-002", "STR-SEQ-001", "STR-DUP-001", "CON-ACK-002", "CLU-PUB-001", "CLU-REC-001")
 @pytest.mark.parametrize("seeds", [6, pytest.param(500, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("name", ["standalone", "power_cuts"])
+@pytest.mark.long
 def test_power_cuts_take_nothing_back(name: str, seeds: int) -> None:
     """Power fails in the middle of writes: no acknowledged message goes, none comes twice, ack floors never fall."""
     bad = [(row.seed, row.finding) for row in campaign(name, range(seeds), jobs=1) if row.kind is not Kind.OK]
@@ -134,6 +136,7 @@ def test_power_cuts_take_nothing_back(name: str, seeds: int) -> None:
 
 
 @pytest.mark.parametrize("name", ["standalone", "power_cuts"])
+@pytest.mark.long
 def test_the_power_cuts_strike_where_it_matters(name: str) -> None:
     """The runs see power fail with writes under way, while messages are acknowledged, delivered and tried again."""
     histories = [run(SCENARIOS[name], seed).history for seed in range(4)]

@@ -32,6 +32,7 @@ SAMPLE = {
 
 
 @pytest.mark.parametrize("name", SAMPLE)
+@pytest.mark.long
 def test_a_seeded_fault_is_found(name: str) -> None:
     """A few runs with the fault in the core are enough for its judge, and a small plan is enough to see it again."""
     found = kill(BY_NAME[name], seeds=3, shrink_seconds=1.0)

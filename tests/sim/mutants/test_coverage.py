@@ -28,6 +28,7 @@ def surveyed(faults: list[Mutant], seeds: range) -> list[Counts]:
     return survey.rows
 
 
+@pytest.mark.long
 def test_what_no_run_comes_by_differs_from_what_no_judge_sees() -> None:
     """A fault of counters changes no history of a scenario without any; one of duplicates makes a judge object."""
     found = next(each for each in load() if each.name == "duplicates are stored")

@@ -56,6 +56,7 @@ def test_the_traces_kill_a_broken_rule_and_not_a_harmless_patch(
     assert case in killed
 
 
+@pytest.mark.long
 def test_a_campaign_saves_its_results_and_updates_the_table(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -42,6 +42,7 @@ def _bytes_each(subscriptions: int, *, visits: int = 100) -> int:
 
 
 @pytest.mark.req("EVT-MON-010")
+@pytest.mark.long
 def test_little_is_kept_of_a_connection_that_is_gone() -> None:
     """A connection that is gone keeps less than 800 bytes, and 40 for each of at most 64 subscriptions."""
     bare = _bytes_each(0)

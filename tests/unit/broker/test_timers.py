@@ -38,6 +38,7 @@ def test_alarms_ring_in_the_order_of_their_deadlines() -> None:
     assert timers.next_deadline() is None
 
 
+@pytest.mark.long
 def test_nothing_is_kept_of_what_was_dropped() -> None:
     """Whoever owned a dropped alarm is free at once, and so are the places in the heap of many of them."""
     timers, kept = Timers(), Sleeper()

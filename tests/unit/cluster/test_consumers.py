@@ -365,6 +365,7 @@ def test_changes_of_one_consumer_are_judged_one_after_the_other(net: ClusterNet,
 
 
 @pytest.mark.req("CLU-INF-001", "CLU-PLC-005")
+@pytest.mark.long
 def test_a_consumer_shows_the_replicas_that_it_asks_for(clients: list[Client]) -> None:
     """The info names the leader and as many others as are wanted: none for one replica, or a short life."""
     leader = clients[0].api("STREAM.INFO.S")["cluster"]["leader"]

@@ -77,6 +77,7 @@ def test_a_stream_leaves_nothing_where_it_slept(net: ClusterNet, client: Client)
 
 
 @pytest.mark.req("CLU-CHG-001", "CFG-RLD-002")
+@pytest.mark.long
 def test_streams_move_although_they_sleep_where_the_metadata_are_led(net: ClusterNet, client: Client) -> None:
     """The leader of the metadata looks after all streams, whether it may serve them or not."""
     other = net.connect(next(name for name in net.groups(STREAM) if name != "n4"), "a")

@@ -55,6 +55,7 @@ def test_a_large_state_is_written_seldom() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
+@pytest.mark.long
 def test_a_log_of_large_messages_stays_short() -> None:
     """A stream that keeps little leaves no long log behind, however few its messages are."""
     net = cluster(size=1)

@@ -45,6 +45,7 @@ def size(disk: MemoryDisk) -> int:
 
 @pytest.mark.req("STR-SEQ-004")
 @pytest.mark.parametrize("keys", [NoKeys(), ConfiguredKeys(CHACHA, "k")])
+@pytest.mark.long
 def test_streams_that_come_and_go_leave_nothing(keys: Keyring) -> None:
     """However many there were, the log stays short; those that are there survive every restart, as they are."""
     disk = MemoryDisk()

@@ -90,6 +90,7 @@ def test_a_server_that_ends_meanwhile_goes_on_after_its_start() -> None:
 
 
 @pytest.mark.parametrize("how", LOSSES)
+@pytest.mark.long
 def test_replicas_give_the_disk_back(how: str) -> None:
     """And what is left is whole, after a restart too."""
     endpoint, body, left = LOSSES[how]

@@ -45,6 +45,7 @@ def _host(net: ClusterNet, name: str) -> StreamHost:
 
 
 @pytest.mark.req("CON-POS-004", "CON-POS-009")
+@pytest.mark.long
 def test_a_follower_counts_for_a_new_consumer_in_turns_of_its_own() -> None:
     """The figure is there some turns after the consumer, unasked, and the digests are the same."""
     net, client = _filled("file")

@@ -80,6 +80,7 @@ def test_no_text_crashes(text: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["[" * 100_000, "a {" * 100_000, "{" * 100_000, "x: " + "[" * 9_999 + "]" * 9_999])
+@pytest.mark.long
 def test_depth_is_no_danger(text: str) -> None:
     """Nesting of any depth is read, or refused, without exhausting the stack."""
     assert outcome(text)

@@ -378,6 +378,7 @@ values = st.recursive(
 
 @settings(max_examples=300)
 @given(fields=st.dictionaries(st.sampled_from(KEYS), values, min_size=1, max_size=4))
+@pytest.mark.long
 def test_no_file_crashes(fields: dict[str, str]) -> None:
     """Any value of any key is understood or complained about, alone and together with others."""
     with tempfile.TemporaryDirectory() as home:

@@ -20,6 +20,7 @@ _SUBJECTS: Final = 10
 
 @pytest.mark.req("CON-POS-004", "CON-POS-009")
 @pytest.mark.parametrize("storage", ["memory", "file"])
+@pytest.mark.long
 def test_a_consumer_in_the_middle_of_a_large_stream_lets_others_be_served(storage: str) -> None:
     """Its answer comes some turns later, and counts neither what went in between nor leaves out what came."""
     server = VirtualServer(BrokerOptions(incremental=True), disk=MemoryDisk())

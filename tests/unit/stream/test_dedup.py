@@ -19,6 +19,7 @@ def written(window: DuplicateWindow) -> bytes:
 
 @pytest.mark.req("STR-DUP-004")
 @pytest.mark.parametrize("pause", [97, 400, 2600])
+@pytest.mark.long
 def test_a_window_is_written_as_if_for_the_first_time(pause: int) -> None:
     """However many IDs came and went since it was written last, it reads back as what it is."""
     window = DuplicateWindow(2500)

@@ -58,6 +58,7 @@ def _state(payload: bytes) -> dict[str, object]:
 @pytest.mark.req("STR-INF-003")
 @pytest.mark.parametrize("storage", ["memory", "file"])
 @pytest.mark.parametrize("meanwhile", ["nothing", "deletions", "purge", "deletion of the stream"])
+@pytest.mark.long
 def test_what_is_deleted_is_listed_in_parts(storage: str, meanwhile: str) -> None:
     """Others are served between the parts, and whatever they change, the answer shows the stream as it was."""
     server, client = _filled(storage)

@@ -53,6 +53,7 @@ def _state(client: VirtualClient) -> dict[str, int]:
         ({"filter": "*.*", "keep": _MANY}, 0, False),
     ],
 )
+@pytest.mark.long
 def test_a_large_purge_lets_others_be_served(storage: str, request_body: object, count: int, *, in_parts: bool) -> None:
     """Infos and counts are right between its parts, and it is answered when all is gone; a small one is at once."""
     server, client = _filled(storage)
@@ -89,6 +90,7 @@ def test_a_server_that_ends_within_a_purge_brings_nothing_back() -> None:
 
 @pytest.mark.req("STR-LIM-001", "STR-UPD-007")
 @pytest.mark.parametrize("limit", [{"max_msgs": 1000}, {"max_bytes": 40_000}])
+@pytest.mark.long
 def test_a_lower_limit_is_reached_in_parts(limit: dict[str, int]) -> None:
     """An update is answered when the limits hold."""
     server, client = _filled("memory")

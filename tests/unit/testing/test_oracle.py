@@ -135,6 +135,7 @@ _QUESTIONS: Final = st.sampled_from(sorted(OPS)).flatmap(
 
 
 @given(st.lists(st.one_of(st.binary(), _QUESTIONS.map(lambda question: json.dumps(question).encode())), max_size=8))
+@pytest.mark.long
 def test_any_line_gets_an_answer(lines: list[bytes]) -> None:
     """Whatever is asked, the answer is an answer or a sentence, and no fault of the server."""
     oracle = connected()
@@ -212,6 +213,7 @@ def test_servers_have_clocks_and_releases_of_their_own() -> None:
     assert ask(oracle, "request", subject="s.a")["sent"][0]["status"] == 503
 
 
+@pytest.mark.long
 def test_a_wait_without_end_ends() -> None:
     """So many heartbeats end a wait early, and the clock shows how far it came."""
     oracle = connected()

@@ -68,6 +68,7 @@ def test_who_was_removed_does_not_speak_for_the_cluster(leader: str) -> None:
 
 @pytest.mark.req("CLU-MET-007", "CLU-PUB-001")
 @pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.long
 def test_a_former_majority_that_comes_back_takes_no_stream_back(seed: int) -> None:
     """Two of a stream's three servers were cut off and removed; they would still outvote the third."""
     net = cluster(size=5, security=SECURITY, seed=seed)
