@@ -96,19 +96,8 @@ def test(tree: Path) -> int:
     """Run ``TESTED`` on the compiled core in ``tree``; return pytest's exit code."""
     folders = [folder for folder in TESTED if (tree / folder).is_dir()]
     configuration = ["-c", str(ROOT / "pyproject.toml"), "--rootdir", str(tree)]
-    command = [
-        sys.executable,
-        "-m",
-        "pytest",
-        *configuration,
-        "-n",
-        "2",
-        "--dist",
-        "worksteal",
-        "-m",
-        "not long and not slow",
-        *folders,
-    ]
+    selection = ["-m", "not long and not slow", *folders]
+    command = [sys.executable, "-m", "pytest", *configuration, "-n", "2", "--dist", "worksteal", *selection]
     environment = {**os.environ, "REFJS_COMPILED": "1", "PYTHONPATH": str(tree)}
     return subprocess.run(command, cwd=tree, env=environment, check=False).returncode
 

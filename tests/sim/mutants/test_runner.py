@@ -15,8 +15,8 @@ ROOT = Path(__file__).parents[3]
 HARMLESS = {"module": "refjs.raft.quorum", "sound": "len(self.peers) // 2 + 1", "faulty": "1 + len(self.peers) // 2"}
 HARMFUL = {
     "module": "refjs.replica.replica",
-    "sound": "assert consumer.num_pending == expected,",
-    "faulty": "assert consumer.num_pending != expected,",
+    "sound": "assert num_pending == expected,",
+    "faulty": "assert num_pending != expected,",
 }
 
 
