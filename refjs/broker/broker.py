@@ -1,8 +1,8 @@
 """A NATS server as a state machine that takes events and the current time and returns effects (docs/decisions/0007).
 
-The broker only connects the components, and the protocol rules are implemented in the other packages. Each call to
-``step`` is one turn. In a turn, the broker handles one event, completes all resulting work, and combines each
-connection's output into a single write.
+The ``Broker`` class only wires the server's components together. The protocol rules are implemented in the other
+packages. Each call to ``Broker.step`` is called a turn. In a turn, the broker handles one event, completes all
+resulting work, and combines each connection's output into a single write.
 """
 
 from __future__ import annotations
@@ -129,18 +129,21 @@ class Broker:
         self._sync_timer = Timer(self._sync)
         self._sync_ticket = 0
         self._awaited_ticket = 0
-        """The ticket of the fsync after which the logs can reclaim disk space.
+        """The ID of the fsync request that must complete before the logs can reclaim disk space.
 
-        Earlier fsyncs may still be in progress.
+        An fsync that was requested earlier may still be in progress.
         """
         self._effects: list[Effect] = []
-        # In a cluster, the Raft groups request their own fsyncs.
+        # Only a standalone server needs a periodic fsync timer. In a cluster, the Raft groups request fsyncs.
         if options.jetstream and options.sync_interval and self.engine.cluster_view.is_standalone:
             self.engine.timers.set(self._sync_timer, now + options.sync_interval)
         self._has_started = True
 
     def _hooks(self) -> Hooks:
-        """Return the engine's callbacks. The lambdas refer to components that are created after the engine."""
+        """Return the callbacks through which the engine calls the broker's other components.
+
+        Some callbacks are lambdas because the components that they call are created after the engine.
+        """
         return Hooks(
             write_logs=self._write_logs,
             lose_disk=self._lose_disk,
@@ -164,11 +167,14 @@ class Broker:
         return self.flush()
 
     def begin(self, now: Nanos) -> None:
-        """Begin a turn that has no event for the broker. Timers that are due fire at the end of the turn."""
+        """Advance the broker's clock to ``now`` without handling an event.
+
+        Timers that are now due will fire on the next call to ``run_until_idle``.
+        """
         self.engine.now = max(self.engine.now, now)
 
     def take(self, event: Event, now: Nanos) -> None:
-        """Begin a turn by handling ``event``, without yet running the follow-up work."""
+        """Handle ``event``, but leave any follow-up work for a later call to ``run_until_idle``."""
         self.engine.now = max(self.engine.now, now)
         if isinstance(event, Received):  # Under mypyc, isinstance is faster than a match statement.
             self.clients.receive(event.conn, event.operations)
@@ -176,7 +182,8 @@ class Broker:
         elif isinstance(event, DiskSynced):
             if event.ticket == self._awaited_ticket:  # Resume the work that was waiting for this fsync.
                 self.engine.logs.synced()
-        elif not isinstance(event, DeadlineReached):  # Due timers fire at the end of every turn anyway.
+        # A deadline event needs no handler, since ``run_until_idle`` fires all due timers.
+        elif not isinstance(event, DeadlineReached):
             self._take_rare(event)
 
     def _take_rare(self, event: RareEvent) -> None:
@@ -318,7 +325,7 @@ class Broker:
             self._work()
 
     def _work(self) -> None:
-        """Deliver queued internal messages and run the woken workers until no work remains."""
+        """Deliver the server's internal messages and run the scheduled workers until no work remains."""
         engine = self.engine
         if engine.router.posts or engine.router.deferred is not None:
             engine.router.deliver_posts()
@@ -330,7 +337,7 @@ class Broker:
                 engine.router.deliver_posts()
 
     def flush(self) -> list[Effect]:
-        """End the turn and return its effects, including one write for each connection that has pending output."""
+        """Return the effects that have accumulated, including one write for each connection with pending output."""
         self._write_logs()
         if self.engine.logs.gathers and self.engine.logs.take_sync():
             self._ask_for_sync()
@@ -355,7 +362,8 @@ class Broker:
         """Write all pending output, and then close the connections that are marked for closing."""
         router = self.engine.router
         ended: list[Effect] = []
-        for connection in router.dirty:  # This list can grow, because a disconnect event may go to other clients.
+        # Closing a connection can add other connections to this list, because they may receive a disconnect event.
+        for connection in router.dirty:
             if connection.closing and not connection.ended:
                 connection.ended = True
                 self._close(connection, ended)
@@ -406,9 +414,10 @@ class Broker:
         self._effects.append(SyncDisk(self._sync_ticket))
 
     def _write_logs(self) -> None:
-        """Write this turn's changes to disk. If the write fails, drop the acknowledgements and disable JetStream.
+        """Write all pending JetStream changes to disk.
 
-        Data that is already on disk is left untouched and becomes available again after a restart.
+        If the disk write fails, the broker drops the unsent acknowledgements and disables JetStream. Data that is
+        already on disk is left untouched and becomes available again after a restart.
         """
         if not self.engine.logs.gathers:
             return
@@ -418,7 +427,10 @@ class Broker:
             self._lose_disk(error)
 
     def _lose_disk(self, error: DiskError) -> None:
-        """Disable JetStream after a disk error, but keep serving core NATS. During startup, raise the error."""
+        """Disable JetStream after a disk error, but keep serving core NATS.
+
+        A disk error that occurs during startup is raised to the caller instead.
+        """
         if not self._has_started:
             raise error
         self.engine.log(Level.ERROR, f"JetStream cannot write, and is disabled until a restart: {error}")

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @final
 class Identities:
-    """The server's authenticator, with its auth callout client and any operator-mode accounts."""
+    """Holds the server's authenticator and, in operator mode, the accounts that were loaded from JWTs."""
 
     def __init__(self, engine: Engine, outside: ExternalServices, jetstream: JetStream | None) -> None:
         """Set up the configured authentication method. Raise ``ClaimsError`` if the configuration is unusable."""
@@ -29,7 +29,8 @@ class Identities:
         self.authenticator: Authenticator
         self.known: StaticUsers | None = None
         """The configured users, or None in operator mode."""
-        # Always generate the token, so that later random values do not depend on the authentication method.
+        # Generate the callout inbox token even if it is unused, so that the sequence of random numbers does not depend
+        # on the authentication method.
         token = engine.secrets.token(TOKEN_SIZE)
         if security.trust is None:
             self.authenticator = self.known = StaticUsers(security, engine.crypto)

@@ -59,7 +59,7 @@ class Callout(Worker):
     """Sends auth callout requests and reports each result through ``Hooks.decide``."""
 
     def __init__(self, engine: Engine, identity: Identity, zones: TimeZones, token: bytes) -> None:
-        """Set up a response inbox based on ``token``, which must be unique to this server."""
+        """Set up the inbox subject for auth callout responses. ``token`` must be unique to this server."""
         self.zones = zones
         self._engine = engine
         self._identity = identity
@@ -172,7 +172,10 @@ class Callout(Worker):
         return self._admit(question, read_user(response.token, verify))
 
     def _admit(self, question: _Question, user: UserClaims) -> Admitted:
-        """Return a login with the name, permissions and limits from the user JWT that the auth service issued."""
+        """Return a successful login result that is built from the user JWT issued by the auth service.
+
+        The user JWT supplies the user's name, permissions and limits.
+        """
         name, now = question.callout_authority.account.name, self._engine.now
         expected, got = question.user_nkey, user.claims.subject
         if got != expected:
@@ -183,7 +186,8 @@ class Callout(Worker):
         assignment = question.callout_authority.assign(user)
         self._check_circumstances(question.connection, assignment.limits, name)
         permissions = assignment.default if assignment.limits.permissions == NOTHING else assignment.limits.permissions
-        if assignment.account == name:  # Callout requests in this account contain other clients' passwords.
+        # Deny access to the auth callout subjects, because callout requests contain other clients' passwords.
+        if assignment.account == name:
             secret = (CALLOUT_REQUESTS, CALLOUT_ANSWERS)
             permissions = (permissions or NOTHING).without(publish=secret, subscribe=secret)
         return Admitted(
@@ -197,7 +201,7 @@ class Callout(Worker):
         )
 
     def _check_circumstances(self, connection: Connection, limits: UserLimits, name: str) -> None:
-        """Raise ``ClaimsError`` if the user JWT forbids the source address, time of day or connection type."""
+        """Raise ``ClaimsError`` if the user JWT forbids the client's IP address, login time or connection type."""
         if limits.sources and not is_inside(connection.host, limits.sources):
             self._engine.log_client_error(connection, f"Bad src Ip {connection.host}")
             raise ClaimsError(f'Authorized user on account "{name}" not allowed from source "{connection.host}"')

@@ -13,7 +13,9 @@ class Authenticator(Protocol):
     """Identifies a connection's user from its CONNECT options, connection details and TLS session."""
 
     required: bool
-    """Whether a client must send CONNECT first, within the authentication timeout (PRO-CON-004, PRO-CON-010)."""
+    """Whether a client must send CONNECT as its first operation, before the authentication timeout expires
+    (PRO-CON-004, PRO-CON-010).
+    """
 
     announced: bool
     """Whether the INFO message sets ``auth_required`` (PRO-INF-004)."""
@@ -25,4 +27,7 @@ class Authenticator(Protocol):
         """Return whether a client may skip CONNECT and be logged in as a default user (PRO-AUT-007)."""
 
     def decide(self, connection: Connection, options: ConnectOptions) -> Verdict:
-        """Authenticate ``connection``. If the result is ``Undecided``, ``Logins.decide`` gets the final result."""
+        """Authenticate ``connection`` and return the result.
+
+        If this method returns ``Undecided``, the final authentication result is passed to ``Logins.decide`` later.
+        """

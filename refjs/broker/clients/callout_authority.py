@@ -1,4 +1,7 @@
-"""The authority of an auth callout service, granted by the configuration or by an account JWT (PRO-AUT-006)."""
+"""The rules for which keys may sign auth callout responses and which accounts users may be assigned to (PRO-AUT-006).
+
+The rules for an auth callout service come from either the server configuration or an account JWT.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,10 @@ class CalloutAuthority(ABC):
     """The account in which the auth service subscribes to callout requests."""
 
     issuer: str
-    """The public key of the issuing account. Outside operator mode, no account with this key needs to exist."""
+    """The public key of the account that issues the auth service's user JWTs.
+
+    Unless the server is in operator mode, the issuer's key does not have to belong to an existing account.
+    """
 
     xkey: str
     """The auth service's public encryption key, or an empty string if requests are not encrypted."""
@@ -44,12 +50,18 @@ class CalloutAuthority(ABC):
 
     @abstractmethod
     def assign(self, user: UserClaims) -> UserAssignment:
-        """Return the user's account and limits. If they are not permitted, raise ``ClaimsError`` with the log text."""
+        """Return the account and limits that the auth service has assigned to a user.
+
+        If the auth service is not allowed to assign that account, raise ``ClaimsError`` with the message to log.
+        """
 
 
 @final
 class ConfiguredAuthority(CalloutAuthority):
-    """An auth service defined in the configuration. The audience of each user JWT names the user's account."""
+    """An auth callout service that is defined in the server configuration.
+
+    The audience field of each user JWT names the account that the user joins.
+    """
 
     def __init__(self, config: CalloutConfig, accounts: Accounts) -> None:
         account = accounts.get(config.account or GLOBAL)
@@ -77,7 +89,10 @@ class ConfiguredAuthority(CalloutAuthority):
 
 @final
 class ClaimedAuthority(CalloutAuthority):
-    """An auth service defined in an account JWT. The service may also assign users to the JWT's allowed accounts."""
+    """An auth callout service that is defined in an account JWT.
+
+    The auth service may assign users to its own account or to any account in the JWT's ``allowed_accounts`` list.
+    """
 
     def __init__(self, claims: AccountClaims, claimed: ClaimedAccounts, accounts: Accounts) -> None:
         account = accounts.get(claims.claims.subject)

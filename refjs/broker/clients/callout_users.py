@@ -17,9 +17,11 @@ from refjs.wire.connect import ConnectOptions
 
 @final
 class CalloutUsers(Authenticator):
-    """Authenticates exempt users against the configuration and sends all other logins to the auth service.
+    """Sends each login to the auth callout service, unless the user is exempt from auth callout.
 
-    If ``allowed_accounts`` is set, the configured users of unlisted accounts are also exempt [observed 2.15.1].
+    Users who are exempt from auth callout are authenticated against the server configuration. The users listed in
+    ``auth_users`` are always exempt. If ``allowed_accounts`` is set, configured users also bypass auth callout when
+    their account is not in that list [observed 2.15.1].
     """
 
     def __init__(self, known: StaticUsers, config: CalloutConfig, callout: Callout, accounts: Accounts) -> None:

@@ -1,7 +1,7 @@
 """Operator-mode accounts, which are loaded on demand from JWTs signed by a trusted operator (PRO-AUT-004).
 
-This module contains all rules for accepting account JWTs. It also handles an account's connections when the account JWT
-changes or expires.
+This module contains all rules for accepting account JWTs. When an account JWT changes or expires, this module also
+closes the connections that are no longer authorized.
 """
 
 from __future__ import annotations
@@ -46,20 +46,25 @@ class ClaimedAccounts:
         self._renewals: dict[str, Timer] = {}
         """Per-account timers that recheck the imports when an activation token expires."""
         self._temporary = ""
-        """The name of the system account while its JWT has not yet been received."""
+        """The name of the system account if the server is still waiting for that account's JWT, or else an empty
+        string.
+        """
         self._faults: dict[str, list[str]] = {}
         """The import errors that have already been logged for each account."""
         self._importers: dict[str, dict[str, None]] = {}
-        """The importers of each exporting account, whether or not the exporter has been loaded."""
+        """A map from each exporting account to the accounts that import from it.
+
+        The map also has entries for exporting accounts that have not been loaded yet.
+        """
 
     def known(self, name: str) -> AccountClaims | None:
         """Return the claims of an account, or None if the account has not been loaded."""
         return self._claims.get(name)
 
     def find(self, name: str) -> AccountClaims | str:
-        """Load and register the account ``name``, and return its claims or an error message.
+        """Load and register the account ``name``, and return its JWT claims or an error message.
 
-        Expired claims are returned if no newer valid claims are available.
+        If the account JWT has expired and no newer valid JWT is available, the expired claims are returned.
         """
         known = self._claims.get(name)
         if known is not None and name != self._temporary and not out_of_force(known.claims, self._engine.now):
@@ -106,7 +111,7 @@ class ClaimedAccounts:
     def forget(self, name: str, text: str = EXPIRED) -> None:
         """Unload an account and close its connections with the error ``text`` (EVT-REQ-006).
 
-        The account can be loaded again later.
+        An unloaded account can be loaded from the JWT store again later.
         """
         if self._claims.pop(name, None) is None:
             return
@@ -134,7 +139,8 @@ class ClaimedAccounts:
         self._engine.log(Level.DEBUG, f"Updating account claims: {name}/{claims.claims.name}")
         expires = claims.claims.expires
         self._set_timer(name, end_of_claims(expires, self._engine.now) if expires else None)
-        if self._engine.accounts.get(name) is None:  # Register the account before its exporters look it up.
+        # Register the account first, because loading the accounts that it imports from may look it up again.
+        if self._engine.accounts.get(name) is None:
             self._engine.accounts.put(AccountConfig(name, nkey=name))
         for exporter in _exporters(claims):
             self._importers.setdefault(exporter, {})[name] = None
@@ -148,7 +154,7 @@ class ClaimedAccounts:
                 self.put(importer)
 
     def put(self, name: str) -> Account:
-        """Register a loaded account with only its currently valid imports, and return the account."""
+        """Register a loaded account with the server, omitting any invalid imports, and return the account."""
         claims, now = self._claims[name], self._engine.now
         config = account_config(claims)
         if name == self._engine.accounts.system.name:
@@ -163,9 +169,9 @@ class ClaimedAccounts:
         return self._engine.accounts.put(self._with_imports(config))
 
     def saved(self, name: str, token: str) -> None:
-        """Handle a newly stored JWT, which takes effect immediately if the account is in use.
+        """Apply an account JWT that has just been stored, if the account is in use.
 
-        An invalid JWT remains in the store but has no effect [observed 2.15.1].
+        An invalid account JWT remains in the store but has no effect [observed 2.15.1].
         """
         if name in self._claims:
             self.update(name, token)
@@ -173,7 +179,7 @@ class ClaimedAccounts:
             self.find(name)
 
     def _look_again(self, connection: Connection, before: AccountClaims, claims: AccountClaims) -> None:
-        """Close a connection if its user was revoked or its user's signing key was removed or changed."""
+        """Close a connection if its user was revoked, or if the key that signed the user JWT was removed or changed."""
         user = connection.admitted.claims if connection.admitted is not None else None
         if user is None:
             return
@@ -185,7 +191,11 @@ class ClaimedAccounts:
             connection.closing = "Authentication Failure"
 
     def _with_imports(self, config: AccountConfig) -> AccountConfig:
-        """Return ``config`` with only the imports that a known exporter allows. Log each rejected import once."""
+        """Return a copy of an account configuration without the imports that are not authorized.
+
+        An import is rejected if the exporting account is unknown or does not allow the import. Each rejected import is
+        logged only once.
+        """
         faults: dict[StreamImport | ServiceImport, str] = {}
         imports: list[StreamImport | ServiceImport] = [*config.service_imports, *config.stream_imports]
         for wanted in imports:

@@ -95,8 +95,8 @@ class Clients:
     def announce(self, announcement: Announcement) -> None:
         """Send the updated server addresses to all clients that support asynchronous INFO (PRO-INF-007).
 
-        A client that is still waiting for its first PONG receives the update after that PONG. Some client libraries
-        treat any other message at that point as a failure.
+        A client that is still waiting for its first PONG receives the updated addresses after that PONG. Some client
+        libraries fail to connect if any other message arrives before the first PONG.
         """
         self.announcement = announcement
         for connection in self._router.connections.values():
@@ -166,13 +166,17 @@ class Clients:
     # -- operations ---------------------------------------------------------------------------------------------
 
     def receive(self, conn: ConnId, operations: list[Operation]) -> None:
-        """Handle the operations from one read in order. Consecutive publishes are stored and acked as a batch."""
+        """Handle, in order, the protocol operations that were parsed from one socket read.
+
+        Consecutive publishes are stored and acknowledged as a batch.
+        """
         connection = self._router.connections.get(conn)
         if connection is None:
             return
         self._router.dirty.append(connection)
         self._router.speaker = connection
-        if self.reviews.waiting:  # Report subscriptions revoked by a reload before replying to the client.
+        # If a reload revoked some of the client's subscriptions, send those errors before any other reply.
+        if self.reviews.waiting:
             self.reviews.go_on_with(conn)
         if connection.barred and self.logins.holds(connection, operations):
             return
@@ -301,8 +305,8 @@ class Clients:
     def _begin_trace(self, connection: Connection, message: Message) -> bool:
         """Start tracing a message if its headers or its account's settings request a trace (PRO-TRC-001).
 
-        Return False if the client names a trace destination that it may not publish to. The caller then drops the
-        message.
+        Return False if the client is not allowed to publish to the trace destination that its message names. If this
+        method returns False, the caller drops the message.
         """
         block = message.headers()
         if not may_be_traced(block):
@@ -317,7 +321,8 @@ class Clients:
         if is_forbidden and target == headers.get(block, message_trace.DEST):
             self._guard.refuse_publish(connection, target)
             return False
-        self._router.propose_deferred()  # Keep earlier messages out of this trace.
+        # Propose the earlier messages now, so that they do not appear in this message's trace.
+        self._router.propose_deferred()
         self._router.trace = MessageTrace(target, block, len(message.body), self._engine.now)
         return True
 
@@ -351,7 +356,8 @@ class Clients:
         connection.active = self._engine.now
         if not self._guard.may_subscribe(connection, operation):
             return
-        if operation.sid in connection.subs:  # A duplicate SID leaves the first subscription in place (PRO-OPS-014).
+        # If the subscription ID is already in use, keep the existing subscription (PRO-OPS-014).
+        if operation.sid in connection.subs:
             connection.acknowledge()
             return
         if not is_valid_pattern(subject):

@@ -12,15 +12,16 @@ from refjs.engine.timers import Timer
 from refjs.types.units import Nanos
 
 _AT_ONCE: Final = 2000
-"""The number of subscriptions removed per turn. Removing one batch takes a few milliseconds."""
+"""The maximum number of subscriptions to remove in one ``Broker.step`` call, which takes a few milliseconds."""
 
 
 @final
 class GradualUnsubscribe:
-    """Removes the first batch of subscriptions immediately and each further batch in its own turn, 1 ns later.
+    """Removes the subscriptions of a closed connection in batches.
 
-    Messages delivered to a subscription that awaits removal are lost, like any message in flight to a disconnected
-    client.
+    The first batch of subscriptions is removed immediately. A 1 ns timer triggers each further batch, so that the
+    broker can serve other clients between batches. A message is lost if it is routed to a subscription that is waiting
+    to be removed, just like any other message in flight to a disconnected client.
     """
 
     def __init__(self, engine: Engine) -> None:

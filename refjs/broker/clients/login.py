@@ -31,7 +31,7 @@ _EXPIRED: Final = "User Authentication Expired"
 _PROTOCOLS: Final = (0, 1)
 _HELD_BYTES: Final = 8 << 20
 _HELD_MAX: Final = 1 << 16
-"""The limits, in bytes and in operations, on the input buffered for a client whose login is pending."""
+"""The maximum number of bytes and of operations that the server buffers for a client whose login is pending."""
 
 
 @final
@@ -42,7 +42,7 @@ class Logins:
         self._engine = engine
         self._timers: dict[ConnId, Timer] = {}
         self._pending_grants: dict[ConnId, Admitted] = {}
-        """For each connection with a password check in progress, the login to grant if the check succeeds."""
+        """The login result that each connection will receive if its pending password check succeeds."""
         self.authenticator = authenticator
         self.of_websockets: StaticUsers | None = None
         """The authenticator for WebSocket clients, if the WebSocket listener has its own users (CFG-WS-005)."""
@@ -77,9 +77,10 @@ class Logins:
             self._engine.timers.drop(timer)
 
     def holds(self, connection: Connection, operations: list[Operation]) -> bool:
-        """Return whether an unauthenticated connection's ``operations`` must not be processed now.
+        """Return whether the server must hold back or reject ``operations`` because the client is not logged in.
 
-        Operations are buffered while a login is pending. Operations sent before a required CONNECT are rejected.
+        While a client's login is pending, its operations are buffered. If the server requires CONNECT, any operation
+        that a client sends before CONNECT is rejected.
         """
         if connection.held is not None:
             connection.held += operations
@@ -99,7 +100,10 @@ class Logins:
         return connection.barred
 
     def connect(self, connection: Connection, operation: Connect) -> None:
-        """Handle CONNECT. Afterwards, the connection is either logged in, awaiting a login result or closing."""
+        """Handle a client's CONNECT operation.
+
+        When this method returns, the connection is logged in, is waiting for a login result, or is being closed.
+        """
         options = parse_connect(operation.options, connection.options if connection.connected else None)
         if options is not None and connection.cookies is not None:
             _fill_in(options, connection.cookies)
@@ -112,7 +116,7 @@ class Logins:
             self._acknowledge(connection)
 
     def decide(self, connection: Connection, verdict: Admitted | LoginRefused) -> list[Operation]:
-        """Complete a pending login, and return the operations that were buffered in the meantime."""
+        """Complete a pending login, and return the operations that the client sent while the login was pending."""
         held, options = connection.held, connection.asked
         if held is None or options is None or connection.closing:
             return []
@@ -134,7 +138,10 @@ class Logins:
             self._engine.timers.set(timer, None)
 
     def grant(self, connection: Connection, admitted: Admitted, lists: SubjectLists | None = None) -> None:
-        """Apply the permissions and limits in ``admitted``. The compiled ``lists`` may be shared by connections."""
+        """Apply the permissions and limits from a successful login to a connection.
+
+        ``lists`` holds the user's precompiled allow and deny lists, which several connections may share.
+        """
         connection.admitted = admitted
         permissions = admitted.permissions
         connection.rights = None if permissions is None else CompiledPermissions(permissions, self._engine.time, lists)
@@ -170,7 +177,10 @@ class Logins:
         connection.asked = options
 
     def _check(self, connection: Connection, options: ConnectOptions, hashed: Hashed) -> None:
-        """Check a hashed password, delegating the check to the embedder if that option is enabled (PRO-AUT-002)."""
+        """Check a client's password against a bcrypt hash (PRO-AUT-002).
+
+        If ``passwords_outside`` is set, the application that embeds the broker performs the password check.
+        """
         engine = self._engine
         if engine.options.passwords_outside:
             self._hold(connection, options)
@@ -180,11 +190,11 @@ class Logins:
             self._authenticate(connection, options, resolved(hashed, engine.crypto))
 
     def being_checked(self) -> list[tuple[ConnId, Admitted]]:
-        """Return each connection with a password check in progress, paired with the login to grant on success."""
+        """Return the connections with a password check in progress, each with the login result to apply on success."""
         return list(self._pending_grants.items())
 
     def take_pending_grant(self, conn: ConnId) -> Admitted | None:
-        """Remove and return the login that a connection will be granted if its password is correct."""
+        """Remove and return the login result that a connection will receive if its password is correct."""
         return self._pending_grants.pop(conn, None)
 
     def _admit(self, connection: Connection, options: ConnectOptions, admitted: Admitted) -> None:
@@ -263,7 +273,7 @@ def _lower(limit: int, other: int) -> int:
 
 
 def _fill_in(options: ConnectOptions, cookies: Cookies) -> None:
-    """Fill in the credentials that CONNECT omits from the WebSocket cookies (CFG-WS-004)."""
+    """Use the WebSocket cookies to fill in any credentials that are missing from CONNECT (CFG-WS-004)."""
     options.user = options.user or cookies.user
     options.password = options.password or cookies.password
     options.auth_token = options.auth_token or cookies.token

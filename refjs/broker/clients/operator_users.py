@@ -1,7 +1,7 @@
 """Authentication in operator mode, where users are identified by signed JWTs (PRO-AUT-004).
 
-This module defines all checks on a user JWT and the order of those checks. ``claimed_accounts`` manages the account
-JWTs. If an account uses auth callout, the login is passed on to the auth service (PRO-AUT-006).
+This module defines all checks on a user JWT and the order of those checks. The ``claimed_accounts`` module manages the
+account JWTs. If an account uses auth callout, logins to that account are passed on to the auth service (PRO-AUT-006).
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Enforcement of client permissions and limits, with nats-server's error messages (PRO-PRM, PRO-LIV-004).
 
-The checks run in the same order as in nats-server [observed 2.15.1]. A subscription is checked first for the reserved
-queue name, then for permissions, then for the subject token limit, and then for the subscription limit. The
-subscription itself is validated last.
+The permission and limit checks run in the same order as in nats-server [observed 2.15.1]. For a SUB operation, the
+server first checks that the queue name is not reserved. The server then checks the client's permissions, the limit on
+subject tokens and the limit on subscriptions, in that order. The syntax of the subscription's subject is validated
+last.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class Refusals:
     # -- publishing -----------------------------------------------------------------------------------------------
 
     def within_payload(self, connection: Connection, message: Message) -> bool:
-        """Return whether a message is within the client's payload limit, and disconnect it if not (PRO-LIV-005)."""
+        """Return whether a message is within the payload limit, and disconnect the client if not (PRO-LIV-005)."""
         size = len(message.body)
         if size <= connection.max_payload or connection.max_payload <= NO_LIMIT:
             return True

@@ -1,8 +1,8 @@
 """Reloading of the security configuration while clients are connected (PRO-AUT-008, CFG-RLD-002).
 
-A connection is closed silently if its user was removed or moved to another account. A connection whose password has
-changed is closed with an authorization error. All other connections get their new permissions and limits immediately.
-Connections whose user and limits are unchanged add almost no cost to a reload.
+A connection is closed silently if its user was removed or moved to another account. A connection is closed with an
+authorization error if its user's password has changed. The connections that stay open after a reload get their new
+permissions and limits immediately. Connections whose user and limits are unchanged add almost no cost to a reload.
 """
 
 from __future__ import annotations
@@ -55,20 +55,24 @@ class SecurityReload:
             admitted = connection.admitted
             if admitted is None or admitted.account in limited or not stands(admitted):
                 self._look_again(connection)
-            if connection.responder is not None:  # A reload revokes reply permissions even if nothing else changed.
+            # Every reload revokes a client's temporary permissions to reply to requests that it has received.
+            if connection.responder is not None:
                 connection.responder.forget_replies()
         self._refuse_outdated_logins()
         for account in self._regranted.values():
             self._forget_routes_to(account)
         self._reviews.go_on()
-        # The default account holds unauthenticated clients.
+        # Also enforce the connection limit of the default account, which holds the unauthenticated clients.
         for account in [engine.accounts.default, *limited.values()]:
             close_too_many(engine, account)
         for name in [name for name in engine.accounts.by_name if name not in self._kept]:
             engine.accounts.remove(name)
 
     def _reload_websockets(self, security: SecurityConfig) -> None:
-        """Reload the WebSocket users as well, if the WebSocket listener overrides only ``no_auth_user``."""
+        """Reload the WebSocket listener's users if the listener shares the server's user list.
+
+        The WebSocket listener shares the server's user list when it overrides only ``no_auth_user``.
+        """
         own, users = self._engine.options.websocket_security, self._logins.of_websockets
         if own is not None and users is not None and own.no_auth_user:
             users.reload(replace(security, no_auth_user=own.no_auth_user))
@@ -86,7 +90,7 @@ class SecurityReload:
         accounts.system = accounts.by_name[security.system_account]
 
     def _refuse_outdated_logins(self) -> None:
-        """Reject clients that are logging in again if their pending password check uses an outdated user entry."""
+        """Reject each client whose user was changed by the reload while the client was re-authenticating."""
         router = self._engine.router
         for conn, granted in self._logins.being_checked():
             connection = router.connections[conn]
@@ -136,13 +140,17 @@ class SecurityReload:
             self._reviews.begin(connection, now.user, rights)
             self._regranted[now.account] = connection.account
         if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
-            self._reviews.finish(connection.id)  # Forbidden subscriptions do not count toward the limit.
+            # Remove the forbidden subscriptions first, so that they do not count toward the subscription limit.
+            self._reviews.finish(connection.id)
         if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
             self._engine.log_client_error(connection, _MAX_SUBSCRIPTIONS)
             connection.fail(_MAX_SUBSCRIPTIONS)
 
     def _keep_guest(self, connection: Connection, account: str) -> None:
-        """Keep a client that was admitted by auth callout, unless the configured logins changed (CFG-RLD-005)."""
+        """Close a connection that was accepted by auth callout if the reload invalidates its login (CFG-RLD-005).
+
+        The connection stays open only if its account still exists and the configured users' credentials are unchanged.
+        """
         is_kept = account in self._kept and self._users.same_logins
         if not is_kept:
             connection.closing = _REVOKED

@@ -1,4 +1,4 @@
-"""Authentication against the configuration, by default user, token, password or nkey (PRO-AUT-001)."""
+"""Authentication of clients by a token, password, nkey or default user from the server configuration (PRO-AUT-001)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ REDACTED: Final = "[REDACTED]"
 _BCRYPT: Final = re.compile(r"\$2[abxy]\$\d{2}\$")
 
 _ANYBODY: Final = "nats-anybody"
-"""The user name that monitoring shows for clients that need no login. nats-server generates a random name instead."""
+"""The user name that monitoring shows for clients that do not have to log in.
+
+nats-server generates a random user name for clients that do not have to log in.
+"""
 
 
 def is_hashed(password: str) -> bool:
@@ -54,7 +57,10 @@ def resolved(verdict: Verdict, crypto: Crypto) -> Admitted | LoginRefused | Unde
 
 
 def _knows_the_system_only(security: SecurityConfig) -> bool:
-    """Return whether only system account users are configured, in which case any client may connect (PRO-ACC-015)."""
+    """Return whether all configured users belong to the system account (PRO-ACC-015).
+
+    If only the system account has users, clients may connect without credentials.
+    """
     names = [account.name for account in security.accounts]
     plain = SecurityConfig(accounts=security.accounts, system_account=security.system_account)
     return names == [security.system_account] and security == plain
@@ -104,7 +110,10 @@ class _User:
 
 @final
 class StaticUsers(Authenticator):
-    """Authenticates the configured users. If there are no users, every client joins ``$G`` (PRO-ACC-008)."""
+    """Authenticates clients against the users in the server configuration.
+
+    If no users are configured, every client joins the global account ``$G`` (PRO-ACC-008).
+    """
 
     def __init__(self, security: SecurityConfig, crypto: Crypto) -> None:
         self._security = security
@@ -147,7 +156,10 @@ class StaticUsers(Authenticator):
         users: dict[str, _User],
         keys: dict[str, _User],
     ) -> None:
-        """Add the users of one account. ``users`` and ``keys`` hold the users from before the reload."""
+        """Add the configured users of one account.
+
+        ``users`` and ``keys`` hold the users from before the reload, indexed by name and by nkey respectively.
+        """
         for config in configs:
             user = keys.get(config.nkey) if config.nkey else users.get(config.name)
             if user is None or not user.is_of(account, config, default):
@@ -158,7 +170,7 @@ class StaticUsers(Authenticator):
                 self._users[config.name] = user
 
     def _succeed(self, before: _User | None, user: _User) -> _User:
-        """Record how ``user`` differs from the previous entry ``before``, and return ``user``."""
+        """Record whether a reload changed a user's credentials, and return the new user entry."""
         callout, config = self._security.callout, user.config
         if callout is not None and not callout.allowed_accounts and callout.account == user.account:
             user.permissions = (user.permissions or Permissions()).without(publish=(CALLOUT_REQUESTS,))
@@ -169,7 +181,7 @@ class StaticUsers(Authenticator):
         return user
 
     def is_still_valid(self, admitted: Admitted) -> bool:
-        """Return whether the user to whom ``admitted`` was granted is unchanged since that login."""
+        """Return whether a logged-in user's configuration is unchanged since the login that produced ``admitted``."""
         user = self._users.get(admitted.user) or self._keys.get(admitted.user)
         return user is not None and user.admitted() is admitted
 
@@ -181,7 +193,10 @@ class StaticUsers(Authenticator):
         return "" if user is None else user.account
 
     def still(self, name: str) -> Admitted | None:
-        """Return a connected user's login after a reload, or None if the user is gone or its password changed."""
+        """Return the login result that applies to an already connected user after a reload.
+
+        Return None if the reload removed the user or changed the user's password.
+        """
         if name == _ANYBODY and self._anonymous is not None and self._anonymous.name == name:
             return self._anonymous.admitted()
         if name == REDACTED:

@@ -1,8 +1,9 @@
 """Incremental rechecking of client subscriptions after a reload changes permissions.
 
-A client can have very many subscriptions, so they are rechecked in batches. The new permissions still take effect
-immediately, because ``Subscription.receives`` checks them on each route lookup until the subscription has been
-rechecked. Only the removal of a forbidden subscription and the error sent to its client are delayed.
+A client can have a very large number of subscriptions, so the server rechecks them in batches. New permissions
+nevertheless take effect immediately. Until a subscription has been rechecked, ``Subscription.receives`` checks the new
+permissions whenever a message's recipients are looked up. Batching delays only the removal of a forbidden subscription
+and the error that is sent to the client.
 """
 
 from __future__ import annotations
@@ -21,15 +22,21 @@ from refjs.types.quoting import go_quote
 from refjs.types.units import ConnId, Nanos
 
 _PART: Final = 96
-"""The number of subscriptions rechecked per turn."""
+"""The number of subscriptions that are rechecked in one batch."""
 _CONNECTION: Final = 4
-"""The cost of compiling a connection's new permissions and freeing the old ones, measured in subscription checks."""
+"""The fixed cost of switching one connection to new permissions, as an equivalent number of subscription checks.
+
+The fixed cost covers compiling the new permissions and freeing the old permissions.
+"""
 _ALL: Final = 1 << 60
 
 
 @final
 class _Review:
-    """A connection's subscriptions at the time its permissions changed. ``next`` indexes the first unchecked entry."""
+    """A snapshot of a connection's subscriptions, taken when the connection's permissions changed.
+
+    ``next`` is the index of the first subscription that has not been rechecked yet.
+    """
 
     __slots__ = ("before", "connection", "next", "rights", "subscriptions", "user")
 
@@ -38,14 +45,20 @@ class _Review:
         self.user = user
         self.rights = connection.rights
         self.before = before
-        """The previous permissions, retained so that freeing them is also spread over several turns."""
+        """The connection's previous permissions.
+
+        Keeping a reference to the old permissions avoids freeing those of every connection at once.
+        """
         self.subscriptions = list(connection.subs.values())
         self.next = 0
 
 
 @final
 class SubscriptionReviews:
-    """Removes the subscriptions that a reload has forbidden, in turns that are 1 ns apart (PRO-AUT-008)."""
+    """Removes the subscriptions that are no longer permitted after a reload (PRO-AUT-008).
+
+    The subscriptions are rechecked in batches, with a 1 ns timer between batches.
+    """
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -53,9 +66,10 @@ class SubscriptionReviews:
         self.waiting: OrderedDict[ConnId, _Review] = OrderedDict()
 
     def begin(self, connection: Connection, user: str, before: CompiledPermissions | None) -> None:
-        """Schedule a recheck of a connection's subscriptions against the permissions that replaced ``before``.
+        """Schedule a recheck of a connection's subscriptions against the connection's new permissions.
 
-        In the same turn, the caller must clear the route caches and call ``go_on``.
+        ``before`` holds the connection's old permissions. Before the broker handles another event, the caller must
+        clear the route caches and call ``go_on``.
         """
         self.finish(connection.id)
         review, rights = _Review(connection, user, before), connection.rights
@@ -66,7 +80,10 @@ class SubscriptionReviews:
             subscription.rights = rights
 
     def go_on(self) -> None:
-        """Recheck one batch of pending subscriptions, or all of them if incremental work is disabled."""
+        """Recheck one batch of subscriptions against their new permissions.
+
+        If ``Engine.incremental`` is false, all remaining subscriptions are rechecked at once.
+        """
         left = _PART if self._engine.incremental else _ALL
         while self.waiting and left > 0:
             left -= self._look(next(iter(self.waiting)), left) + _CONNECTION
@@ -77,11 +94,11 @@ class SubscriptionReviews:
         self.go_on()
 
     def go_on_with(self, conn: ConnId) -> None:
-        """Recheck one batch of a connection's pending subscriptions ahead of schedule."""
+        """Recheck the next batch of one connection's subscriptions now, without waiting for the timer."""
         self._look(conn, _PART)
 
     def finish(self, conn: ConnId) -> None:
-        """Recheck all pending subscriptions of one connection."""
+        """Recheck all remaining subscriptions of one connection against its new permissions."""
         self._look(conn, _ALL)
 
     def _look(self, conn: ConnId, most: int) -> int:

@@ -47,7 +47,9 @@ class _Wiring:
         self.callers = 0
         """The number of active imports of this account's services."""
         self.shadows: list[Subscription] = []
-        """One shadow subscription for each of the account's service routes."""
+        """The shadow subscriptions, which advertise interest in the subjects of the account's service imports and
+        replies.
+        """
 
 
 @final
@@ -60,11 +62,19 @@ class Sharing(AccountWatcher):
         self._wiring: dict[str, _Wiring] = {}
         self._attractions: dict[str, Subscription] = {}
         self._exporters: set[str] = set()
-        """The names of all accounts that an import refers to, including missing accounts and some former exporters."""
+        """The names of all accounts that another account imports from.
+
+        The set of exporter names can include accounts that do not exist and accounts that no longer have importers.
+        """
         self._made: dict[str, list[ServiceImport]] = {}
-        """The installed service imports, used to detect cycles. Imports from JWTs get no other cycle check."""
+        """The service imports that have been installed so far, which are used to detect import cycles.
+
+        For service imports that are defined in JWTs, cycles are detected only at installation.
+        """
         self._changed: dict[str, _Wiring] = {}
-        """The accounts that were added, were removed, or changed their imports or exports since the last route update.
+        """The accounts whose cross-account routes are out of date.
+
+        An account's routes become out of date when the account is added or removed, or its imports or exports change.
         """
         self._is_waiting = True
         engine.shutdown_hooks.append(self.answers.requester_gone)
@@ -72,16 +82,20 @@ class Sharing(AccountWatcher):
         self.go_on()
 
     def wait(self) -> None:
-        """Suspend route updates until ``go_on``, so that many accounts can change while nothing is published."""
+        """Suspend updates to the cross-account routes until ``go_on`` is called.
+
+        Suspending route updates lets the caller change many accounts at once, while no messages are being published.
+        """
         self._is_waiting = True
 
     def go_on(self) -> None:
-        """Apply the changes made since ``wait``, and resume updating routes immediately after each change."""
+        """Apply the account changes made since ``wait`` was called, and resume immediate route updates."""
         self._is_waiting = False
         self._update_wiring()
 
     def account_added(self, account: Account) -> None:
-        if account.name not in self._wiring:  # A re-added account reuses its existing entry.
+        # An account that was removed and added again reuses its old record of installed routes.
+        if account.name not in self._wiring:
             self._wiring[account.name] = _Wiring(account)
         self._map(account)
         self._follow(account)
@@ -140,11 +154,15 @@ class Sharing(AccountWatcher):
                 wiring.services = services
         for wiring in opened:
             self._open_services(wiring)
-        for watch in old_watches:  # End the old watches last, so that unchanged interest is never withdrawn.
+        # Remove the old shadow subscriptions after adding the new ones, so that unchanged subjects never lose interest.
+        for watch in old_watches:
             watch.end()
 
     def _take_concerned(self) -> list[_Wiring]:
-        """Return and reset the list of changed accounts. Return all accounts if a change may affect other accounts."""
+        """Return the accounts whose routes must be rebuilt, and clear the record of changed accounts.
+
+        If a change to one account may affect other accounts, all accounts are returned.
+        """
         changed, self._changed = self._changed, {}
         for name, wiring in changed.items():
             self._made.pop(name, None)
@@ -159,7 +177,11 @@ class Sharing(AccountWatcher):
         ]
 
     def _concerns_others(self, config: AccountConfig) -> bool:
-        """Return whether an account has importers or may be part of an import cycle, where account order matters."""
+        """Return whether a change to an account can affect the imports of other accounts.
+
+        A change can affect other accounts if the changed account has importers or may be part of an import cycle. In an
+        import cycle, the order of the accounts determines which import is rejected.
+        """
         if config.name in self._exporters:
             return True
         return any(closes_cycle(config.name, item, self._made) for item in config.service_imports)
@@ -200,7 +222,10 @@ class Sharing(AccountWatcher):
         return found
 
     def _count_callers(self, services: list[_Service], delta: int, opened: dict[_Wiring, None]) -> None:
-        """Update the exporters' import counts, and add to ``opened`` each exporter whose count leaves or hits 0."""
+        """Add ``delta`` to the import count of each account that exports one of ``services``.
+
+        An exporting account is added to ``opened`` if it gains its first importer or loses its last importer.
+        """
         for exporter, _, _ in services:
             wiring = self._wiring[exporter.name]
             if 0 in (wiring.callers, wiring.callers + delta):
@@ -228,7 +253,7 @@ class Sharing(AccountWatcher):
         service_route = self.answers.of(account)
         self._insert(account, service_route.pattern, service_route)
         if not self._engine.cluster_view.is_standalone and account.name not in self._attractions:
-            # This subscription makes other servers forward replies to this server.
+            # Subscribe to the service reply subjects, so that other servers forward service replies to this server.
             subscription = Subscription(service_route.pattern, sink=lambda *_: False)
             self._attractions[account.name] = subscription
             account.subscribe(subscription)
@@ -257,7 +282,10 @@ def _share_alike(one: AccountConfig, other: AccountConfig) -> bool:
 
 @final
 class _ImporterWatch:
-    """Mirrors an importer's subscriptions as shadow subscriptions in the exporting accounts."""
+    """Copies an importing account's subscriptions into the exporting accounts as shadow subscriptions.
+
+    A shadow subscription advertises interest in a subject but does not receive messages itself.
+    """
 
     def __init__(self, engine: Engine, importer: Account, links: list[tuple[Account, StreamLink]]) -> None:
         self._importer = importer
@@ -275,7 +303,7 @@ class _ImporterWatch:
         importer.observers.append(self._changed)
 
     def end(self) -> None:
-        """Remove the stream links and their shadow subscriptions from the exporting accounts."""
+        """Remove an account's stream imports and their shadow subscriptions from the exporting accounts."""
         self._importer.observers.remove(self._changed)
         for index, (exporter, link) in enumerate(self._links):
             assert exporter.links is not None, "the exporting account must still hold this stream link"
@@ -290,7 +318,10 @@ class _ImporterWatch:
         self._follow(subscription)
 
     def _follow(self, subscription: Subscription) -> None:
-        """Update the shadow subscriptions for ``subscription``. Built-in services have no shadow subscriptions."""
+        """Update the exporting accounts after a subscription in the importing account changes.
+
+        The subscriptions of the server's built-in services are not copied to exporting accounts.
+        """
         if subscription.sink is not None and subscription.local:
             return
         for pattern in self._patterns.patterns_colliding(subscription.subject):
@@ -298,7 +329,7 @@ class _ImporterWatch:
                 self._cast(position, subscription)
 
     def _cast(self, position: int, subscription: Subscription) -> None:
-        """Create, replace or remove the shadow of ``subscription`` for the stream link at ``position``."""
+        """Create, replace or remove the exporting account's copy of ``subscription`` for one stream import."""
         exporter, link = self._links[position]
         exporter.forget_routes()
         wanted = link.interest(subscription.subject)

@@ -19,7 +19,10 @@ from refjs.types.units import Subject
 
 @final
 class ServiceImportRoute(ServiceRoute):
-    """The route for one service import. The route's subject pattern is the source of its transform."""
+    """Forwards the requests for one service import to the exporting account.
+
+    A request is forwarded if its subject matches the source pattern of the import's subject transform.
+    """
 
     def __init__(  # noqa: PLR0913 - needs both accounts and the export's settings
         self,
@@ -80,7 +83,10 @@ class ServiceImportRoute(ServiceRoute):
             self._engine.router.requester = before
 
     def _send_traced(self, trace: MessageTrace, request: Message) -> bool:
-        """Forward a traced request. The trace omits the exporting account unless it allows tracing (CFG-TOP-006)."""
+        """Forward a request that is being traced (CFG-TOP-006).
+
+        The message trace omits all events in the exporting account, unless the export allows tracing.
+        """
         if self._export.allow_trace:
             return self._send(request)
         trace.hidden += 1
@@ -92,7 +98,7 @@ class ServiceImportRoute(ServiceRoute):
         info = self._engine.router.requester
         assert info is not None, "the requester must be set while a request is forwarded"
         requester = RequestInfo(request.origin, info.account, self._engine.options.server_name, share=self._share)
-        # Do not measure latency metrics, which would cause an endless loop.
+        # Do not track the latency of a message that is itself a latency metric, because that would loop forever.
         latency = None if is_metric(request.payload()) else self._export.latency
         probe = start_probe(self._engine, self._exporter, latency, requester, request.headers())
         reply, request = request.reply, request.with_headers(with_request_info(info, request.headers()))

@@ -30,7 +30,10 @@ class ExpectedReply:
 
     def __init__(self, owner: Account, reply: Subject, kind: ResponseType, threshold: Nanos) -> None:
         self.owner = owner
-        """The requesting account. ``reply`` is the original reply subject in that account."""
+        """The account that sent the service request.
+
+        ``reply`` is the original reply subject in the requesting account.
+        """
         self.reply = reply
         self.kind = kind
         self.threshold = threshold
@@ -50,10 +53,13 @@ class ServiceReplies:
         self._measured: dict[ConnId, dict[ExpectedReply, ServiceReplyRoute]] = {}
         self._hash = b""
         self.answering = False
-        """Whether the current message is a service reply, which must not be treated as a request on any subject."""
+        """Whether the message being routed is a service reply.
+
+        A service reply is never forwarded as a request, even if its subject matches a service import.
+        """
 
     def of(self, account: Account) -> ServiceReplyRoute:
-        """Return the route through which replies leave ``account``, creating the route if necessary."""
+        """Return the route that carries service replies from ``account`` to requesters, creating it if necessary."""
         route = self._routes.get(account.name)
         if route is None:
             prefix = b"_R_.%b." % self._engine.secrets.token(_TOKEN_SIZE)
@@ -62,17 +68,17 @@ class ServiceReplies:
         return route
 
     def mark(self) -> bytes:
-        """Return the suffix that marks the reply subject of a latency-tracked request."""
+        """Return the suffix that is added to a request's reply subject if the request's latency is tracked."""
         self._hash = self._hash or self._engine.rng.token(_HASH_SIZE)
         return b".%b.T" % self._hash
 
     def note(self, expected: ExpectedReply, route: ServiceReplyRoute) -> None:
-        """Register a latency-tracked request so that it can be cancelled if the requester disconnects."""
+        """Register a request whose latency is tracked, so that it can be cancelled if the requester disconnects."""
         if expected.probe is not None and expected.probe.requester.connection is not None:
             self._measured.setdefault(expected.probe.requester.connection.id, {})[expected] = route
 
     def forget(self, expected: ExpectedReply) -> None:
-        """Unregister a request that ``note`` registered."""
+        """Remove a request from the table of requests whose latency is tracked."""
         if expected.probe is not None and expected.probe.requester.connection is not None:
             conn = expected.probe.requester.connection.id
             waiting = self._measured.get(conn, {})
@@ -88,7 +94,7 @@ class ServiceReplies:
 
 @final
 class ServiceReplyRoute(ServiceRoute):
-    """The route for the pending replies of one account's services."""
+    """Forwards the replies from one account's exported services to the accounts that sent the requests."""
 
     answers = True
 
@@ -126,7 +132,7 @@ class ServiceReplyRoute(ServiceRoute):
             self.give_up(expected, UNAVAILABLE)
 
     def give_up(self, expected: ExpectedReply, status: int) -> None:
-        """Cancel a pending reply, and report ``status`` if the request's latency is tracked."""
+        """Stop waiting for a service reply, and publish a metric with ``status`` if latency tracking is enabled."""
         self._end(expected)
         if expected.probe is not None:
             expected.probe.failed(status)
@@ -138,7 +144,10 @@ class ServiceReplyRoute(ServiceRoute):
         self._engine.timers.drop(expected.timer)
 
     def on_timeout(self, expected: ExpectedReply) -> None:
-        """Cancel a pending reply that was idle for the response threshold, or restart its timer [observed 2.15.1]."""
+        """Stop waiting for a service reply if no message has arrived within the export's response threshold.
+
+        If a message did arrive within the response threshold, the reply timer is restarted [observed 2.15.1].
+        """
         now = self._engine.now
         if now - expected.heard >= expected.threshold:
             self.give_up(expected, SERVICE_TIMEOUT)

@@ -1,7 +1,7 @@
 """Inbound connections from leaf nodes and outbound connections to hubs (catalogue LEAF-CON).
 
-This module and ``leafnode_login`` implement the lifecycle of a leaf node connection. ``leafnode_link`` handles the
-interest and messages that cross the connection.
+This module and ``leafnode_login`` implement the lifecycle of a leaf node connection. The ``leafnode_link`` module
+handles the subscription interest and the messages that cross a leaf node connection.
 """
 
 from __future__ import annotations
@@ -113,7 +113,7 @@ class LeafConnections:
     def retry_after(self, connection: Connection) -> Nanos:
         """Return the extra delay before reconnecting to a hub.
 
-        Loops and version errors persist, so they get a delay.
+        The extra delay applies after a leaf node loop or a version error, because an immediate retry would fail again.
         """
         if connection.closing.startswith(ERROR_TEXT):
             return RETRY_DELAY
@@ -147,7 +147,7 @@ class LeafConnections:
     # -- operations ---------------------------------------------------------------------------------------------
 
     def receive(self, conn: ConnId, operations: list[LeafOperation]) -> None:
-        """Handle the operations from one read, in order."""
+        """Handle, in order, the leaf node protocol operations that were parsed from one socket read."""
         connection = self._connections.get(conn)
         if connection is None:
             return
@@ -255,7 +255,10 @@ class LeafConnections:
         return neighbour
 
     def _close_twins(self, connection: Connection, said: LeafConnect) -> None:
-        """Close older connections from the same server for the same accounts, because they must be stale."""
+        """Close any older leaf node connection that has the same remote server and accounts as a new connection.
+
+        When a leaf node connects again, its previous connection is assumed to be stale.
+        """
         for link in list(self.links.values()):
             known = link.neighbour
             same = (known.name, known.account) == (said.name, said.remote_account)
@@ -275,7 +278,10 @@ class LeafConnections:
                 self._router.dirty.append(link.connection)
 
     def _info(self, connection: Connection, operation: InfoGiven) -> None:
-        """Start the link when the hub's INFO confirms the login. Later INFO messages are ignored."""
+        """Activate a connection to a hub when the hub confirms the login with an INFO message.
+
+        After the hub has confirmed the login, further INFO messages are ignored.
+        """
         info = parse_info(operation.record)
         if info is None:
             connection.fail("")
@@ -313,7 +319,10 @@ class LeafConnections:
         return (*services, *(_OF_SYSTEM if account is self._engine.accounts.system else ()))
 
     def _begin(self, link: LeafLink) -> None:
-        """Send the local interest, including the loop detection subject, and measure the round-trip time."""
+        """Send this server's subscriptions to the remote server, and send a PING to measure the round-trip time.
+
+        The subscriptions that are sent include the one used to detect leaf node loops.
+        """
         account = link.connection.account
         self._loops.watch(account)
         self._log_jetstream_domains(link)
@@ -387,7 +396,10 @@ class LeafConnections:
     # -- liveness -----------------------------------------------------------------------------------------------
 
     def on_timeout(self, connection: Connection) -> None:
-        """Ping an established link, or close a connection that timed out, expired or became stale."""
+        """Ping an established leaf node connection, or close the connection if it is no longer usable.
+
+        The connection is closed if its login timed out, its credentials expired or too many PINGs are unanswered.
+        """
         self._router.dirty.append(connection)
         ends = _end_of_leave(connection)
         if connection.id not in self.links:
@@ -427,7 +439,7 @@ class _Watch:
 
 
 def _end_of_leave(connection: Connection) -> Nanos | None:
-    """Return the time at which a leaf node's credentials expire, if they do (PRO-AUT-004)."""
+    """Return the time at which a leaf node's credentials expire, or None if they never expire (PRO-AUT-004)."""
     return connection.admitted.expires if connection.admitted is not None else None
 
 

@@ -1,8 +1,9 @@
 """The exchange of interest and messages over an established leaf node connection (LEAF-INT, LEAF-MSG).
 
-A link connects one local account to one remote account. The link observes the account's subscriptions, as
-``cluster.interest`` does for a cluster. Interest changes are sent immediately, so a reply subscription always reaches
-the remote server before the request that uses it.
+A leaf node link connects one local account to one remote account. Each leaf node link watches the local account's
+subscriptions and reports changes to the remote server. The ``cluster.interest`` module does the same job for the
+servers in a cluster. Interest changes are sent immediately, so a reply subscription always reaches the remote server
+before the request that uses it.
 """
 
 from __future__ import annotations
@@ -43,12 +44,15 @@ class Neighbour:
 
 @final
 class LeafLink(AccountLink):
-    """An established leaf node link, which starts by advertising all local interest."""
+    """An established leaf node connection, over which two servers exchange subscription interest and messages."""
 
     def __init__(
         self, router: Router, connection: Connection, neighbour: Neighbour, services: tuple[Subject, ...]
     ) -> None:
-        """Create a link for the connection's account. ``services`` lists the built-in subject prefixes to advertise."""
+        """Create a leaf node link for the connection's account.
+
+        ``services`` lists the subject prefixes of the built-in services to advertise to the remote server.
+        """
         self.connection = connection
         self.neighbour = neighbour
         self.outgoing = LeafPermissions()
@@ -61,8 +65,9 @@ class LeafLink(AccountLink):
     # -- local interest -------------------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """Advertise all current interest, and start observing the account for changes."""
-        for mapping in self._account.config.mappings:  # Mapping sources need interest too.
+        """Send the account's current subscriptions to the remote server, and start watching for changes."""
+        # Also advertise interest in the source subject of each subject mapping.
+        for mapping in self._account.config.mappings:
             self._count(Subscription(mapping.source.encode()), 1)
         for subscription in [*self._account.subscriptions(), *self._account.shadows]:
             self._count(subscription, subscription.weight)
@@ -83,8 +88,8 @@ class LeafLink(AccountLink):
     def changed(self, subscription: Subscription, delta: int) -> None:
         """Advertise a subscription change to the remote server.
 
-        For plain subscriptions, only the first subscribe and the last unsubscribe on a subject are sent. For a queue
-        group, every change in the member count is sent.
+        Outside queue groups, the remote server is notified only of the first subscribe and the last unsubscribe on a
+        subject. For a queue group, the remote server is notified of every change in the number of members.
         """
         if not self._count(subscription, delta):
             return
@@ -96,7 +101,7 @@ class LeafLink(AccountLink):
             self._write(leaf.interest_began(subject, queue, weight))
 
     def _count(self, subscription: Subscription, delta: int) -> bool:
-        """Update the advertised count for a subscription, and return whether the subscription is advertised."""
+        """Update the subscriber count for a subject, and return whether the subscription is advertised remotely."""
         if not self._is_advertised(subscription):
             return False
         key = (subscription.subject, subscription.queue)
@@ -121,7 +126,10 @@ class LeafLink(AccountLink):
         return not (other is self or here.isolated or self._is_beside(other) or (here.is_hub and there.is_hub))
 
     def _is_beside(self, other: LeafLink) -> bool:
-        """Return whether both links lead to the same remote cluster, whose servers already share their interest."""
+        """Return whether this leaf node link and ``other`` lead to the same remote cluster.
+
+        The servers in a remote cluster already share their subscription interest with each other.
+        """
         return self.neighbour.cluster != "" and self.neighbour.cluster == other.neighbour.cluster
 
     # -- remote interest ------------------------------------------------------------------------------------------
@@ -155,16 +163,17 @@ class LeafLink(AccountLink):
     def carry(self, message: Message, queues: list[bytes]) -> None:
         reply = message.reply
         if message.subject != message.target and reply.startswith(_ACKS):
-            reply = reply + _ORIGINALLY + message.subject  # Append the subject that subscribers see (LEAF-MSG-003).
+            # Append the message's original subject to the ack subject, for the remote server to restore (LEAF-MSG-003).
+            reply = reply + _ORIGINALLY + message.subject
         self._write(leaf.message(message.target, reply, queues, message.header_size, message.body))
         self.connection.out_msgs += 1
         self.connection.out_bytes += len(message.body)
 
     def deliver(self, message: LeafMessage, target: Subject) -> None:
-        """Deliver a remote message to all receivers of ``target``, both locally and over other links.
+        """Deliver a remote server's message to the local subscribers of ``target`` and to other leaf node links.
 
-        If the account maps the message to a different subject and the message names no queue groups, all queue groups
-        receive it.
+        A message from a remote server normally goes only to the queue groups that it names. If a subject mapping
+        changed the subject and the message names no queue groups, every matching queue group receives the message.
         """
         subject, reply = target, message.reply
         if reply.startswith(_ACKS) and _ORIGINALLY in reply[:-1]:

@@ -26,7 +26,7 @@ from refjs.wire.leaf_info import UNCOMPRESSED, LeafConnect, LeafInfo, parse_leaf
 
 @final
 class LeafLogins:
-    """Handles the handshake that precedes a leaf node link."""
+    """Performs the handshake that establishes a leaf node connection."""
 
     def __init__(self, engine: Engine, authenticator: Authenticator) -> None:
         self._engine = engine
@@ -34,7 +34,7 @@ class LeafLogins:
         self._asked: dict[ConnId, LeafConnect] = {}
         """The CONNECT records of the leaf nodes whose logins are pending."""
         self._pending_grants: dict[ConnId, Admitted] = {}
-        """For each leaf node with a password check in progress, the login to grant if the check succeeds."""
+        """The login result that each leaf node will receive if its pending password check succeeds."""
 
     # -- accepting side -----------------------------------------------------------------------------------------
 
@@ -87,7 +87,7 @@ class LeafLogins:
         return connection.id in self._asked
 
     def take_pending_grant(self, conn: ConnId) -> Admitted | None:
-        """Remove and return the login that a leaf node will be granted if its password is correct (PRO-AUT-002)."""
+        """Remove and return the login result that a leaf node will receive if its password is correct (PRO-AUT-002)."""
         return self._pending_grants.pop(conn, None)
 
     def verdict(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
@@ -141,7 +141,7 @@ class LeafLogins:
         account = self._engine.accounts.get(name)
         if account is None:
             return LoginRefused(reason=f"authentication error: no account {go_quote(name)}")
-        if not connection.connected:  # An established leaf node keeps its account.
+        if not connection.connected:  # A leaf node that sends CONNECT again stays in its original account.
             connection.account = account
         connection.admitted = admitted
         return None
@@ -175,7 +175,7 @@ class LeafLogins:
         said.jetstream = options.jetstream
         said.is_hub = remote.is_hub
         said.isolate = remote.request_isolation
-        # The hub's account name is not known yet.
+        # Skip the deny subjects that refer to the hub's account, because the name of that account is not known yet.
         known = [each for each in remote.deny_imports if REMOTE not in each.lower()]
         said.deny_imports = [with_hashes(each, {OWN: account.name}) for each in known]
         said.remote_account = account.name

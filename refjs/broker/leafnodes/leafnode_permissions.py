@@ -23,7 +23,10 @@ def stays_here(subject: Subject) -> bool:
 
 @final
 class LeafPermissions:
-    """The permissions for one direction of a link. By default, only the local JetStream subjects are denied."""
+    """The subject permissions for one direction of a leaf node connection.
+
+    By default, only the JetStream API, key-value and object store subjects are denied.
+    """
 
     def __init__(self) -> None:
         self._allow: list[Subject] | None = None
@@ -39,7 +42,7 @@ class LeafPermissions:
         self._deny += [subject.encode() for subject in subjects]
 
     def restrict(self, subjects: SubjectList | None) -> None:
-        """Apply the allow and deny lists from the leaf node handshake. None adds no restrictions."""
+        """Apply the allow and deny lists from the leaf node handshake, unless ``subjects`` is None."""
         if subjects is not None:
             if subjects.allow is not None:
                 self.allow_only(subjects.allow)
@@ -63,7 +66,10 @@ class LeafPermissions:
         return not any(matches(pattern, subject) for pattern in self._deny)
 
     def concerns(self, pattern: Subject) -> bool:
-        """Return whether any subject matching ``pattern`` may cross. The deny list never blocks a wildcard pattern."""
+        """Return whether any subject that matches ``pattern`` may cross the leaf node connection.
+
+        A pattern that contains wildcards is checked only against the allow list, not against the deny list.
+        """
         if pattern.startswith(loop_detection.PREFIX):
             return True
         if self._allow is not None and not any(collides(pattern, allowed) for allowed in self._allow):
@@ -72,10 +78,12 @@ class LeafPermissions:
 
 
 def rule_as_list(rule: SubjectRule, *, responses: bool = False) -> SubjectList | None:
-    """Convert a user's permission rule to its INFO form without queue names, or return None if it is unrestricted.
+    """Convert a user's permission rule to the allow and deny lists that are sent to a leaf node in INFO.
 
-    A user with response permissions and no allow list cannot publish anything, because response permissions do not
-    apply across a leaf node connection (LEAF-PRM-005).
+    Queue names are removed from the allow and deny lists. Return None if the permission rule allows every subject.
+
+    Response permissions (``allow_responses``) do not apply across a leaf node connection. A leaf node user who has
+    response permissions but no allow list therefore cannot publish anything (LEAF-PRM-005).
     """
     if not rule.allow and not rule.deny and not responses:
         return None

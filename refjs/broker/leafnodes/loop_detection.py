@@ -38,7 +38,10 @@ class LoopDetection:
             account.subscribe(Subscription(subject, sink=lambda *_: False))
 
     def find(self, account: Account, subject: Subject) -> str:
-        """Return an error message if ``subject`` is the account's own loop detection subject, or an empty string."""
+        """Return an error message if a remote subscription reveals a leaf node loop, or else an empty string.
+
+        A loop exists if ``subject`` is this server's own loop detection subject for the account.
+        """
         if subject != self._subjects.get(account.name):
             return ""
         return f'{ERROR_TEXT}"{account.name}". Delaying attempt to reconnect for 30s'

@@ -1,5 +1,5 @@
 """The monitoring pages, which are served over HTTP and in response to requests on ``$SYS.REQ.>``.
 
-Each page is a function that renders the broker's state as compact JSON (catalogue EVT-MON). The pages only read
-counters that other packages maintain.
+Each monitoring page is a function that renders the broker's state as compact JSON (catalogue EVT-MON). The monitoring
+pages keep no statistics of their own and only read counters that other packages maintain.
 """

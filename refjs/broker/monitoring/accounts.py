@@ -28,7 +28,10 @@ _RESPONSES: Final = {
 
 
 def accountz(source: PageSource, name: str) -> str:
-    """Return all account names, or the details of account ``name``. Raise ``BadOptionError`` if it is unknown."""
+    """Return the ``/accountz`` page, which lists all accounts or shows the details of the account ``name``.
+
+    Raise ``BadOptionError`` if the named account does not exist.
+    """
     members = source.head()
     members.text("system_account", source.engine.accounts.system.name)
     if name:
@@ -76,7 +79,10 @@ def _mappings(config: AccountConfig) -> str:
 
 
 def _targets(targets: tuple[MapTarget, ...]) -> str:
-    """Return a mapping's destinations as JSON. The weights are cumulative within each cluster."""
+    """Return the destinations of a subject mapping as JSON.
+
+    The weight shown for a destination includes the weights of all earlier destinations for the same cluster.
+    """
     shown: list[str] = []
     sums: dict[str, int] = {}
     for target in targets:

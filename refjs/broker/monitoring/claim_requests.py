@@ -1,8 +1,8 @@
 """System requests on ``$SYS.REQ.>`` that look up, update, list and delete account JWTs (EVT-REQ-006).
 
-The supported requests depend on the resolver. A memory resolver accepts only updates for accounts that are in use. A
-cache resolver also lists, deletes and stores the JWTs that it holds. Only a full resolver serves lookups for every
-account.
+The type of account resolver determines which JWT requests the server supports. A memory resolver accepts only updates
+for accounts that are in use. A cache resolver also stores updated JWTs, and supports list and delete requests. Only a
+full resolver serves lookups for every account.
 """
 
 from __future__ import annotations
@@ -55,14 +55,18 @@ class ClaimRequests:
             self._serve("$SYS.REQ.CLAIMS.PACK", self._pack)
 
     def _serve(self, subject: str, handler: Handler) -> None:
-        """Serve ``subject`` with ``handler``, which receives the account named in the subject or an empty string."""
+        """Subscribe ``handler`` to the system requests on ``subject``.
+
+        The handler receives the account name from the request subject, or an empty string if the subject has none.
+        """
 
         def receive(message: Message) -> bool:
             tokens = message.subject.decode("utf-8", "replace").split(".")
             handler(tokens[_ACCOUNT_TOKEN] if tokens[2] == "ACCOUNT" else "", message.reply, message.payload())
             return True
 
-        local = self._engine.cluster_view.is_standalone  # Cluster peers must forward requests to this server.
+        # In a cluster, advertise the subscription so that other servers forward matching requests.
+        local = self._engine.cluster_view.is_standalone
         self._engine.accounts.system.subscribe(Subscription(subject.encode(), sink=receive, local=local))
 
     # -- queries ------------------------------------------------------------------------------------------------
@@ -85,7 +89,10 @@ class ClaimRequests:
         self._send(reply, members.done())
 
     def _pack(self, _account: str, reply: Subject, body: bytes) -> None:
-        """Send every stored JWT and then an empty message. Skip the JWTs if the requester's hash already matches."""
+        """Reply with every stored account JWT, followed by an empty message.
+
+        If the hash in the request matches the hash of the stored JWTs, only the empty message is sent.
+        """
         tokens = {account: self._store.load(account) for account in self._store.accounts()}
         if body.decode("utf-8", "replace") != _hash(tokens):
             for account, token in tokens.items():

@@ -171,7 +171,7 @@ def _tls(members: Members, connection: _Shown, options: ConnzOptions) -> None:
 
 
 def _who(members: Members, connection: _Shown, options: ConnzOptions) -> None:
-    """Add a connection's user, subscriptions and JWT details to its JSON entry, as the options request."""
+    """Add a connection's user, subscriptions and JWT to its ``/connz`` entry, if the request asks for them."""
     if options.auth:
         members.some_text("authorized_user", _user(connection))
         members.some_text("account", _account(connection))
@@ -187,7 +187,7 @@ def _who(members: Members, connection: _Shown, options: ConnzOptions) -> None:
 def _details(connection: _Shown) -> str:
     """Return a connection's subscriptions as a JSON array, or an empty string if there are no subscriptions.
 
-    The entries for a closed connection also include its account.
+    If the connection is closed, each subscription entry also includes the account name.
     """
     account = (connection.account, connection.account_tag) if isinstance(connection, ClosedConnection) else None
     shown = [subscription_detail(s, connection.id, account) for s in _subscriptions(connection)]
@@ -213,7 +213,7 @@ def _user(connection: _Shown) -> str:
 
 
 def _account(connection: _Shown) -> str:
-    """Return the account assigned to a connection, or an empty string if it is in the global account."""
+    """Return the name of a connection's account, or an empty string for the global account."""
     if isinstance(connection, ClosedConnection):
         return connection.account if connection.has_account else ""
     return connection.account.name if connection.connected and connection.account.name != GLOBAL else ""
@@ -251,4 +251,7 @@ _ORDERS: Final[dict[str, tuple[Key, bool]]] = {
     "reason": (lambda c, _: c.reason, False),
     "rtt": (lambda c, _: c.rtt, True),
 }
-"""The key function and descending flag of each sort order. Connections that tie stay in order of arrival."""
+"""Maps each ``/connz`` sort option to a key function and a flag that selects descending order.
+
+Connections with equal sort keys are listed in the order in which they connected.
+"""

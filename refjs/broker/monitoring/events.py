@@ -77,7 +77,7 @@ class SystemEvents:
     # -- accounts -----------------------------------------------------------------------------------------------
 
     def connections_of(self, account: Account) -> str:
-        """Return an account's connection statistics event, which is also the response to CONNS (EVT-SYS-004)."""
+        """Return an account's connection statistics, for a system event or a CONNS response (EVT-SYS-004)."""
         from refjs.broker.monitoring.accounts import account_figures  # noqa: PLC0415 - loaded on demand
 
         return account_figures(self._source, account, self._head("account_connections")).done()
@@ -93,7 +93,7 @@ class SystemEvents:
     # -- the server ---------------------------------------------------------------------------------------------
 
     def statsz(self) -> str:
-        """Return the server's identity and statistics, which are also the response to a PING request (EVT-SYS-005)."""
+        """Return the server's identity and statistics, for a STATSZ event or a server PING response (EVT-SYS-005)."""
         from refjs.broker.monitoring.varz import statsz  # noqa: PLC0415 - loaded on demand
 
         return f'{{"server":{self._info.next()},"statsz":{statsz(self._source)}}}'
@@ -149,7 +149,10 @@ class SystemEvents:
 
 
 def next_statsz(started: Nanos, now: Nanos) -> Nanos:
-    """Return the time of the next STATSZ event. The events are frequent after startup and then occur every 10 s."""
+    """Return the time at which the server publishes its next STATSZ event.
+
+    STATSZ events are published at short intervals just after startup, and every 10 s from then on.
+    """
     for after in _FIRST_STATSZ:
         if started + after > now:
             return started + after

@@ -18,7 +18,10 @@ _BAD_REQUEST: Final = 400
 _NOT_FOUND: Final = 404
 _UNAVAILABLE: Final = 503
 _CREATION: Final[Nanos] = 10 * SECOND
-"""The time allowed for a new stream to elect its first leader. The create response waits for this election."""
+"""The time that a new stream may spend electing its first leader before the health check reports it as unhealthy.
+
+The response to a stream create request is not sent until the stream has a leader.
+"""
 
 
 @final
@@ -40,7 +43,10 @@ class HealthzOptions:
 @final
 @dataclass(frozen=True, slots=True)
 class Health:
-    """A health check result, with an HTTP status and, on failure, the error and the affected asset."""
+    """The result of a health check, including its HTTP status code.
+
+    A failed health check also has an error message and names the affected account, stream or consumer.
+    """
 
     code: int = _OK
     error: str = ""
@@ -50,7 +56,7 @@ class Health:
     stream: str = ""
     consumer: str = ""
     others: tuple[Health, ...] = ()
-    """Further errors that are listed when ``details`` is requested."""
+    """The errors after the first one, which ``/healthz`` lists only if the request sets ``details``."""
 
     def text(self, *, details: bool, with_code: bool = False) -> str:
         """Return the result as compact JSON. ``with_code`` adds the status code for requests made over NATS."""
@@ -109,7 +115,8 @@ def healthz(source: PageSource, options: HealthzOptions) -> Health:
         return replace(missing[0], others=tuple(missing[1:]))
     if source.jetstream is not None and source.jetstream.fault:
         return Health(_UNAVAILABLE, f"JetStream is disabled: {source.jetstream.fault}", "JETSTREAM")
-    is_standalone = source.engine.cluster_view.is_standalone  # In a cluster, another server may be the leader.
+    # A clustered server can be healthy without being the meta leader.
+    is_standalone = source.engine.cluster_view.is_standalone
     if source.jetstream is not None and is_standalone and not source.jetstream.leads():
         return Health(_UNAVAILABLE, "JetStream is not available: its metadata is damaged", "JETSTREAM")
     if source.jetstream is None or options.enabled_only:
@@ -155,7 +162,7 @@ def _unrecovered(account: str, stream: str) -> Health:
 
 
 def _with_others(source: PageSource) -> Health:
-    """Check that this cluster member is current in the meta group and then in each stream's group (CLU-REC-004)."""
+    """Check that this server is up to date in the meta group and in the Raft group of each stream (CLU-REC-004)."""
     meta = meta_of(source)
     if meta is None or not meta.leader or not meta.is_member:
         return Health(_UNAVAILABLE, "JetStream has not established contact with a meta leader", "JETSTREAM")
@@ -174,10 +181,14 @@ def _with_others(source: PageSource) -> Health:
 
 
 def _all_healthy(source: PageSource) -> Health:
-    """Check the health of all streams. A stream written by a later release does not count as unhealthy."""
+    """Check the health of all streams.
+
+    A stream that was stored by a newer release of the server is not reported as unhealthy.
+    """
     if source.jetstream is None:
         return Health()
-    if not source.engine.cluster_view.is_standalone:  # A replica can exist and still lag behind its group.
+    # In a cluster, also check that each local replica is up to date with its Raft group.
+    if not source.engine.cluster_view.is_standalone:
         return _with_others(source)
     for account, streams in source.jetstream.streams.items():
         for name, host in streams.hosts.items():

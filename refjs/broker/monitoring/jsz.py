@@ -24,7 +24,11 @@ _UNLIMITED: Final = (1 << 64) - 1
 @final
 @dataclass(slots=True)
 class JszOptions:
-    """The ``/jsz`` options. Requesting consumers implies streams, and requesting streams implies accounts."""
+    """The options of the ``/jsz`` page.
+
+    A ``/jsz`` request for consumer details also returns stream details, and a request for stream details also returns
+    account details.
+    """
 
     account: str = ""
     accounts: bool = False
@@ -81,7 +85,10 @@ def jsz(source: PageSource, options: JszOptions) -> str:
 
 
 def account_jsz(source: PageSource, name: str, options: JszOptions) -> str:
-    """Return the ``/jsz`` details of one account. Raise ``BadOptionError`` if it is unknown or has no JetStream."""
+    """Return the ``/jsz`` details of one account.
+
+    Raise ``BadOptionError`` if the account does not exist or does not have JetStream enabled.
+    """
     streams = None if source.jetstream is None else source.jetstream.streams.get(name)
     if source.engine.accounts.get(name) is None:
         raise BadOptionError(f'account "{name}" not found')

@@ -1,7 +1,8 @@
 """The monitoring pages for routes, gateways, leaf nodes and internal queues.
 
-refjs has no gateways and runs on a single thread. The gateway and internal queue pages are therefore empty, as they are
-on a nats-server with nothing to report.
+The ``/gatewayz`` page is always empty because refjs has no gateways. The ``/ipqueuesz`` page is always empty because
+refjs runs on a single thread and needs no queues between threads. The empty pages have the same format as on a
+nats-server that has nothing to report.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Options for monitoring pages, read from a URL query or from a request body (EVT-MON-011, EVT-REQ-002).
 
-A page looks up each option by its query parameter name. If the request body uses a different field name, the page
-passes that name as well.
+A monitoring page looks up each option by the name of its URL query parameter. If an option has a different name in a
+JSON request body, the monitoring page passes that name as ``in_body``.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ class BadOptionError(ValueError):
 class PageOptions(ABC):
     """The options of a monitoring request.
 
-    A missing option reads as an empty string, False or 0. Every method may raise ``BadOptionError``.
+    The getters return an empty string, False or 0 for an option that the request omits. Every getter raises
+    ``BadOptionError`` if the option's value is invalid.
     """
 
     @abstractmethod
@@ -77,7 +78,7 @@ class PageOptions(ABC):
 
 @final
 class UrlOptions(PageOptions):
-    """Options from a URL query, using the first value of each parameter."""
+    """Monitoring options from a URL query. If a query parameter is repeated, its first value is used."""
 
     def __init__(self, values: Mapping[str, str]) -> None:
         self._values = values
@@ -132,7 +133,10 @@ class UrlOptions(PageOptions):
 
 @final
 class BodyOptions(PageOptions):
-    """Options from a request body whose field types ``refjs.broker.monitoring.request_options`` has validated."""
+    """Monitoring options from the JSON body of a system request.
+
+    ``refjs.broker.monitoring.request_options`` has already validated the types of the JSON fields.
+    """
 
     def __init__(self, record: Record) -> None:
         self._record = record

@@ -91,7 +91,7 @@ def plus(first: Tally, second: Tally) -> Tally:
 
 
 def total(gone: Tally, connections: list[Connection]) -> Tally:
-    """Return the combined totals of the closed connections in ``gone`` and the open ``connections``."""
+    """Return the total traffic counters of both closed connections (``gone``) and open ``connections``."""
     tally = Tally()
     tally.connections = gone.connections
     tally.slow_consumers = gone.slow_consumers

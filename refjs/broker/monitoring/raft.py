@@ -17,7 +17,10 @@ META: Final = "_meta_"
 
 
 def raftz(source: PageSource, given: PageOptions) -> str:
-    """Return this server's Raft groups under the system account. Raise ``BadOptionError`` for an invalid option."""
+    """Return the ``/raftz`` page, which lists this server's Raft groups under the system account's name.
+
+    Raise ``BadOptionError`` if an option is invalid.
+    """
     account, wanted = given.text("acc", "account"), given.text("group")
     system = source.engine.accounts.system.name
     shown = [group for group in source.groups() if wanted in ("", group.name)]
@@ -98,7 +101,10 @@ def meta_json(source: PageSource, *, brief: bool = False) -> str:
 
 
 def replicas_json(source: PageSource, group: GroupView) -> str:
-    """Return a Raft group's other members as JSON. If there is no leader, include this server too (EVT-MON-014)."""
+    """Return the other members of a Raft group as a JSON array (EVT-MON-014).
+
+    If the Raft group has no leader, the array also includes this server.
+    """
     shown = group.members.copy()
     if not group.leader:
         shown.append(MemberView(source.engine.options.server_name, source.engine.now, current=True))

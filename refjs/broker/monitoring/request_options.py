@@ -110,7 +110,10 @@ def read_body(body: bytes, request: Struct) -> Record | str:
 @final
 @dataclass(frozen=True, slots=True)
 class RequestOptions:
-    """The server filter of a system request. A server responds only if it matches every criterion."""
+    """The filter in a system request that selects which servers respond.
+
+    A server responds to a system request only if the server matches every criterion in the filter.
+    """
 
     record: Record
 

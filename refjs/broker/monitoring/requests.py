@@ -51,7 +51,7 @@ class SystemRequests(AccountWatcher):
         self._info = info
         self._events = events
         self.reloads: list[Reload] = []
-        """The reloads requested in this turn. The broker drains this list."""
+        """The configuration reloads that clients have requested since the broker last collected this list."""
         self._asked: list[tuple[Account, Subject]] = []
         every, this = f"$SYS.REQ.SERVER.{_PING}", f"$SYS.REQ.SERVER.{source.server_id}"
         of_server = [f"{whom}.{kind}" for kind in _OF_SERVERS for whom in (every, this)]
@@ -74,7 +74,7 @@ class SystemRequests(AccountWatcher):
     # -- subscriptions ------------------------------------------------------------------------------------------
 
     def account_added(self, account: Account) -> None:
-        """Serve the system requests that an account may make about itself (EVT-REQ-003, EVT-REQ-005)."""
+        """Subscribe to the system requests through which an account queries its own data (EVT-REQ-003, EVT-REQ-005)."""
         self._serve(account, ["$SYS.REQ.USER.INFO"], self._user_info)
         if account is not self._system:
             own = _OwnRequests(self, account)
@@ -96,7 +96,8 @@ class SystemRequests(AccountWatcher):
             handler(account, message.subject.decode("utf-8", "replace").split("."), message.reply, message.payload())
             return True
 
-        local = self._engine.cluster_view.is_standalone  # Cluster peers must forward requests to this server.
+        # In a cluster, advertise the subscriptions so that other servers forward matching requests.
+        local = self._engine.cluster_view.is_standalone
         account.subscribe_all([Subscription(subject.encode(), sink=receive, local=local) for subject in subjects])
 
     # -- request handlers ---------------------------------------------------------------------------------------
@@ -140,7 +141,10 @@ class SystemRequests(AccountWatcher):
             self.answer(account, reply, kind, body, lambda record: self.pages().account_page(kind, name, record))
 
     def statz(self, account: Account, reply: Subject, body: bytes, name: str) -> None:
-        """Respond with the statistics of account ``name`` or the accounts in ``body``, unless the result is empty."""
+        """Respond with the statistics of the account ``name``, or of the accounts listed in the request body.
+
+        No response is sent if there are no account statistics to report.
+        """
 
         def page(record: Record) -> str:
             if name:
@@ -150,7 +154,10 @@ class SystemRequests(AccountWatcher):
         self.answer(account, reply, "ACCSTATZ", body, page)
 
     def answer(self, account: Account, reply: Subject, kind: str, body: bytes, page: Answer) -> None:
-        """Respond with a monitoring page or an error. An empty account statistics page is not sent."""
+        """Respond to a system request with a monitoring page or an error.
+
+        No response is sent for an account statistics page that lists no accounts.
+        """
         from refjs.broker.monitoring.page_options import BadOptionError
         from refjs.broker.monitoring.request_options import REQUESTS, RequestOptions, read_body
 

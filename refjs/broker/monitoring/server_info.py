@@ -10,7 +10,10 @@ from refjs.types.json_members import Members
 from refjs.types.json_text import quote
 
 _JETSTREAM_FLAGS: Final = 7
-"""The capability flags of this release: JetStream enabled, binary snapshots, and Raft traffic in accounts."""
+"""The bit mask of server capabilities that is reported when JetStream is enabled.
+
+The three capability bits stand for JetStream, binary stream snapshots, and Raft traffic in ordinary accounts.
+"""
 
 _FEATURES: Final = (
     ("js_ack_fc_v2", False),
@@ -18,12 +21,12 @@ _FEATURES: Final = (
     ("js_raft_delete_range", True),
     ("js_snapshot_sources", False),
 )
-"""The feature flags of this release and their default values (EVT-SYS-007)."""
+"""The feature flags of the emulated nats-server release, with their default values (EVT-SYS-007)."""
 
 
 @final
 class ServerDescription:
-    """Renders the server description as JSON, with a sequence number that increases on each use."""
+    """Renders the ``server`` field of system events as JSON, with a sequence number that increases on each use."""
 
     def __init__(self, source: PageSource) -> None:
         self._source = source

@@ -17,7 +17,11 @@ from refjs.types.json_members import Members, array
 @final
 @dataclass(slots=True)
 class SubszOptions:
-    """The ``/subsz`` options. ``account`` filters by account, and ``test`` filters by a matching publish subject."""
+    """The options of the ``/subsz`` page.
+
+    If ``account`` is set, the page lists only that account's subscriptions. If ``test`` is set, the page lists only the
+    subscriptions that match that publish subject.
+    """
 
     subs: bool = False
     offset: int = 0
