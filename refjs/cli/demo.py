@@ -1,7 +1,8 @@
-"""``refjs demo``: a short tour of the server, the simulator and the oracle.
+"""``refjs demo``: a short tour of the server, the simulator and the conformance oracle.
 
-An official client uses the server.  A simulated cluster loses its leader under load.  The oracle checks refjs and a
-released nats-server, and names the release that fixed each bug that it finds.
+First, the official Python client publishes and consumes messages on a refjs server. Next, the simulator crashes the
+leader of a cluster that is under load. Finally, the conformance tests run against refjs and against a released
+nats-server. For each nats-server bug that the tests find, the demo names the release that fixed the bug.
 """
 
 from __future__ import annotations
@@ -35,7 +36,10 @@ _OK: Final = 0
 _FAILED: Final = 1
 _ORDERS: Final = 5
 _BUGS_SHOWN: Final = 12
-"""The maximum number of bugs to list. An old nats-server release has more bugs than fit on one screen."""
+"""The maximum number of nats-server bugs that the demo lists.
+
+An old nats-server release has more bugs than fit on one screen.
+"""
 
 
 def add_parser(subparsers: SubParsers) -> None:
@@ -89,7 +93,10 @@ async def _use_server(url: str) -> bool:
 
 
 async def _publish(client: Client) -> bool:
-    """Publish some orders and retry two of them.  Return whether each order was stored once."""
+    """Publish five order messages, and publish two of them again with the same message ID.
+
+    Return whether the stream stored each order exactly once.
+    """
     jetstream = client.jetstream()
     await jetstream.add_stream(name="ORDERS", subjects=["orders.>"], storage=StorageType.MEMORY)
     headers = [{"Nats-Msg-Id": f"order-{number}"} for number in range(1, _ORDERS + 1)]
@@ -146,7 +153,7 @@ def _check(name: str, url: str) -> Report:
 
 
 def _bug_table(report: Report) -> list[str]:
-    """Return one line for each vector that a nats-server release failed, with the release that fixed the bug."""
+    """Return one table row for each test vector that nats-server failed, naming the release that fixed the bug."""
     failed = [each.entry.vector for each in report.outcomes if each.verdict in {Verdict.FAILED, Verdict.DEVIATES}]
     if not failed:
         return []

@@ -1,11 +1,11 @@
 """The entry point of the ``refjs`` command, which imports each subcommand on demand.
 
-Lazy imports let one subcommand run without the dependencies of the other subcommands. They also keep the simulator from
-slowing down server startup. No other refjs module is imported before ``main`` runs, because only ``main`` handles
-Ctrl-C without a traceback.
+Lazy imports let one subcommand run without the dependencies of the other subcommands. Lazy imports also mean that
+starting a server does not load the simulator. This module imports the rest of refjs inside ``main``, so that pressing
+Ctrl-C during an import prints no traceback.
 
-``refjs serve`` parses its own arguments, because it accepts nats-server's flags. All other subcommands are run by
-``refjs.cli.subcommand``.
+``refjs serve`` parses its own arguments, because it accepts nats-server's flags. Every subcommand except ``serve`` is
+run by ``refjs.cli.subcommand``.
 """
 
 from __future__ import annotations
@@ -72,11 +72,11 @@ _CONFORM: Final = ("jsonschema", "msgspec", "rich")
 _SIM: Final = (*_CONFORM, "matplotlib", "networkx", "numpy", "simpy", "yaml")
 _DEMO: Final = (*_SERVER, *_SIM, "nats")
 EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO, "dev": _DEMO}
-"""The third-party modules that must be installed for the commands of each pip extra."""
+"""Maps each pip extra to the third-party modules that its subcommands need."""
 
 
 def main(words: list[str] | None = None) -> int:
-    """Run the given arguments (default: ``sys.argv``) and return the exit code.
+    """Run the ``refjs`` command with the given arguments (default: ``sys.argv``) and return the exit code.
 
     Invalid input never produces a traceback.
     """
@@ -86,7 +86,8 @@ def main(words: list[str] | None = None) -> int:
     except KeyboardInterrupt:
         return _INTERRUPTED
     except BrokenPipeError:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Discard the output that is flushed at exit.
+        # Python flushes stdout at exit, so redirect stdout to the null device.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return _PIPE_CLOSED
 
 
@@ -128,9 +129,10 @@ def _is_unix() -> bool:
 
 
 def _expect_signals() -> None:
-    """Set up signal handling for the time during which the server is still loading (CFG-CLI-008).
+    """Install temporary signal handling for the time until the server has finished loading (CFG-CLI-008).
 
-    SIGINT and SIGTERM exit cleanly. The other signals stay blocked until the server has installed its handlers.
+    While the server is loading, SIGINT and SIGTERM make the process exit cleanly. The server's other control signals
+    stay blocked until the server has installed its signal handlers.
     """
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: os._exit(OK))
@@ -141,7 +143,7 @@ def _run(name: str, words: list[str]) -> int:
     """Import and run a subcommand. The subcommand may import more modules while it runs."""
     command = COMMANDS[name]
     if _CLONE not in sys.path and os.path.isdir(f"{_CLONE}/{command.module.partition('.')[0]}"):  # noqa: PTH112
-        # Packages that are not installed, such as the benchmarks, are imported from the repository clone.
+        # The benchmarks are not part of the installed package, so add the Git checkout to the import path.
         sys.path.append(_CLONE)
     module = importlib.import_module(command.module)
     if name == SERVE:
@@ -192,7 +194,7 @@ def _help() -> str:
 
 
 def _is_shipped(command: Command) -> bool:
-    """Return whether the command's module is present; the benchmarks exist only in a clone."""
+    """Return whether a subcommand's module is present. The benchmark commands exist only in a Git checkout."""
     if command.module.startswith(("refjs.", "sim.")):
         return True
     return os.path.isfile(f"{_CLONE}/{command.module.replace('.', '/')}.py")  # noqa: PTH113

@@ -16,7 +16,7 @@ def run(module: ModuleType, words: list[str]) -> int:
 
     ``module`` must define ``add_parser(subparsers)`` and ``run(arguments)``.
     """
-    # Names read from files may contain characters that the terminal cannot encode.
+    # A subcommand may print names from input files, which can contain characters that the terminal cannot encode.
     if isinstance(sys.stdout, TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     parser = argparse.ArgumentParser(prog="refjs")
@@ -25,7 +25,8 @@ def run(module: ModuleType, words: list[str]) -> int:
         parsed, unknown = parser.parse_known_args(words)
     except SystemExit as ended:  # argparse has already printed the error or the help text.
         return ended.code if isinstance(ended.code, int) else WRONG_USAGE
-    if unknown:  # argparse would print the usage of the top-level command instead of the subcommand.
+    # For an unknown argument, argparse would print the usage of ``refjs`` instead of the usage of the subcommand.
+    if unknown:
         names = ("refjs", parsed.command, getattr(parsed, f"{parsed.command}_command", ""))
         command = " ".join([name for name in names if name])
         sys.stderr.write(

@@ -26,11 +26,11 @@ _DELETED: Final = ".deleted"
 _DECORATED: Final = re.compile(r"^-{3,}[^\n]*\n\s*([\w.-]+)\s*\n-{3,}", re.MULTILINE)
 _LIMIT: Final = 1_000
 _TTL: Final = 3600 * SECOND
-"""nats-server's default size limit and TTL for the resolver."""
+"""nats-server's defaults for the maximum number of JWTs in a resolver's cache and for their TTL."""
 
 
 def token_in(path: Path) -> str:
-    """Return the JWT in a file, without the marker lines that ``nsc`` may have put around it.
+    """Return the JWT in a file, without the BEGIN and END lines that the ``nsc`` tool may have added.
 
     Raise ``OSError`` if the file cannot be read.
     """
@@ -41,9 +41,9 @@ def token_in(path: Path) -> str:
 
 @final
 class ClaimFiles:
-    """A ``ClaimStore`` backed by a directory.
+    """A ``ClaimStore`` that keeps account JWTs as files in a directory.
 
-    The constructor creates the directory if necessary, and raises ``OSError`` if it cannot.
+    The constructor creates the JWT directory if necessary, and raises ``OSError`` if the directory cannot be created.
     """
 
     writable = True

@@ -32,9 +32,9 @@ class ClientConnection(SocketConnection):
         self.tag = _TAGS[kind]
         self._parser = Parser(host.limits.max_control_line, host.max_payload)
         self._ahead: deque[bytes] = deque()
-        """Chunks that were read but not yet processed.
+        """The chunks of data that were read from the socket but not yet parsed.
 
-        Reading from the socket is paused while this queue is not empty.
+        Reading from the socket is paused until all queued chunks have been parsed.
         """
         self._is_paused = self._is_stalled = False
 
@@ -67,12 +67,12 @@ class ClientConnection(SocketConnection):
             self._take(data)
             return
         self._ahead.extend([data[at : at + _PART] for at in range(0, len(data), _PART)])
-        if not self._is_paused:  # If reading is already paused, processing the queue here could starve other clients.
+        if not self._is_paused:  # If reading is paused, leave the chunks queued so that other clients get served.
             self._pause()
             self._resume()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._is_stalled = True  # The connection stays stalled, because the socket has no more data.
+        self._is_stalled = True  # Set the flag permanently, because a closed socket never needs to be paused again.
         while self._ahead and not self._closing:
             self._take(self._ahead.popleft())
         super().connection_lost(exc)
@@ -108,7 +108,7 @@ class ClientConnection(SocketConnection):
             self._transport.pause_reading()
 
     def _resume(self) -> None:
-        """Process the next queued chunk, or resume reading if the queue is empty."""
+        """Parse the next queued chunk of client data, or resume reading from the socket if no chunk is queued."""
         if self._closing or self._is_stalled:
             return
         if self._ahead:

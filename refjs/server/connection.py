@@ -19,21 +19,21 @@ from refjs.types.units import SECOND, ConnId, Nanos
 
 _MAPPED_IPV4: Final = "::ffff:"
 _CONGESTED_BYTES: Final = (3, 4)
-"""The fraction of ``max_pending`` above which publishers to a slow connection are throttled."""
+"""Publishers are throttled when a subscriber's write buffer exceeds this fraction of ``max_pending``."""
 _CHUNK: Final = 1 << 16
 _LOOK_SECONDS: Final = 0.1
-"""The time that a connection over its ``max_pending`` limit is given to reduce its backlog."""
+"""How long a write buffer that exceeds ``max_pending`` has to start shrinking before its connection is closed."""
 
 
 class Host(Protocol):
-    """The interface through which a connection uses its server."""
+    """The server methods and attributes that a connection needs."""
 
     limits: Limits
     log: Log
     tracer: protocol_trace.Tracer | None
     stalled_clients: int
     stalls: bool
-    """Whether publishers are throttled when a subscriber's connection is congested."""
+    """Whether the server throttles publishers when a subscriber has too much unsent data."""
     congested: bool
     """Whether a connection has such a large write backlog that publishers should be throttled."""
 
@@ -61,7 +61,7 @@ class SocketConnection(asyncio.Protocol):
     """
 
     tag = ""
-    """The label for the connection ID in log lines, such as ``cid``."""
+    """The abbreviation that precedes the connection ID in log lines, such as ``cid`` for a client."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -75,7 +75,7 @@ class SocketConnection(asyncio.Protocol):
         self._watch: asyncio.TimerHandle | None = None
         self._excess_watch: asyncio.TimerHandle | None = None
         self._excess = 0
-        """The size of the write backlog at the previous check, if the backlog exceeded ``max_pending``."""
+        """The size of the write buffer when it was last found to exceed ``max_pending``."""
 
     def limit(self, limits: Limits) -> None:
         """Apply new limits to the connection."""
@@ -89,7 +89,10 @@ class SocketConnection(asyncio.Protocol):
         self.greet(None)
 
     def arrived(self, transport: Transport) -> None:
-        """Register the connection. Writing is not allowed until ``greet`` is called."""
+        """Register the new connection with the server.
+
+        No data may be written to the connection until ``greet`` is called.
+        """
         self._transport = transport
         self._layer = transport if isinstance(transport, Layer) else None
         host, port = transport.get_extra_info("peername", ("", 0))[:2]  # IPv6 socket addresses have four parts.
@@ -99,7 +102,10 @@ class SocketConnection(asyncio.Protocol):
 
     @abstractmethod
     def greet(self, tls: TlsState | None) -> None:
-        """Report the new connection to the broker. ``tls`` is set if the TLS handshake came before INFO."""
+        """Report the new connection to the broker.
+
+        ``tls`` describes the TLS session if the handshake completed before the server sent INFO.
+        """
 
     @abstractmethod
     def secured(self, tls: TlsState) -> None:
@@ -116,7 +122,7 @@ class SocketConnection(asyncio.Protocol):
     def close(self, reason: str, retry_after: Nanos = 0) -> None:
         """Flush pending data and close the connection.
 
-        The connection is aborted if the peer does not read the data within the write deadline. For an outbound
+        The connection is aborted if the peer does not read the pending data within the write deadline. For an outbound
         connection, ``retry_after`` is the minimum delay before reconnecting.
         """
         if self._closing:
@@ -129,13 +135,19 @@ class SocketConnection(asyncio.Protocol):
             self._watch_progress()
 
     def _end(self, reason: str) -> None:
-        """Mark the connection as closing. Only the first close reason is recorded."""
+        """Mark the connection as closing.
+
+        If a connection is closed more than once, the reason given the first time is kept.
+        """
         if not self._closing:
             self._closing = reason
             self.ended(reason)
 
     def ended(self, reason: str) -> None:
-        """Handle the start of closing. This hook is called once, with the close reason."""
+        """Let a subclass react when the connection starts to close.
+
+        ``ended`` is called once per connection, with the reason for closing.
+        """
 
     # -- writing ------------------------------------------------------------------------------------------------
 
@@ -148,7 +160,7 @@ class SocketConnection(asyncio.Protocol):
         self._transport.write(data)
         self._written += len(data)
         waiting = self._transport.get_write_buffer_size()
-        # A small backlog is normal and does not need another check.
+        # Check for a slow consumer only if no write deadline timer is running or the write buffer is half full.
         if waiting and (self._watch is None or waiting > self._host.limits.max_pending // 2):
             self._check_backlog(waiting)
 
@@ -167,11 +179,11 @@ class SocketConnection(asyncio.Protocol):
             self._watch_progress()
 
     def _watch_excess(self, waiting: int) -> None:
-        """Schedule a check of whether the write backlog still exceeds ``max_pending``.
+        """Schedule a timer that checks whether the write buffer still exceeds ``max_pending``.
 
-        The size of the backlog right after a write does not show whether the peer is reading. One event can produce
-        more than ``max_pending`` bytes for a connection, and the socket sends none of those bytes until the event has
-        been handled.
+        A large write buffer immediately after a write does not prove that the peer has stopped reading. A single event
+        can make the server queue more than ``max_pending`` bytes for one connection. The socket cannot drain its write
+        buffer until the server has finished handling the event.
         """
         self._excess = waiting
         self._excess_watch = asyncio.get_running_loop().call_later(_LOOK_SECONDS, self._check_excess)
@@ -188,7 +200,7 @@ class SocketConnection(asyncio.Protocol):
             self._watch_excess(waiting)
 
     def _watch_progress(self) -> None:
-        """Schedule a check that all data written so far is sent within the write deadline."""
+        """Start a timer that checks whether the currently buffered data is sent within the write deadline."""
         self._mark = self._handed_over()
         seconds = self._host.limits.write_deadline / SECOND
         self._watch = asyncio.get_running_loop().call_later(seconds, self._check_progress)

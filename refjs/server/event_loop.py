@@ -1,7 +1,8 @@
-"""Drives a broker with real sockets: passes events in, executes effects, and wakes the broker at its deadline.
+"""Connects the deterministic broker to real sockets and a real clock.
 
-All code runs on one event loop, so a turn (handling one event and its effects) is never interrupted. An exception in
-the broker is a bug and terminates the process. A misbehaving peer only loses its own connection.
+This module passes events to the broker, executes the effects that the broker returns, and runs the broker's timer. All
+code runs on one event loop, so the handling of an event and its effects is never interrupted. An exception in the
+broker is a bug and terminates the process. If a peer misbehaves, the server closes only that peer's connection.
 """
 
 from __future__ import annotations
@@ -142,7 +143,7 @@ class EventLoop:
         self._armed_for: Nanos = 0
         self._is_syncing = False
         self._unsynced: list[int] = []
-        """The tickets of the fsync requests that are waiting for the current fsync to finish."""
+        """The IDs of the fsync requests that are waiting for the fsync in progress to finish."""
 
     @property
     def max_payload(self) -> int:
@@ -164,7 +165,10 @@ class EventLoop:
         return 0 if conversation is None else conversation.pending()
 
     def look(self, name: str, query: Mapping[str, str]) -> Answer | None:
-        """Return a monitoring page. After an error response, run the broker so that it can log the error."""
+        """Return a monitoring page.
+
+        If the monitoring request failed, send the broker a timer event so that the broker can log the error.
+        """
         answer = self.broker.page(name, query, self.clock.now())
         if answer is not None and answer.status != _OK:
             self.turn(DeadlineReached())
@@ -179,7 +183,7 @@ class EventLoop:
         return ClientConnection(self)
 
     def has_room(self) -> bool:
-        """Return whether another connection would still leave enough file descriptors for the store."""
+        """Return whether the server can accept another connection and still have file descriptors for JetStream."""
         return len(self._connections) < self._room
 
     @property
@@ -188,7 +192,7 @@ class EventLoop:
         return self.cluster is not None and self.cluster.bootstrapped
 
     def hear(self, event: NodeEvent) -> None:
-        """Pass a cluster event to the node and execute the resulting effects."""
+        """Pass a cluster event to this server's ``Node`` and execute the effects that the ``Node`` returns."""
         assert self.cluster is not None, "only a clustered server receives cluster events"
         self._do(self.cluster.step, event)
 
@@ -219,13 +223,13 @@ class EventLoop:
         if disk is not None:
             self._disk = disk
         self.turn(JetStreamSwitched(disk, keys))
-        self._disk, self._unsynced = disk, []  # The caller fsyncs the old disk when closing it.
+        self._disk, self._unsynced = disk, []  # The caller closes and fsyncs the previous store.
 
     def skip(self, duration: Nanos) -> None:
         """Advance the clock, firing each timer that becomes due at its scheduled time.
 
-        No real time passes for the clients, so they cannot reply to the server's pings. Each ping is therefore treated
-        as answered.
+        Advancing the clock takes no real time, so clients have no chance to reply to the server's pings. The server
+        treats every ping that it sends while the clock is being advanced as answered.
         """
         end = self.clock.now() + duration
         due = self.broker.next_deadline()
@@ -244,7 +248,10 @@ class EventLoop:
         self._on_timeout()
 
     def fail(self, error: Exception) -> None:
-        """Stop serving after a failure, because the broker's state is no longer safe to acknowledge writes from."""
+        """Stop serving clients after an internal error or a disk failure.
+
+        After a failure the broker's state may be inconsistent, so the server must not acknowledge any more writes.
+        """
         if not self._failed:
             self._failed = True
             self._on_failure(error)
@@ -263,9 +270,10 @@ class EventLoop:
         return ConnId(self._last_id)
 
     def leave(self, conn: ConnId, reason: str) -> None:
-        """Unregister a closed connection and queue the notification for the broker.
+        """Unregister a closed connection, and queue an event that reports the disconnect to the broker.
 
-        Closed connections are processed one at a time, so a mass disconnect does not block the remaining clients.
+        Disconnects are processed one at a time, so that thousands of them cannot block the clients that remain
+        connected.
         """
         del self._connections[conn]
         self._leaving.append(ConnectionClosed(conn, reason))
@@ -318,7 +326,7 @@ class EventLoop:
             case LogLine():
                 self.log.write(effect.level, effect.text)
             case SendPeer():
-                pass  # The routes have not been set up yet.
+                pass  # A message for a peer is dropped if the cluster routes are not set up yet.
             case _:
                 assert_never(effect)
 
@@ -334,7 +342,7 @@ class EventLoop:
         try:
             pending = self._disk.begin_sync()
         except DiskError as error:
-            self._loop.call_soon(self.turn, DiskFailed(str(error)))  # Finish the current event first.
+            self._loop.call_soon(self.turn, DiskFailed(str(error)))  # Report the failure after the current event.
             return
         self._is_syncing = True
         self._syncs.finish(pending, partial(self._synced, tickets))
@@ -349,14 +357,14 @@ class EventLoop:
         self.passwords.matches(asked.digest, asked.password).add_done_callback(report)
 
     async def _reload(self, ticket: int) -> None:
-        """Reload the configuration between two events and report the result to the broker."""
+        """Reload the configuration while no event is being handled, and report the result to the broker."""
         self.turn(Reloaded(ticket, await self.reload()))
 
     def _synced(self, tickets: list[int], error: Exception | None) -> None:
         """Report a completed fsync to the broker and start the next fsync.
 
-        After a failed fsync, all waiting requests are dropped. A later fsync could succeed even though the kernel has
-        discarded the unwritten data.
+        After a failed fsync, all queued fsync requests are dropped. Retrying a failed fsync is unsafe, because the
+        retry can succeed even though the kernel has discarded the unwritten data.
         """
         self._is_syncing = False
         if self._failed:
@@ -376,7 +384,10 @@ class EventLoop:
                 self.turn(DiskSynced(ticket))
 
     def _arm(self, now: Nanos) -> None:
-        """Set the timer for the broker's next deadline. A timer that fires too early is set again."""
+        """Set the event loop timer to the broker's next deadline.
+
+        If the timer fires before the broker's deadline, the timer is set again.
+        """
         due = self.broker.next_deadline()
         if due is None or (self._timer is not None and self._armed_for <= due):
             return

@@ -114,7 +114,7 @@ def _add_end(members: Members, tls: TlsConfig | None) -> None:
 def _end_of(tls: TlsConfig | None) -> Nanos:
     """Return the expiry time of the first certificate, or 0 if the certificate is missing or unreadable.
 
-    An unreadable certificate is reported when the TLS context is created.
+    This function ignores an unreadable certificate, because creating the TLS context reports the same error.
     """
     if tls is None or not tls.pairs():
         return 0

@@ -19,7 +19,7 @@ _FLAGS: Final = {
     "js_raft_delete_range": True,
     "js_snapshot_sources": False,
 }
-"""The feature flags of the matched nats-server release, with their default values (CFG-TOP-012)."""
+"""The feature flags of the nats-server release that refjs emulates, with their default values (CFG-TOP-012)."""
 
 
 def greetings(options: ServerOptions) -> Iterator[tuple[Level, str]]:

@@ -48,7 +48,7 @@ class HandshakeRate:
 
 @final
 class Rejected(asyncio.Protocol):
-    """A rate-limited connection, which is closed as soon as it is accepted."""
+    """A connection that exceeds the TLS handshake rate limit and is closed as soon as it is accepted."""
 
     def __init__(self, client: ClientConnection) -> None:
         self._client = client

@@ -16,7 +16,10 @@ _VERSION: Final = b"xkv1"
 
 @final
 class ServerKeys:
-    """A unique ``Identity`` for this server. ``public`` is the server ID (PRO-INF-002)."""
+    """An ``Identity`` with newly generated signing and encryption keys.
+
+    The public signing key ``public`` is also used as the server ID (PRO-INF-002).
+    """
 
     def __init__(self) -> None:
         self._signing = SigningKey.generate()

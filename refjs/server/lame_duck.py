@@ -18,8 +18,8 @@ _HANDING_OVER: Final[Nanos] = SECOND
 async def retire(node: EventLoop, announcement: Announcement) -> None:
     """Announce lame duck mode, wait for the grace period, and then close the remaining connections.
 
-    The server accepts no new clients, but JetStream stays available until the last client has disconnected. A clustered
-    server first transfers its leaderships to other servers.
+    In lame duck mode the server accepts no new clients, but JetStream stays available until the last client has
+    disconnected. Before it disconnects any clients, a clustered server steps down as the leader of its Raft groups.
     """
     if node.cluster is not None:
         node.hear(Retiring())

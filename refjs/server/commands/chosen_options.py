@@ -21,9 +21,10 @@ _NO_KEY: Final = "TLS Server private key must be present and valid"
 
 
 def read_options(flags: Values, path: str = "") -> ServerOptions:
-    """Read the configuration file ``path`` (default: the file given with ``-c``) and apply the flags on top.
+    """Read the configuration file, then override its settings with the command-line flags.
 
-    Raise ``ConfigError`` if the configuration is invalid.
+    ``path`` defaults to the configuration file that was given with ``-c``. Raise ``ConfigError`` if the configuration
+    is invalid.
     """
     path = path or flags.texts.get("config", "")
     options = over(flags, top.read_config(path, flags.texts.get("store_dir", "")) if path else ServerOptions())
@@ -108,7 +109,8 @@ def _listening(config: ClusterConfig, url: str) -> ClusterConfig:
     if "://" not in url:
         why = "missing protocol scheme" if url.startswith(":") else "first path segment in URL cannot contain colon"
         raise ConfigError(f"parse {go_quote(redacted(url).replace(f':{RANDOM_PORT}', ':0'))}: {why}")
-    # Without this check, an error message could show part of the password as the port.
+    # An unescaped ``/``, ``?`` or ``#`` in a password ends the host part of the URL early. Reject the URL here, so that
+    # an "invalid port" error cannot reveal part of the password.
     if re.search("[/?#].*@", url.partition("://")[2]):
         raise ConfigError(f"parse {go_quote(redacted(url))}: invalid URL")
     host, _, port = re.split("[/?#]", url.partition("://")[2], maxsplit=1)[0].rpartition("@")[2].rpartition(":")

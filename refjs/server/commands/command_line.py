@@ -1,7 +1,7 @@
 """Parses the command line into an action: start a server, or do a one-off task and exit (CFG-CLI).
 
-The parsed flags are kept, because a configuration reload applies them again on top of the file. The configuration
-modules are imported only by the actions that need them.
+The server keeps the parsed flags, because the flags must still override the configuration file after a reload. The
+configuration parser is imported only if the requested action needs a configuration.
 """
 
 from __future__ import annotations

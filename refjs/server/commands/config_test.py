@@ -1,6 +1,7 @@
-"""The ``-t`` flag, which runs the startup checks on a configuration file (CFG-CLI-003).
+"""The ``-t`` flag, which validates a configuration file without starting the server (CFG-CLI-003).
 
-With ``--test_reload``, the command also checks whether a second file can be loaded without a restart.
+With ``--test_reload``, ``refjs serve`` also checks whether a running server could switch to a second configuration file
+without a restart.
 """
 
 from __future__ import annotations

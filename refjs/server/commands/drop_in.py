@@ -1,8 +1,8 @@
 """``refjs install-nats-server``: installs refjs under the name ``nats-server`` for existing test harnesses.
 
-The installed program is a small script that replaces itself with the server. The server therefore keeps the script's
-process ID and names its ports file after the script. The command only replaces or removes a script that it installed
-itself.
+The installed ``nats-server`` is a small script that starts refjs with ``exec``. Because of the ``exec``, the server has
+the same process ID as the script. The ports file, which lists the server's listening ports, is named after the script.
+``refjs install-nats-server`` never replaces or removes a file that refjs did not install.
 """
 
 from __future__ import annotations
@@ -32,9 +32,10 @@ from refjs.cli.main import main
 
 sys.exit(main(["serve", *sys.argv[1:]]))
 """
-"""A script that is valid as both shell and Python code, and works with any interpreter path.
+"""The ``nats-server`` script, which is valid as both shell and Python code and works with any interpreter path.
 
-The shell executes the third line, which runs Python on the same file. Python treats the third line as a string literal.
+When the shell runs the script, the script's third line starts Python on the same file. When Python runs the script, the
+shell command is only an unused string literal.
 """
 _EXECUTABLE: Final = 0o755
 _DONE: Final = 0
@@ -88,7 +89,7 @@ def is_drop_in(path: Path) -> bool:
 
 
 def _write(path: Path) -> None:
-    """Write the script atomically, because the previous version may be running."""
+    """Write the ``nats-server`` script atomically, because an older version of the script may be running."""
     quoted = "'" + sys.executable.replace("'", "'\"'\"'") + "'"
     temporary = path.with_name(f".{PROGRAM}.{os.getpid()}")
     temporary.write_bytes(os.fsencode(_SCRIPT.format(ours=_OURS, python=quoted)))
@@ -97,7 +98,7 @@ def _write(path: Path) -> None:
 
 
 def _unless_found(path: Path) -> str:
-    """Return a hint about PATH, or an empty string if ``nats-server`` already resolves to ``path``."""
+    """Return advice on changing PATH, or an empty string if a shell already finds ``nats-server`` at ``path``."""
     found = shutil.which(PROGRAM)
     if found is not None and Path(found).resolve() == path.resolve():
         return ""

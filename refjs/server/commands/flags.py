@@ -1,8 +1,9 @@
 """nats-server's command-line flags, with their aliases and error messages (CFG-CLI-001 ... CFG-CLI-004).
 
-One table lists every flag, its help text, and whether refjs supports it. The syntax is the same as in nats-server. A
-flag starts with one or two dashes and is written as ``-flag value`` or ``-flag=value``. A boolean flag accepts a value
-only after ``=``. The first argument without a dash ends the flags.
+A table in this module lists every flag, its help text, and whether refjs supports the flag. Command-line flags have the
+same syntax as in nats-server. A flag starts with one or two dashes and is written as ``-flag value`` or
+``-flag=value``. The value of a boolean flag can only be given in the form ``-flag=value``. Flag parsing stops at the
+first argument that does not start with a dash.
 """
 
 from __future__ import annotations
@@ -28,8 +29,8 @@ class Kind(Enum):
 class Flag(NamedTuple):
     """A command-line flag, with its aliases, value type, argument placeholder and help text.
 
-    The last alias is the canonical name of the flag. A flag without help text exists in nats-server but is not
-    supported by refjs.
+    The last of a flag's aliases is the flag's canonical name. An empty help text marks a flag that nats-server has but
+    refjs does not support.
     """
 
     names: tuple[str, ...]
@@ -143,7 +144,7 @@ class Values:
         self.numbers: dict[str, int] = {}
         self.switches: dict[str, bool] = {}
         self.not_served: list[str] = []
-        """The unsupported flags that were given, as the user spelled them."""
+        """The flags on the command line that refjs does not support, spelled as the user typed them."""
         self.tls_optional = False
         """Whether client certificates are optional. A certificate that a client does present is still verified."""
 

@@ -1,10 +1,8 @@
-"""The startup of ``refjs serve``, which runs a one-off action or opens the ports for a server.
+"""The entry point of ``refjs serve``, which starts a server or performs a one-off action such as ``--version``.
 
-Modules are imported lazily, and the code that serves clients is imported after the ports are open. A client that
-connects during startup therefore waits for INFO instead of being refused.
-
-The exit code is 0 after a clean shutdown and 1 if the server cannot start. The exit code is 2 after an internal error,
-a disk failure or SIGQUIT.
+The listening ports are opened first, and most of the server's code is imported afterwards. A client that connects while
+the server is still loading waits for INFO instead of being refused. The exit code is 0 after a clean shutdown and 1 if
+the server cannot start. The exit code is 2 after an internal error, a disk failure or SIGQUIT.
 """
 
 # ruff: noqa: PLC0415 - imports are lazy to speed up startup
@@ -77,7 +75,8 @@ def _serve(options: ServerOptions, flags: Values) -> int:
 
     sockets = Sockets(options.addresses())
     gc.disable()  # Imported modules are never freed, so garbage collection would only slow down startup.
-    # Only HTTPS monitoring uses asyncio's TLS support. Other listeners use the refjs TLS layer.
+    # Avoid loading OpenSSL for the event loop unless monitoring uses HTTPS. All listeners except the HTTPS monitoring
+    # listener use refjs's own TLS code instead of asyncio's.
     if not options.monitor.tls_port:
         with without_openssl():
             import refjs.server.machine.loop  # noqa: F401 - later imports reuse this module

@@ -40,13 +40,13 @@ _SWITCH_SECONDS: Final = 0.001
 _COLLECTIONS: Final = (10_000, 5, 2_000)
 """The garbage collector's thresholds (``gc.set_threshold``).
 
-Full collections are rare, because message handling creates no reference cycles. The other collections are kept small,
-because each collection pauses the server.
+Full garbage collections can be rare, because handling a message creates no reference cycles. The thresholds for young
+objects are low, so that each garbage collection pauses the server only briefly.
 """
 _IDLE_SECONDS: Final = 1
-"""The delay between the first client connection and the start of memory trimming.
+"""How long after the first client connects the server starts returning free memory to the OS.
 
-The delay saves imports in a server that is only probed briefly.
+A server that exits within a second of its first connection never has to set up ``MemoryTrimmer``.
 """
 _ENDING: Final = {signal.SIGINT: CLEAN, signal.SIGQUIT: BROKEN}
 _TRAPPED: Final = {
@@ -62,7 +62,7 @@ _TRAPPED: Final = {
 def serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
     """Run a server until a signal stops it, and return the exit code.
 
-    Each configuration reload applies ``flags`` on top of the file again.
+    After each configuration reload, ``flags`` still override the settings in the configuration file.
     """
     try:
         log = Log(
@@ -113,9 +113,10 @@ async def _serve(server: Server, flags: Values) -> int:
 
 
 def _meet_first_client(server: Server) -> None:
-    """Tune the allocator to retain freed memory, and schedule memory trimming.
+    """Configure the C allocator to keep freed memory for reuse, and schedule the start of ``MemoryTrimmer``.
 
-    The allocator must be tuned before the heap grows. Trimming returns memory to the OS after many clients disconnect.
+    The allocator settings must be applied before client traffic makes the heap grow. ``MemoryTrimmer`` returns free
+    memory to the OS after many clients have disconnected.
     """
     memory.keep_between_turns()
     asyncio.get_running_loop().call_later(_IDLE_SECONDS, _trim_memory, server)
@@ -152,7 +153,7 @@ def _trap_signals(server: Server, flags: Values) -> asyncio.Future[int]:
     for number in _TRAPPED:
         loop.add_signal_handler(number, signals.trapped, number)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, _TRAPPED)  # Deliver the signals that arrived during startup.
-    # Dump the stacks, then call the normal handler.
+    # On SIGQUIT, print the stack of every thread and then call the regular signal handler.
     faulthandler.register(signal.SIGQUIT, all_threads=True, chain=True)
     return signals.ended
 
@@ -172,7 +173,8 @@ class _Signals:
     def trapped(self, number: signal.Signals) -> None:
         """Handle the signal ``number``."""
         if number is signal.SIGTERM:
-            # Defer SIGTERM, because a SIGUSR2 that was sent just before it is delivered after it.
+            # If SIGUSR2 (lame duck mode) and SIGTERM are pending together, SIGTERM can be delivered first. Defer the
+            # handling of SIGTERM, so that a pending SIGUSR2 takes effect before SIGTERM does.
             self._loop.call_soon(self._terminate)
         elif number in _ENDING:
             self._end(_ENDING[number])
@@ -210,8 +212,9 @@ def _reopen_log(log: Log) -> None:
 async def _reload(server: Server, flags: Values, lock: asyncio.Lock) -> str:
     """Reload the configuration file. Return an error message, or an empty string on success.
 
-    If the new configuration is invalid or needs a restart, the server logs the error and keeps the old configuration. A
-    large file can take a second to parse, so reloads run one at a time in a worker thread while clients are served.
+    If the new configuration is invalid or needs a restart, the server logs the error and keeps the old configuration.
+    Parsing a large configuration file can take a second. Reloads run one at a time and parse the file in a worker
+    thread, so that the server keeps serving clients.
     """
     failed = "Failed to reload server configuration"
     if not server.options.config_file:
@@ -266,7 +269,10 @@ def _remove_ports(options: ServerOptions) -> None:
 
 
 def _write_ports(server: Server) -> None:
-    """Write the ports file atomically, because test harnesses read the file as soon as it exists."""
+    """Write the file that lists the server's listening ports.
+
+    The ports file is written atomically, because test harnesses read the file as soon as it exists.
+    """
     if not server.options.ports_file_dir:
         return
     path = _ports_file(server.options)

@@ -1,8 +1,8 @@
 """Splits a configuration file into tokens for maps, arrays, keys and values (CFG-GRM-001).
 
-The lexer is as lenient as nats-server's. A value that does not look like a number is a string. A single ``/`` and an
-extra closing brace are silently ignored. The lexer tracks nesting with an explicit stack, so nesting depth is
-unlimited.
+The configuration lexer tolerates the same syntax mistakes as nats-server's lexer. An unquoted value that does not look
+like a number is read as a string. The lexer silently ignores a stray ``/`` and an extra closing brace. The lexer tracks
+nesting with an explicit stack, so nesting depth is unlimited.
 """
 
 from __future__ import annotations
@@ -55,7 +55,10 @@ def tokenize(text: str) -> list[Token]:
 
 @final
 class _Lexer:
-    """The lexer for one file. Each step reads one item of the current map or array, plus its terminator."""
+    """The lexer for one configuration file.
+
+    Each step of the lexer reads one map entry or array element and the delimiter that follows it.
+    """
 
     def __init__(self, text: str) -> None:
         self._text = Text(text)
@@ -112,7 +115,7 @@ class _Lexer:
                 raise FaultError("Unexpected EOF.")
             text.next()
             text.begin()
-            text.next()  # The character after the slash is always part of the key.
+            text.next()  # After a stray slash, the next character always starts a key.
             self._bare_key()
             return True
         self._key()
@@ -246,9 +249,9 @@ class _Lexer:
         self._end_of_value()
 
     def _close_braces(self) -> None:
-        """Close a pair of braces that groups keys.
+        """Handle the closing brace of a group of keys that is wrapped in braces but is not a map value.
 
-        Each enclosing pair of braces must then either close too or continue after a comma.
+        If the group is nested in another group, the next character must be a comma or another closing brace.
         """
         text = self._text
         self._stack.pop()
@@ -265,7 +268,7 @@ class _Lexer:
             self._stack.pop()
 
     def _close(self) -> None:
-        """Close the current map or array and read the terminator that follows it."""
+        """End the current map or array, and read the delimiter that follows its closing bracket."""
         self._emit_end()
         self._end_of_value()
 
@@ -274,7 +277,7 @@ class _Lexer:
         self._emit(Kind.MAP_END if self._stack.pop() is _In.MAP else Kind.ARRAY_END)
 
     def _end_of_value(self) -> None:
-        """Read the terminator after a value, and close any maps or arrays that end with the value."""
+        """Read the delimiter after a value, such as a comma or the closing bracket of the enclosing map or array."""
         text = self._text
         while True:
             inside = self._stack[-1]

@@ -1,7 +1,7 @@
 """Parses configuration tokens into nested values, resolving variables and includes (CFG-GRM-004, CFG-GRM-005).
 
-A value belongs to the most recent key, even if braces appear between the key and the value. If a key is repeated, the
-last value wins.
+The parser assigns each value to the last key that it read, even if braces appear between the key and the value. If a
+key is repeated, the last value wins.
 """
 
 from __future__ import annotations
@@ -24,13 +24,16 @@ _LEAP_YEAR: Final = 2000
 _TRUE: Final = frozenset(("true", "yes", "on"))
 _INT64_LIMIT: Final = 1 << 63
 _KEY: Final = "pk"
-"""The placeholder key under which the value of an environment variable is parsed."""
+"""A dummy key, which lets the value of an environment variable be parsed as a ``key=value`` line."""
 
 _DEPTH_MAX: Final = 100
 
 
 class _Outer(NamedTuple):
-    """The included files and environment variables that are currently being parsed, used to detect cycles."""
+    """The chain of included files and environment variables that the parser is currently expanding.
+
+    The parser uses the chain to detect circular includes and circular variable references.
+    """
 
     files: tuple[str, ...] = ()
     variables: tuple[str, ...] = ()
@@ -67,9 +70,10 @@ def _parse_file(path: str, environment: Mapping[str, str], outer: _Outer) -> dic
 
 
 def strange_encoding(data: bytes, path: str) -> str:
-    """Return a hint if the file has a byte-order mark or is UTF-16 or UTF-32, and an empty string otherwise.
+    """Return a hint for the user if a configuration file has a byte-order mark or is UTF-16 or UTF-32.
 
-    The parse error alone would not reveal that the encoding is the problem.
+    Return an empty string if the file's encoding looks normal. Without the hint, the user would see a syntax error that
+    does not mention the file's encoding.
     """
     encoding = encoding_of(data)
     if encoding == "utf-8-sig":
@@ -81,7 +85,7 @@ def strange_encoding(data: bytes, path: str) -> str:
 
 @final
 class _Parser:
-    """Builds the values of one file or one environment variable."""
+    """Builds configuration values from the tokens of one file or one environment variable."""
 
     def __init__(self, path: str, environment: Mapping[str, str], outer: _Outer) -> None:
         self._path = path

@@ -11,7 +11,7 @@ _END_OF_STRING: Final = frozenset(BLANKS + NEWLINES + ",;]}'" + END)
 _END_OF_NUMBER: Final = frozenset(BLANKS + NEWLINES + ",;}" + END)
 _PLAIN: Final = re.compile(r"[^ \t\n\r,;\]}'\\\0]+")
 _PLAIN_IN_QUOTES: Final = re.compile(r'[^"\\\n\0]+')
-"""Patterns for runs of ordinary characters in an unquoted string and in a double-quoted string."""
+"""Regular expressions that match characters without special meaning in unquoted and double-quoted strings."""
 _BOOLEANS: Final = frozenset(("true", "yes", "on", "false", "no", "off"))
 _ESCAPES: Final = {"t": "\t", "n": "\n", "r": "\r", '"': '"', "\\": "\\"}
 _ALLOWED: Final = 'Only the following escape characters are allowed: \\xXX, \\t, \\n, \\r, \\", \\\\.'
@@ -28,10 +28,11 @@ class FaultError(Exception):
 
 
 class EndError(Exception):
-    """The file ends in a string, right after the opening quote or an escape sequence.
+    """The configuration file ends inside a string, directly after the opening quote or an escape sequence.
 
-    The tokens before the string remain valid. The reported position is the start of the string plus ``escaped``
-    columns. ``escaped`` counts the characters that follow the backslashes in the string's escape sequences.
+    The lexer keeps the tokens that it read before the unterminated string. The end of the file is reported ``escaped``
+    columns after the start of the unterminated string. ``escaped`` is the total length of the string's escape
+    sequences, not counting the backslashes.
     """
 
     def __init__(self, escaped: int) -> None:

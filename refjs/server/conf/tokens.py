@@ -18,10 +18,9 @@ SPACES: Final = (
     f"{BLANKS}{NEWLINES}\v\f\x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a"
     "\u2028\u2029\u202f\u205f\u3000"
 )
-"""The whitespace allowed around keys.
+"""The whitespace characters that may surround a key in a configuration file.
 
-Around a value, only spaces and tabs count as whitespace, and other whitespace characters are part of the value
-(CFG-GRM-001).
+Only spaces and tabs are skipped around a value, and any other whitespace becomes part of the value (CFG-GRM-001).
 """
 
 
@@ -48,9 +47,10 @@ class Kind(Enum):
 @final
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A token and its position in the file.
+    """A token and its position in the configuration file.
 
-    ``column`` counts bytes from the preceding newline, so columns start at 0 on the first line and at 1 on later lines.
+    ``column`` is the distance in bytes from the preceding newline character. Columns start at 0 on the first line of a
+    file and at 1 on every later line.
     """
 
     kind: Kind
@@ -123,11 +123,11 @@ class Text:
         self.take(_REST_OF_LINE)
 
     def taken(self) -> str:
-        """Return the characters of the current token so far."""
+        """Return the characters that have been consumed since the start of the current token."""
         return self._text[self._start : self.position]
 
     def token(self, kind: Kind, text: str) -> Token:
-        """Return a token whose position is the one marked by the last call to ``begin``."""
+        """Return a token that starts at the position recorded by the last call to ``begin``."""
         if self._plain:
             column = self._start - self._start_of_its_line
         else:

@@ -34,8 +34,8 @@ class Date:
 class Value:
     """A configuration value and its source location.
 
-    ``location`` is the position of the key, or the position of the value itself for an array element. ``used`` is true
-    if a variable refers to the value.
+    For a map entry, ``location`` is the position of the key. For an array element, ``location`` is the position of the
+    element. ``used`` is true if the configuration refers to this value as a ``$variable``.
     """
 
     content: Content

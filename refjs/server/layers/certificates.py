@@ -17,7 +17,7 @@ _NAMES: Final = {
     NameOID.POSTAL_CODE: "POSTALCODE",
     NameOID.EMAIL_ADDRESS: "EMAILADDRESS",
 }
-"""The attributes that ``cryptography`` prints as numeric OIDs, with the names used in configuration files."""
+"""Maps certificate attributes that ``cryptography`` prints as numeric OIDs to their names in configuration files."""
 _USUAL: Final = (
     NameOID.SERIAL_NUMBER,
     NameOID.COMMON_NAME,
@@ -39,7 +39,7 @@ class Names(NamedTuple):
     subject: str
     """The certificate subject, formatted as in nats-server."""
     subject_forms: tuple[str, ...]
-    """Alternative RFC 4514 forms of the subject, with progressively fewer attributes."""
+    """Alternative RFC 4514 strings for the certificate's subject, each with fewer attributes than the one before."""
     emails: tuple[str, ...]
     dns_names: tuple[str, ...]
     uris: tuple[str, ...]
@@ -89,9 +89,10 @@ def end_of(certificate_pem: bytes) -> Nanos:
 
 
 def _shown(name: x509.Name) -> str:
-    """Format a distinguished name in nats-server's order.
+    """Format an X.509 distinguished name with its attributes in the same order as nats-server.
 
-    The standard attributes come first. Any other attributes follow with DER-encoded values.
+    Standard attributes such as CN and O are printed first. Non-standard attributes are printed last, with DER-encoded
+    values.
     """
     usual = [[each for each in name if each.oid == kind] for kind in _USUAL]
     parts = ["+".join(map(_text, each[-1:] if each[0].oid in _SINGLE else each)) for each in usual if each]
@@ -100,9 +101,10 @@ def _shown(name: x509.Name) -> str:
 
 
 def _forms(name: x509.Name) -> tuple[str, ...]:
-    """Return the user names that can match a certificate subject.
+    """Return every string that a configured user name may use to match a certificate's subject.
 
-    ``rfc4514_string`` alone is not enough, because it supports few of the attribute names used in configurations.
+    The ``rfc4514_string`` method is not sufficient, because it knows only a few of the attribute names that
+    configuration files use.
     """
     every = frozenset(each.oid for each in name)
     forms = [name.rfc4514_string()]

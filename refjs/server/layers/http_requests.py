@@ -18,7 +18,10 @@ _BEYOND_ASCII: Final = re.compile(rb"[\x80-\xff]")
 
 @final
 class RequestReader:
-    """Parses one HTTP request. The body is discarded, and any bytes after the body belong to the next request."""
+    """Parses one HTTP request.
+
+    The request body is discarded, and any bytes after the body belong to the next request.
+    """
 
     def __init__(self) -> None:
         self._connection = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEAD_MAX)

@@ -73,7 +73,7 @@ def server_context(config: TlsConfig) -> ssl.SSLContext:
 def client_context(config: TlsConfig) -> ssl.SSLContext:
     """Return the client-side SSL context for ``config``. Raise ``TlsConfigError`` if the settings are invalid."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.hostname_checks_common_name = False  # Like Go, match only subject alternative names.
+    context.hostname_checks_common_name = False  # As in Go, verify the host against subject alternative names only.
     _restrict(context, config)
     _load_pairs(context, config.pairs())
     load_authorities(context, config, ssl.Purpose.SERVER_AUTH)
@@ -99,9 +99,10 @@ def _server_context(config: TlsConfig, pairs: Sequence[tuple[str, str]]) -> ssl.
 
 
 def _load_pairs(context: ssl.SSLContext, pairs: Sequence[tuple[str, str]]) -> None:
-    """Load the first certificate of each key type into the context, so that the peer can use a type it supports.
+    """Load the first certificate of each key type, such as RSA or ECDSA, into an SSL context.
 
-    OpenSSL stores one certificate per key type, and would keep the last one if all of them were loaded.
+    With several key types loaded, OpenSSL can pick a certificate that the peer supports. An OpenSSL context holds only
+    one certificate per key type, so loading a second RSA certificate would replace the first.
     """
     if len(pairs) == 1:
         load_pair(context, *pairs[0])
@@ -140,12 +141,15 @@ def knows_cipher(name: str) -> bool:
 
 
 def knows_curves(curves: Sequence[str]) -> bool:
-    """Return whether the curve list is supported. The list must contain no curve, one curve or all four curves."""
+    """Return whether refjs can apply the configured list of elliptic curves.
+
+    refjs supports an empty curve list, a single curve, or all four of the curves that nats-server offers.
+    """
     return not curves or frozenset(_CURVES).issubset(curves) or (len(curves) == 1 and curves[0] in _CURVES)
 
 
 def _set_curves(context: ssl.SSLContext, curves: Sequence[str]) -> None:
-    """Restrict the key exchange if a single curve is configured.
+    """Restrict the TLS key exchange to one elliptic curve, if the configuration lists exactly one.
 
     By default, OpenSSL offers all four of the curves that nats-server supports.
     """
@@ -184,7 +188,7 @@ def _chooser(
 ) -> Callable[[ssl.SSLSocket | ssl.SSLObject, str, ssl.SSLContext], None]:
     """Return an SNI callback that selects the certificates for the host name that the client requested.
 
-    If no certificate matches the name, the default context is used.
+    If no certificate matches the requested host name, the default SSL context is used.
     """
 
     def choose(session: ssl.SSLSocket | ssl.SSLObject, wanted: str | None, _context: ssl.SSLContext) -> None:
@@ -255,7 +259,10 @@ def failure_text(error: ssl.SSLError) -> str:
 
 @final
 class TlsSettings:
-    """A ``tls`` block and its SSL context. New connections use these settings until a reload replaces them."""
+    """A ``tls`` configuration block and the SSL context built from it.
+
+    New connections use the same TLS settings until the configuration is reloaded.
+    """
 
     def __init__(self, config: TlsConfig) -> None:
         """Load the certificate and key files. Raise ``TlsConfigError`` if a file is missing or invalid."""

@@ -1,7 +1,8 @@
 """Client-side TLS for outbound connections to leaf node hubs and cluster peers.
 
-The connection is plaintext until ``secure`` performs the handshake. As in ``tls_layer``, OpenSSL works on memory
-buffers. This approach works with any event loop, and closing does not wait for the peer.
+An outbound connection is unencrypted until ``secure`` performs the TLS handshake. OpenSSL reads and writes memory
+buffers instead of the socket, as it does in ``tls_layer``. Memory buffers work with any event loop, and let a
+connection close without waiting for the peer's TLS shutdown.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ _READ_SIZE: Final = 1 << 18
 class TlsClientLayer(Layer):
     """The client side of a TLS session. ``state`` describes the session, and ``failure`` holds any TLS error.
 
-    With TLS 1.3, a rejected client certificate is reported through ``failure``, because the rejection arrives after the
-    client has finished its handshake.
+    In TLS 1.3, the client finishes its handshake before the server has checked the client's certificate. If a TLS 1.3
+    server rejects the certificate, the error is stored in ``failure`` instead of being raised by the handshake.
     """
 
     def __init__(self, upper: Upper) -> None:
@@ -50,7 +51,7 @@ class TlsClientLayer(Layer):
         self._upper.arrived(self)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Notify the upper layer that the connection is closed. A handshake in progress fails."""
+        """Notify the protocol above this layer that the connection is closed, and fail any unfinished handshake."""
         if self._handshake_done is not None and not self._handshake_done.done():
             self._handshake_done.set_exception(ConnectionResetError("TLS handshake error: EOF"))
         self._upper.connection_lost(exc)
@@ -66,7 +67,7 @@ class TlsClientLayer(Layer):
     # -- reading and writing ---------------------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        """Forward plaintext, continue the handshake or decrypt the data, depending on the TLS state."""
+        """Pass on unencrypted data, continue the TLS handshake or decrypt the data, depending on the TLS state."""
         session = self._session
         if session is None:
             self._upper.data_received(data)

@@ -1,6 +1,6 @@
 """Loads the certificate, key and CA files of a ``tls`` block, with nats-server's error messages.
 
-The files are inspected before loading, because OpenSSL's errors do not say which file is invalid or why.
+refjs checks each PEM file before OpenSSL loads it, because OpenSSL's errors do not say which file is invalid or why.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
     if fault:
         raise _refused(f"tls: {fault}")
     try:
-        # Pass an empty password. Otherwise OpenSSL would prompt for one on the terminal and block a reloading server.
+        # Pass an empty password for the private key. Without a password, OpenSSL would prompt on the terminal for an
+        # encrypted key, which would block the server during a reload.
         context.load_cert_chain(cert_file, key_file, password="")
     except (ssl.SSLError, OSError) as error:
         if isinstance(error, ssl.SSLError) and error.reason == _MISMATCH:

@@ -1,8 +1,9 @@
 """Server-side TLS. The handshake happens before INFO, after INFO, or only if the client starts it (PRO-AUT-012).
 
-OpenSSL works on memory buffers (``ssl.MemoryBIO``), so the layer runs on any event loop and can inspect the first byte
-from the client. With ``allow_non_tls``, the first byte shows whether the client continues in plaintext. The first byte
-also distinguishes a client that never starts a required handshake from a client whose handshake fails.
+OpenSSL reads and writes memory buffers (``ssl.MemoryBIO``) instead of the socket. Memory buffers work with any event
+loop, and let the server inspect the first byte that a client sends. With ``allow_non_tls``, the client's first byte
+shows whether the client is starting a TLS handshake or sending plaintext. If TLS is required, the client's first byte
+lets the server distinguish a client that does not use TLS from a failed handshake.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ class TlsLayer(Layer):
         self._state = _State.UNDECIDED
         self._timer: asyncio.TimerHandle | None = None
         self._held: list[bytes] = []
-        """Data written between INFO and the end of the handshake, which is held until it can be encrypted."""
+        """The outgoing data that is queued after the initial INFO until the TLS handshake has completed."""
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
 
@@ -88,7 +89,7 @@ class TlsLayer(Layer):
             self._begin()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Notify the upper layer that the connection is closed. A handshake in progress fails."""
+        """Notify the protocol above this layer that the connection is closed, and fail any unfinished handshake."""
         self._disarm()
         if self._state is _State.HANDSHAKE:
             ended = "unexpected EOF" if self._begun else "EOF"
@@ -109,7 +110,7 @@ class TlsLayer(Layer):
     # -- reading and writing ---------------------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        """Forward plaintext, continue the handshake or decrypt the data, depending on the TLS state."""
+        """Pass on unencrypted data, continue the TLS handshake or decrypt the data, depending on the TLS state."""
         match self._state:
             case _State.UNDECIDED:
                 self._decide(data)
@@ -124,9 +125,10 @@ class TlsLayer(Layer):
                 pass
 
     def write(self, data: bytes) -> None:
-        """Encrypt and write ``data``. The initial INFO and all data on a plaintext connection are not encrypted.
+        """Write ``data`` to the client, encrypting it if the connection uses TLS.
 
-        Data written after the TLS session has ended is discarded.
+        An INFO line that is sent before the TLS handshake is not encrypted. Data written after the TLS session has
+        ended is discarded.
         """
         match self._state:
             case _State.SECURED:
@@ -166,7 +168,7 @@ class TlsLayer(Layer):
     # -- the handshake ------------------------------------------------------------------------------------------
 
     def _greet(self) -> None:
-        """Send INFO in plaintext, then expect the handshake unless TLS is optional."""
+        """Send INFO unencrypted, then wait for the client's TLS handshake unless TLS is optional."""
         self._greeted = True
         self._upper.greet(None)
         if self._state is _State.UNDECIDED and self._start is not TlsStart.IF_ASKED:

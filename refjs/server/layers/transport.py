@@ -1,9 +1,10 @@
 """The interfaces for stacking TLS and WebSocket layers between a socket and the NATS protocol.
 
-Each layer acts as the asyncio protocol of the layer below and as the transport of the layer above. A plain TCP
-connection has no layers and therefore no overhead. ``Upper`` is the interface of the connection above a layer. A new
-connection is reported in two steps (``arrived`` and ``greet``), because a layer may have to finish a handshake before
-data can be sent.
+Each TLS or WebSocket layer acts as the asyncio protocol of the layer below and as the transport of the layer above. A
+plain TCP connection uses no TLS or WebSocket layer, so the layering adds no overhead to plain TCP. ``Upper`` is the
+interface through which a layer calls the NATS connection above it. A layer calls ``arrived`` when the socket is
+accepted, and calls ``greet`` when data may be sent. The two calls are separate because a TLS or WebSocket handshake may
+have to finish in between.
 """
 
 from __future__ import annotations
@@ -18,10 +19,10 @@ from refjs.types.log_line import Level
 
 @runtime_checkable
 class Transport(Protocol):
-    """The transport methods that refjs uses. uvloop's transports are not subclasses of asyncio's.
+    """The methods of an asyncio transport that refjs uses. uvloop's transports are not subclasses of asyncio's.
 
-    Both asyncio and uvloop transports accept these calls during and after closing, and tolerate being paused or resumed
-    twice.
+    With both asyncio and uvloop, every method of this interface can safely be called on a closing or closed transport.
+    Pausing or resuming a transport twice in a row is also safe.
     """
 
     def write(self, data: bytes) -> None:
@@ -47,10 +48,13 @@ class Transport(Protocol):
 
 
 class Upper(Protocol):
-    """The interface that a layer uses to call the connection or layer above it."""
+    """The interface through which a TLS or WebSocket layer calls the connection or layer above it."""
 
     def arrived(self, transport: Transport) -> None:
-        """Register the connection. Writing is not allowed until ``greet`` is called."""
+        """Register the new connection with the server.
+
+        No data may be written to the connection until ``greet`` is called.
+        """
 
     def greet(self, tls: TlsState | None) -> None:
         """Start the protocol. ``tls`` is set if the TLS handshake has already completed."""
@@ -72,7 +76,10 @@ class Upper(Protocol):
 
 
 class Layer(asyncio.Protocol):
-    """The base class for layers. By default, each transport call is forwarded to the transport below."""
+    """The base class for the TLS and WebSocket layers.
+
+    By default, a layer forwards each ``Transport`` method call to the transport that it wraps.
+    """
 
     _put = 0
 
@@ -86,7 +93,7 @@ class Layer(asyncio.Protocol):
         """Encode ``data`` for this layer and write the result."""
 
     def closing(self, reason: str) -> None:
-        """Prepare for closing, for example by sending a close frame that contains ``reason``."""
+        """Prepare to close the connection, for example by sending a WebSocket close frame with ``reason``."""
 
     def get_write_buffer_size(self) -> int:
         """Return the number of bytes in the write buffer."""
@@ -113,10 +120,10 @@ class Layer(asyncio.Protocol):
         self.lower.abort()
 
     def put(self, data: bytes) -> None:
-        """Write ``data`` unchanged to the transport below."""
+        """Write ``data`` to the underlying transport without encoding it."""
         self.lower.write(data)
         self._put += len(data)
 
     def handed_over(self) -> int:
-        """Return the total bytes passed to the socket transport, measured after all layers have encoded them."""
+        """Return the total number of bytes written to the socket, measured after TLS and WebSocket encoding."""
         return self.lower.handed_over() if isinstance(self.lower, Layer) else self._put

@@ -1,7 +1,7 @@
 """The client side of a WebSocket, used for leaf node connections to a hub's WebSocket port (LEAF-CON-009).
 
-wsproto handles the upgrade request, framing and masking. Message boundaries are ignored, and the payloads form a single
-byte stream.
+The wsproto library handles the upgrade request, framing and masking. WebSocket message boundaries are ignored, and the
+payloads of all messages form a single byte stream.
 """
 
 from __future__ import annotations
@@ -50,10 +50,10 @@ class WebSocketClientLayer(Layer):
         self.put(self._socket.send(Request(host=self._host, target=_PATH, extensions=self._extensions)))
 
     def secured(self, tls: TlsState) -> None:
-        """Do nothing, because this side starts the TLS handshake itself and needs no notification."""
+        """Do nothing, because a WebSocket client starts TLS itself and need not be notified of the handshake."""
 
     def log(self, level: Level, text: str) -> None:
-        """Log a message from the lower layer, prefixed with the connection's name."""
+        """Log a message from the TLS layer, prefixed with the connection's name."""
         self._upper.log(level, text)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -96,4 +96,4 @@ class WebSocketClientLayer(Layer):
             try:
                 self.put(self._socket.send(CloseConnection(1000, reason)))
             except LocalProtocolError:
-                return  # The hub sent its close frame first.
+                return  # The hub has already sent its own WebSocket close frame.

@@ -15,9 +15,9 @@ from wsproto.extensions import Extension, PerMessageDeflate
 from wsproto.frame_protocol import CloseReason, Frame, FrameDecoder, FrameProtocol, Opcode, ParseFailed, RsvBits
 
 _SLICE: Final = 1 << 14
-"""The number of bytes to decompress at a time.
+"""The number of compressed bytes to decompress in one step.
 
-A decompression bomb can expand one slice by a factor of at most about 1,000.
+Deflate expands data at most about 1,000-fold, so a decompression bomb can use only a bounded amount of memory per step.
 """
 _END_OF_MESSAGE: Final = b"\0\0\xff\xff"
 """The trailing bytes that a sender removes from each compressed message (RFC 7692, section 7.2.1)."""
@@ -46,17 +46,20 @@ _STATUS: Final = {
     "Server Shutdown": CloseReason.GOING_AWAY,
     "Stale Connection": CloseReason.GOING_AWAY,
 }
-"""The WebSocket close status for each close reason. No close frame is sent for any other reason."""
+"""Maps the server's reasons for closing a connection to WebSocket close status codes.
+
+If a reason is not in this table, the server closes the connection without a WebSocket close frame.
+"""
 
 
 class ReceivedFrames(NamedTuple):
-    """The result of decoding one read: the payload bytes, the frames to reply with, and whether to close."""
+    """The result of decoding one chunk of WebSocket data: the payload, any reply frames, and whether to close."""
 
     data: bytes
     answer: bytes
     ended: bool
     fault: str
-    """The peer's protocol violation, or an empty string if the peer closed cleanly or is still connected."""
+    """A description of the peer's WebSocket protocol violation, or an empty string if there was none."""
 
 
 @final
@@ -74,7 +77,10 @@ class Frames:
         self._in_message = False
 
     def receive(self, data: bytes) -> ReceivedFrames:
-        """Decode received bytes. This method must not be called again after it has reported the end of the stream."""
+        """Decode bytes that were received on the WebSocket.
+
+        Do not call ``receive`` again after it has reported that the connection must close.
+        """
         stream: list[bytes] = []
         answers: list[bytes] = []
         for start in range(0, len(data), _SLICE):
@@ -86,7 +92,10 @@ class Frames:
         return ReceivedFrames(b"".join(stream), b"".join(answers), ended=False, fault="")
 
     def _take(self, stream: list[bytes], answers: list[bytes]) -> tuple[str, bytes] | None:
-        """Process the buffered frames. If the connection must close, return the error text and the close frame."""
+        """Decode the buffered WebSocket frames.
+
+        If the connection must close, return the error text and the close frame to send.
+        """
         try:
             while (frame := self._decoder.process_buffer()) is not None:
                 payload = frame.payload
@@ -102,7 +111,10 @@ class Frames:
         return None
 
     def frame(self, data: bytes) -> bytes:
-        """Encode ``data`` as one binary message. Larger messages are compressed if compression was negotiated."""
+        """Encode ``data`` as one binary WebSocket message.
+
+        If compression was negotiated, all but very small messages are compressed.
+        """
         protocol = self._deflated if self._compressed and len(data) > _NOT_WORTH_DEFLATING else self._plain
         return bytes(protocol.send_data(data))
 
@@ -127,9 +139,10 @@ class Frames:
 
 @final
 class _Inflate(Extension):
-    """Decompression for permessage-deflate without context takeover.
+    """Decompression for the WebSocket extension permessage-deflate, without context takeover.
 
-    wsproto's own extension loses the compression state if a control frame arrives between the fragments of a message.
+    The wsproto library's own decompressor loses its state if a control frame arrives between the fragments of a
+    message.
     """
 
     name = "permessage-deflate"
@@ -137,7 +150,7 @@ class _Inflate(Extension):
     def __init__(self, max_payload: Callable[[], int]) -> None:
         self._max_payload = max_payload
         self._room = 0
-        """The number of bytes by which the current message may still grow."""
+        """The number of further bytes that the current message may decompress to before it exceeds the size limit."""
         self._control = False
         self._message: zlib._Decompress | None = None
         """The decompressor for the current message, or None if the message is not compressed."""
@@ -203,7 +216,7 @@ def _close(status: int, reason: str) -> bytes:
 
 
 def _close_reply(payload: bytes) -> tuple[str, bytes]:
-    """Validate a close frame and return the error text and the reply. A valid close frame is echoed."""
+    """Validate a close frame from the peer, and return any error text and the close frame to send in reply."""
     if not payload:
         return "", bytes((0x80 | Opcode.CLOSE, 0))
     if len(payload) == 1:

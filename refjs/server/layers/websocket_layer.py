@@ -1,7 +1,7 @@
 """The server side of a WebSocket, which handles HTTP until the upgrade and frames afterwards (CFG-WS-001).
 
-The layer runs over plain TCP, or over a TLS layer that performs its handshake first. The connection is reported to the
-broker only after the upgrade has completed.
+A WebSocket runs over plain TCP, or over TLS after the TLS handshake has completed. The broker is notified of a
+WebSocket connection only after the HTTP upgrade has completed.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _NO_HOST: Final = "Missing mandatory Host: header"
 
 
 class Welcome(Protocol):
-    """A factory for the connection that runs over an upgraded WebSocket."""
+    """A factory that creates the NATS connection after a WebSocket upgrade has succeeded."""
 
     def __call__(self, *, leaf: bool, cookies: Cookies | None) -> Upper | None:
         """Return a client or leaf node connection, or None if the server does not accept that connection type."""
@@ -37,7 +37,10 @@ class Welcome(Protocol):
 
 @final
 class WebSocketLayer(Layer):
-    """One connection to the WebSocket listener. With TLS, this class is also the ``Upper`` of the TLS layer."""
+    """One connection to the WebSocket listener.
+
+    If the listener uses TLS, the TLS layer passes decrypted data to this class through the ``Upper`` interface.
+    """
 
     def __init__(
         self,
@@ -47,7 +50,10 @@ class WebSocketLayer(Layer):
         waiting: set[WebSocketLayer],
         max_payload: Callable[[], int],
     ) -> None:
-        """Create the layer, which stays in the set ``waiting`` until the connection is upgraded or closed."""
+        """Create the WebSocket layer for one connection.
+
+        The layer adds itself to the set ``waiting`` until the HTTP upgrade succeeds or the connection closes.
+        """
         self._config = config
         self._max_payload = max_payload
         self._welcome = welcome

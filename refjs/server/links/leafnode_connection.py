@@ -32,7 +32,7 @@ class LeafConnection(SocketConnection):
         self._host.turn(TlsEstablished(self._conn, tls))
 
     def data_received(self, data: bytes) -> None:
-        """Parse received data and pass the operations to the broker, in one event per read."""
+        """Parse data from a leaf node, and pass all operations in the data to the broker as a single event."""
         operations = self._parser.feed(data) if not self._closing else []
         if operations:
             if self._host.tracer is not None:
@@ -42,11 +42,11 @@ class LeafConnection(SocketConnection):
 
 @final
 class HubConnection(SocketConnection):
-    """An outbound connection to a hub.
+    """An outbound leaf node connection to a hub.
 
-    The hub sends INFO first, an optional TLS handshake follows, and then the broker replies. The future ``greeting``
-    receives the hub's INFO. When the connection closes, the future ``over`` receives the minimum delay before
-    reconnecting.
+    The hub sends INFO first, and this server replies with CONNECT after an optional TLS handshake. The future
+    ``greeting`` is resolved with the hub's INFO. When the connection closes, the future ``over`` is resolved with the
+    minimum delay before reconnecting.
     """
 
     tag = "lid"
@@ -64,10 +64,10 @@ class HubConnection(SocketConnection):
         self._early: list[LeafOperation] = []
 
     def greet(self, tls: TlsState | None) -> None:
-        """Do nothing, because the hub sends the first message."""
+        """Do nothing, because a leaf node must wait for the hub's INFO before it sends anything."""
 
     def secured(self, tls: TlsState) -> None:
-        """Do nothing, because this side starts the TLS handshake itself and needs no notification."""
+        """Do nothing, because the leaf node starts TLS itself and need not be notified of the handshake."""
 
     def join(self, remote: LeafRemoteOptions, info: LeafInfo, tls: TlsState | None) -> None:
         """Report the connection to the broker, which replies to the hub's INFO. ``tls`` is None without TLS."""
@@ -77,14 +77,17 @@ class HubConnection(SocketConnection):
             self._host.turn(LeafReceived(self._conn, self._early))
 
     def data_received(self, data: bytes) -> None:
-        """Parse received data. The first INFO resolves ``greeting``, and all other operations go to the broker."""
+        """Parse data from the hub.
+
+        The hub's first INFO resolves the future ``greeting``, and all other operations are passed to the broker.
+        """
         operations = self._parser.feed(data) if not self._closing else []
         if not operations:
             return
         if self._host.tracer is not None:
             self._host.tracer.incoming_of_leaf(self._name, operations)
         if self._joined:
-            if data.find(b"INFO ") >= 0:  # A byte search is much faster than checking each operation.
+            if data.find(b"INFO ") >= 0:  # Searching the raw bytes for INFO is faster than checking each operation.
                 self._learn(operations)
             self._host.turn(LeafReceived(self._conn, operations))
             return

@@ -1,4 +1,4 @@
-"""Reload rules for the leaf node block, where only adding, removing or disabling remotes is allowed (CFG-RLD-004)."""
+"""Rules for reloading the ``leafnodes`` block. A reload may only add, remove or disable remotes (CFG-RLD-004)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ RemoteKey: TypeAlias = "tuple[tuple[str, ...], str]"
 
 
 def key_of(remote: LeafRemote) -> RemoteKey:
-    """Return the key that identifies a remote across reloads."""
+    """Return the key that identifies a leaf node remote across configuration reloads."""
     return remote.urls, remote.account or GLOBAL
 
 
@@ -70,7 +70,7 @@ def refusals(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
 
 
 def _rest(before: LeafConfig, after: LeafConfig) -> bool:
-    """Return whether the configurations differ in more than added, removed, enabled or disabled remotes."""
+    """Return whether two leaf node configurations differ, ignoring added, removed, enabled and disabled remotes."""
     known = {key_of(remote): remote for remote in before.remotes}
     same = all(_enabled(known.get(key_of(remote), remote)) == _enabled(remote) for remote in after.remotes)
     return not same or _without_remotes(before) != _without_remotes(after)
@@ -85,7 +85,7 @@ def _without_remotes(config: LeafConfig) -> LeafConfig:
 
 
 def changes(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
-    """Yield the log lines for remotes that were enabled, disabled or removed."""
+    """Yield the log lines for leaf node remotes that a reload enabled, disabled or removed."""
     before, after = old or LeafConfig(), new or LeafConfig()
     wanted = {key_of(remote): remote for remote in after.remotes}
     for remote in before.remotes:

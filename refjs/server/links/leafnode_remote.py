@@ -132,7 +132,7 @@ class Urls:
 
 
 def _read_url(text: str) -> Url:
-    """Parse a hub URL. Every scheme other than ``ws`` and ``wss`` connects over TCP."""
+    """Parse the URL of a hub. Any scheme except ``ws`` and ``wss`` selects TCP instead of WebSocket."""
     url = server_url(text)
     if url is None:
         raise StartError(f'error parsing leafnode url ["{redacted(text)}"]')
@@ -167,18 +167,18 @@ class HubRemote:
         self._task = asyncio.create_task(self._run())
 
     def rest(self) -> None:
-        """Stop reconnecting, but keep the current connection open."""
+        """Stop reconnecting to the hub, but keep the current connection open."""
         if self._task is not None:
             self._task.cancel()
 
     def stop(self) -> None:
-        """Stop reconnecting and close the current connection."""
+        """Stop reconnecting to the hub and close the current connection."""
         self.rest()
         if self._connection is not None:
             self._connection.close("Client Closed")
 
     def view(self) -> RemoteView:
-        """Return the monitoring data for this remote."""
+        """Return the monitoring data for this leaf node remote."""
         is_connected = self._connection is not None and not self._connection.over.done()
         urls = tuple(_PASSWORD.sub("//\\1:xxxxx@", url) for url in self._remote.urls)
         return RemoteView(self._remote.account or GLOBAL, urls, is_connected)
@@ -240,9 +240,10 @@ class HubRemote:
         return url.scheme not in _WEB and (self._remote.tls is not None or url.scheme == "tls" or info.tls_required)
 
     def _report(self, url: Url, error: Exception) -> None:
-        """Log a failed connection attempt.
+        """Log a failed attempt to connect to the hub.
 
-        The first failure and every 3,600th failure are logged as errors. All other failures are logged at debug level.
+        The first failed attempt and every 3,600th failed attempt are logged as errors. Failed attempts that are not
+        logged as errors are logged at debug level.
         """
         self._attempts += 1
         level = Level.ERROR if self._attempts == 1 or self._attempts % _REPORTED_EVERY == 0 else Level.DEBUG

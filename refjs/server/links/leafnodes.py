@@ -21,15 +21,15 @@ from refjs.types.log_line import Level
 
 _LOCAL: Final = ("127.", "[::1]")
 UNCOMPRESSED: Final = ("", "off", "disabled", "accept")
-"""The values of the ``compression`` setting that do not require compression."""
+"""The values of the leaf node ``compression`` setting that allow an uncompressed connection."""
 
 
 @final
 class LeafNodes:
-    """The leaf node listener and remotes of a server.
+    """A server's listener for inbound leaf nodes and its outbound connections to hubs.
 
-    The constructor binds the socket, so that the port is known before it is advertised. ``open`` starts accepting
-    connections after the broker has been created.
+    The constructor binds the listening socket, so that the server knows the actual port before advertising it. ``open``
+    starts accepting connections after the broker has been created.
     """
 
     def __init__(self, config: LeafConfig, server: ServerOptions, sockets: Sockets) -> None:
@@ -49,7 +49,7 @@ class LeafNodes:
             self.port = bound_port(self._socket)
 
     def check(self, server: ServerOptions) -> None:
-        """Raise ``StartError`` if a configured remote has an invalid URL or an unknown local account."""
+        """Raise ``StartError`` if a configured leaf node remote has an invalid URL or an unknown local account."""
         names = {GLOBAL, *(account.name for account in server.security.accounts)}
         for remote in (server.leafnodes or LeafConfig()).remotes:
             leafnode_remote.Urls(remote)
@@ -117,7 +117,7 @@ class LeafNodes:
                 self._running[key].start()
 
     def views(self) -> list[RemoteView]:
-        """Return the monitoring data for the remotes."""
+        """Return the monitoring data for the leaf node remotes."""
         return [remote.view() for remote in self._running.values()]
 
     def close(self) -> None:

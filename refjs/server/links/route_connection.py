@@ -36,7 +36,7 @@ _ANSWER_SECONDS: Final = 5.0
 
 
 class RouteCluster(Host, Protocol):
-    """The interface through which a route connection uses the server's route manager."""
+    """The methods of ``Routes`` that a single route connection needs."""
 
     def hello(self) -> Hello:
         """Return the ``Hello`` message that describes this server."""
@@ -45,7 +45,7 @@ class RouteCluster(Host, Protocol):
         """Return the current time."""
 
     def check_peer(self, route: AcceptedRoute) -> None:
-        """Accept or reject an inbound route after the peer has sent its ``Hello``."""
+        """Accept or reject an inbound route after the peer has sent its ``Hello`` handshake message."""
 
     def urgency(self, host: str, text: str) -> Level:
         """Return the log level for a failed route handshake with the server at ``host``."""
@@ -54,14 +54,18 @@ class RouteCluster(Host, Protocol):
         """Handle messages received from a peer."""
 
     def join(self, route: DialedRoute) -> bool:
-        """Register an outbound route that the peer accepted. Return False if the route is not needed."""
+        """Register an outbound route that the peer accepted. Return False if the route is a duplicate."""
 
     def on_hello_update(self, route: RouteConnection) -> None:
-        """Handle an updated ``Hello`` from a peer."""
+        """Handle a ``Hello`` message in which a connected peer updates its details."""
 
 
 class RouteConnection(SocketConnection):
-    """A route to a peer. ``theirs`` is the peer's ``Hello``, and ``joined`` is true once the route is in use."""
+    """A route to another server in the cluster.
+
+    ``theirs`` is the ``Hello`` handshake message that the peer sent. ``joined`` is true once the route has been
+    accepted and carries cluster traffic.
+    """
 
     tag = "rid"
     solicited = False
@@ -112,19 +116,19 @@ class RouteConnection(SocketConnection):
         )
 
     def secured(self, tls: TlsState) -> None:
-        """Do nothing, because the dialing server sends the first message after the TLS handshake."""
+        """Do nothing, because the server that opened the route sends the first message after the TLS handshake."""
 
     # -- receiving -------------------------------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        """Parse received data and deliver all messages from one read as a single batch."""
+        """Parse data from the peer, and deliver all complete messages in the data as a single batch."""
         self.heard = self._cluster.now()
         messages: list[PeerMessage] = []
         for operation in self._parser.feed(data):
             if self._closing:
                 return
             self._take(operation, messages)
-        if messages and self.joined and not self._closing:  # Ignore messages until the peer has been accepted.
+        if messages and self.joined and not self._closing:  # Ignore messages until the route is accepted.
             self.active = self.heard
             self._cluster.on_messages(self, messages)
 
@@ -180,7 +184,7 @@ class RouteConnection(SocketConnection):
     # -- sending ---------------------------------------------------------------------------------------------------
 
     def send_to_peers(self, outgoing: Outgoing) -> None:
-        """Send all messages that one event produced for the peer, in a single write."""
+        """Send the peer all messages that resulted from one event, using a single socket write."""
         data = b"".join(outgoing.pieces)
         self.out_msgs += outgoing.count
         self.out_bytes += len(data)
@@ -197,10 +201,10 @@ class RouteConnection(SocketConnection):
         self._transport.abort()
 
     def _check_backlog(self, waiting: int) -> None:
-        """Throttle publishers if the peer is slow.
+        """Throttle publishers if the peer is reading the route too slowly.
 
-        A route is closed only by the write deadline and never by ``max_pending``, because the peer has no other source
-        for the messages.
+        A slow route is closed if it misses the write deadline, but not if its write buffer exceeds ``max_pending``.
+        Routes are exempt from ``max_pending`` because a peer cannot get dropped messages from any other source.
         """
         part, whole = _CONGESTED_BYTES
         if waiting * whole > self._host.limits.max_pending * part:
@@ -221,7 +225,7 @@ class AcceptedRoute(RouteConnection):
         asyncio.get_running_loop().call_later(_ANSWER_SECONDS, self._give_up)
 
     def _give_up(self) -> None:
-        """Close the connection if the peer has not sent its ``Hello`` in time."""
+        """Close the route if the peer has not sent its ``Hello`` handshake message before the timeout."""
         if self.theirs is None and not self._closing:
             self.close("Authentication Timeout")
 
@@ -247,10 +251,10 @@ class AcceptedRoute(RouteConnection):
 
 @final
 class DialedRoute(RouteConnection):
-    """An outbound route.
+    """A route that this server opened to a peer.
 
-    The future ``greeting`` receives the peer's ``Hello``. The future ``welcome`` receives the rejection reason, or an
-    empty string if the route was accepted.
+    The future ``greeting`` is resolved with the peer's ``Hello`` handshake message. The future ``welcome`` is resolved
+    with the reason for rejecting the route, or with an empty string if the route was accepted.
     """
 
     solicited = True
@@ -263,13 +267,13 @@ class DialedRoute(RouteConnection):
         self.over: asyncio.Future[None] = loop.create_future()
 
     def greet(self, tls: TlsState | None) -> None:
-        """Do nothing, because the dialed server sends the first message."""
+        """Do nothing, because the server that accepts a route sends the first message."""
 
     def meet(self, operation: Greeted | Answered | Welcomed) -> None:
         if isinstance(operation, Greeted) and not self.greeting.done():
             self.greeting.set_result(operation.hello)
         elif isinstance(operation, Welcomed) and self.theirs is not None and not self.welcome.done():
-            # Join immediately, because later messages in the same read may need a reply.
+            # Register the route now, because the data that was just read may contain messages that need a reply.
             self.joined = self._cluster.join(self)
             self.welcome.set_result("" if self.joined else DUPLICATE)
         else:

@@ -33,13 +33,13 @@ _OR_FOR_CLIENTS: Final = "; check that this is not a client port"
 
 
 class RouteKeeper(RouteCluster, Protocol):
-    """The interface through which a ``RouteRemote`` uses the server's route manager."""
+    """The methods of ``Routes`` that a ``RouteRemote`` needs to maintain an outbound route."""
 
     def linked(self, server_id: str) -> bool:
         """Return whether a route to the given server already exists."""
 
     def reached(self) -> None:
-        """Handle the discovery of which server is listening at a dialed address."""
+        """Update the cluster state after a route handshake has identified the server at a route address."""
 
 
 def read_route(text: str) -> Url:
@@ -54,7 +54,10 @@ def where(url: Url) -> str:
 
 @final
 class RouteRemote:
-    """A route address to dial. ``theirs`` identifies the server at that address once it has been reached."""
+    """An address to which this server maintains an outbound route.
+
+    After the first handshake, ``theirs`` identifies the server that listens at the address.
+    """
 
     def __init__(self, url: Url, config: ClusterConfig, keeper: RouteKeeper, *, configured: bool) -> None:
         self.url = url
@@ -76,9 +79,9 @@ class RouteRemote:
             self._task.cancel()
 
     async def _run(self) -> None:
-        """Reconnect whenever no route to the peer exists.
+        """Connect to the route address whenever this server has no route to the peer at that address.
 
-        The loop ends if the address belongs to this server or if the retries are exhausted.
+        Reconnecting stops if the address turns out to be this server's own, or if the retry limit is reached.
         """
         while not self.given_up:
             if self.theirs is None or not self._keeper.linked(self.theirs.server_id):
@@ -102,7 +105,7 @@ class RouteRemote:
         except (TimeoutError, OSError, OverflowError, TlsConfigError) as error:
             self._report(error)
         finally:
-            if route.number and not route.joined:  # Keep an active route open if this task is cancelled.
+            if route.number and not route.joined:  # An accepted route stays open even if this task is cancelled.
                 route.close("Client Closed")
 
     async def _connect(self, route: DialedRoute) -> bool:
@@ -139,16 +142,17 @@ class RouteRemote:
         return not refused
 
     def learn(self, theirs: Hello) -> None:
-        """Record which server is listening at this address."""
+        """Record the identity of the server that responded at the route address."""
         known, self.theirs = self.theirs, theirs
         if known is None or known.server_id != theirs.server_id:
             self._keeper.reached()
 
     def _report(self, error: Exception) -> None:
-        """Log a failed connection attempt, and give up on a discovered route after ``connect_retries`` retries.
+        """Log a failed attempt to open a route.
 
-        The first 10 failures and every 3,600th failure are logged as errors. All other failures are logged at debug
-        level.
+        If the address was learned from a peer instead of being configured, give up after ``connect_retries`` retries.
+        The first 10 failed attempts and every 3,600th failed attempt are logged as errors. Failed attempts that are not
+        logged as errors are logged at debug level.
         """
         self._attempts += 1
         often = self._attempts <= _REPORTED_FIRST or self._attempts % _REPORTED_EVERY == 0
