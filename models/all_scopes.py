@@ -1,4 +1,4 @@
-"""Every scope that ``refjs models`` explores, and the mapping from each scope to its model."""
+"""The list of scopes (bounded configurations) that ``refjs models`` checks, and the model for each scope."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """The ``refjs models`` command: run the model checker, and print the results as a table or as JSON.
 
-The large Raft scopes save a checkpoint after each search level, so an interrupted run resumes there. The exit code is 0
-if every scope holds and every mutant is detected, and 1 otherwise.
+The large Raft searches save a checkpoint after each depth level, so an interrupted run resumes from its last
+checkpoint. The exit code is 0 if the correct code violates no property and every injected bug is detected, and 1
+otherwise.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from refjs.models.specification import spin_report
 SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (argparse has no public alias)
 
 STATES_MAX: Final = 20_000_000
-"""The default limit on the number of states per scope, which needs about 2 GB of memory."""
+"""The default limit on the number of states in one search. Storing that many states takes about 2 GB."""
 PROGRESS_SECONDS: Final = 10.0
 """The interval between progress lines on stderr."""
 _INTERRUPTED: Final = 130
@@ -55,7 +56,7 @@ class Row:
 @final
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A scope to explore, the property that is expected to fail in it, and its checkpoint file."""
+    """One model-checking job, with its scope, its checkpoint file and any property that is expected to fail."""
 
     scope: EveryScope
     expected: str = ""
@@ -103,7 +104,11 @@ class OverallProgress:
 
 
 def explore_scope(scope: EveryScope, expected: str, states_max: int = STATES_MAX, kept: Path | None = None) -> Row:
-    """Explore ``scope``, expecting the property ``expected`` to fail, if any. ``kept`` is the checkpoint file."""
+    """Run the model checker on ``scope``, and return the result as a table row.
+
+    ``expected`` is the ID of the property that should fail, or an empty string if all properties should hold. ``kept``
+    is the path of the checkpoint file.
+    """
     begin = time.perf_counter_ns()
     progress = ScopeProgress(title(scope))
     if kept is not None and isinstance(scope, Scope):
@@ -191,7 +196,7 @@ def _add_spin(subparsers: SubParsers) -> None:
             " Then inject known bugs into the specification and confirm that each one is detected."
         ),
         epilog="example: refjs models spin --json",
-        argument_default=argparse.SUPPRESS,  # options before the word "spin" also apply
+        argument_default=argparse.SUPPRESS,  # Options given before the ``spin`` subcommand also apply.
     )
     parser.add_argument("--json", action="store_true", help="print the results as JSON")
     parser.add_argument("--full", action="store_true", help="also check the large scope (about a minute)")

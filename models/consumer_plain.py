@@ -1,7 +1,8 @@
 """Exploration of the production consumer, for comparison with ``models/promela/consumer.pml``.
 
-The comparison uses *views* of the consumer. A view contains the ack floor, and the status and delivery count of each
-message. The clock never advances in this model, because a nak schedules a redelivery just as an ack timeout does.
+The comparison uses summaries of the consumer's state, called *views*. A consumer's view contains its ack floor, and the
+status and delivery count of each message. This model does not need to simulate ack timeouts, because a nak causes the
+same redelivery as a timeout. The model's clock therefore never advances.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class ConsumerScope:
 
 
 def consumer_views(scope: ConsumerScope) -> set[ConsumerView]:
-    """Return every view that the production consumer can reach in ``scope``."""
+    """Return a summary (view) of every state that the production consumer can reach in ``scope``."""
     messages, sends = scope.messages, scope.sends
     replica = Replica(StreamConfig(name="S", subjects=["s"], duplicate_window=1), 0, DEFAULT)
     replica.apply(CreateConsumer(_NAME, encode_config(ConsumerConfig(ack_policy=AckPolicy.EXPLICIT)), 0))

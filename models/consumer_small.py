@@ -1,11 +1,12 @@
-"""Exhaustive model check of the production ``Replica`` and its consumers, in small scopes.
+"""Exhaustive model check of the production ``Replica`` and its consumers, in small configurations.
 
 The model explores every order of deliveries, acks, naks and ack timeouts, including late and duplicate acks. The model
 checks that no unacknowledged message is lost, that delivery counts are exact, and that retention removes each message
 at the right time. Pull requests, crashes and proposals from a deposed leader are not modelled.
 
-All messages are in the stream from the start. A client may respond to any delivery at any time and any number of times,
-so the model needs no network state. The clock advances one tick at a time, up to a limit.
+The stream already contains all of its messages in the initial state. A client may respond to any delivery at any time
+and any number of times, so the model needs no network state. The model's clock advances one tick at a time, up to a
+configured limit.
 
 The result of applying an entry to a replica state is computed once and then cached. Each step restores the replica from
 a snapshot and serialises it again, so recovery is checked as well.
@@ -78,7 +79,7 @@ class Scope:
 @final
 @dataclass(frozen=True, slots=True)
 class Client:
-    """The client of one consumer, with its deliveries in order and its acknowledged and exhausted messages."""
+    """A client's record of the messages that it received and acked, and of those that reached ``max_deliver``."""
 
     sent: tuple[Seq, ...] = ()
     acked: frozenset[Seq] = frozenset()
@@ -102,7 +103,7 @@ class State:
 @final
 @dataclass(frozen=True, slots=True)
 class View:
-    """A consumer's ack floor, the stored messages that are still open, and the number of pending acks."""
+    """A consumer's ack floor, its undelivered or ack-pending messages, and its number of pending acks."""
 
     floor: tuple[Seq, Seq]
     open: frozenset[Seq]
@@ -213,7 +214,10 @@ class ConsumerModel(Model[State]):
         return replace(after, step=f"the clock advances to tick {after.now // TICK}")
 
     def _what_time_does(self, state: State, name: str) -> list[ConsumerEntry]:
-        """Return the entries to propose after a clock tick. A mutant proposes wrong entries for expired ack waits."""
+        """Return the log entries to propose after the clock advances by one tick.
+
+        If the scope injects a bug, the returned entries deliberately mishandle each expired ack wait.
+        """
         if not self.scope.mutant:
             return [AdvanceTime(state.now)]
         pending = self._known[state.replica].replica.consumers[name].pending.items()
@@ -270,7 +274,7 @@ class ConsumerModel(Model[State]):
         return state.fault
 
     def _checked(self, state: State) -> State:
-        """Check the properties, and return ``state`` with any violation and with the current ack floors."""
+        """Check the consumer invariants, and return ``state`` updated with any violation and the current ack floors."""
         known = self._known[state.replica]
         if not known.valid:
             return replace(state, fault=ASSERTIONS)
@@ -322,4 +326,4 @@ MUTANTS: Final = (
     Scope("an ack timeout counts as an ack", mutant="settles on timeout"),
     Scope("an ack timeout counts as a termination", max_deliver=2, mutant="gives up on timeout"),
 )
-"""Servers that mishandle an ack timeout. Both mutants lose a message, which violates C4."""
+"""Two injected bugs that mishandle an ack timeout. Each bug loses a message, which violates property C4."""

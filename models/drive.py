@@ -2,7 +2,7 @@
 
 The Raft model runs the production log store on this drive. A write is visible immediately and becomes durable after an
 fsync. A power failure keeps an arbitrary prefix of the unsynced writes, and the last surviving write may be torn.
-``replace`` is durable immediately, as it is on the real disk.
+Replacing a whole file with ``replace`` is durable immediately, as it is on a real disk.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Drive:
     def after_power_failure(self) -> dict[str, Files]:
         """Return every set of files that can survive a power failure, keyed by a short description.
 
-        Each outcome keeps a prefix of the unsynced writes, and optionally the first half of the next write.
+        A power failure keeps a prefix of the unsynced writes, and may also keep the first half of the next write.
         """
         files = self.durable.copy()
         found = {"without a write": files}

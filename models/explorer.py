@@ -1,8 +1,8 @@
 """Breadth-first search that visits every reachable state of a model and finds the shortest counterexample.
 
-During the search, a model returns successor states without labels. Only the steps of a counterexample are labelled,
-after the search has ended. States must be small and fast to hash, so a model with large states should intern their
-parts.
+During the search, a model returns successor states without describing the steps that lead to them. Step descriptions
+are generated only for a counterexample, after the search has ended. States must be small and fast to hash, so a model
+with large states should intern their parts.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class Model(ABC, Generic[S]):
     def successors(self, state: S) -> list[S]:
         """Return the states that are one step from ``state``, excluding ``state`` itself.
 
-        If the list contains a state several times, each occurrence counts as a transition.
+        If the returned list contains the same state several times, each occurrence counts as a separate transition.
         """
 
     @abstractmethod
@@ -179,7 +179,7 @@ def explore(
 def _path_to(model: Model[S], levels: list[list[S]], bad: S) -> tuple[str, ...]:
     """Return the steps from the initial state to ``bad``, which must be in the last of ``levels``.
 
-    The path is built backwards, by choosing the first predecessor in each earlier level.
+    The path is built backwards from the violating state, by choosing a predecessor at each earlier search depth.
     """
     steps: list[str] = []
     after = bad

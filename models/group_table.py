@@ -1,10 +1,12 @@
 """A cached transition table that encodes each state of a server group as one integer.
 
-A *cell* is the state of one server together with the messages that can still reach that server. A group state packs one
-cell ID per server and the ID of the commit history into an integer. Taking a step therefore amounts to an integer
-addition. The table calls the model only once for each combination of server state and event.
+A *cell* is the state of one server together with the messages that can still reach that server. The state of the whole
+group is one integer, which packs a cell ID for each server and an ID for the list of committed entries. Because a state
+is an integer, a transition is computed by adding a precomputed delta. The table calls the model only once for each
+combination of server state and event.
 
-This module is the hot path of the model checker, so it is compiled with the core. The table contains no Raft logic.
+This module is the hot path of the model checker, so mypyc compiles it together with the core. The transition table
+contains no Raft logic.
 """
 
 from __future__ import annotations
@@ -15,9 +17,9 @@ from typing import Final, final
 HISTORY_BITS: Final = 8
 CELL_BITS: Final = 18
 CONFLICTS: Final = 1
-"""A sentinel that replaces the state delta when two messages conflict. No real delta can equal 1."""
+"""A sentinel that is returned instead of a state delta if two messages conflict. A real delta is never 1."""
 RARE: Final = 1 << 30
-"""A sentinel commit index for an edge that violates a property or destroys a log, and so needs the slow path."""
+"""A sentinel commit index that forces the slow path for a transition that violates a property or loses a log."""
 
 
 class TooManyCellsError(Exception):
@@ -44,13 +46,14 @@ class Step:
 
 @final
 class Behaviour:
-    """The callbacks through which the table queries the model. The table caches their results.
+    """The callbacks through which the transition table queries the model. The table caches their results.
 
-    The callbacks identify server states, messages and histories by integer IDs.
+    The callbacks identify server states, messages and commit histories by integer IDs.
+
     - ``hear`` returns the step that a server takes when it receives a message.
     - ``move`` returns the steps that a server can take without receiving a message.
-    - ``extend`` returns the history after it records a server's commits and any loss of that server's log.
-    - ``check`` returns the property that the given server states and history violate.
+    - ``extend`` adds a server's new commits, and any loss of its log, to a commit history.
+    - ``check`` returns the ID of any property that the given server states and commit history violate.
     """
 
     __slots__ = ("check", "extend", "hear", "move")
@@ -70,7 +73,7 @@ class Behaviour:
 
 @final
 class Edge:
-    """A step encoded as a delta to the group state, with the messages sent and the server's new commit index."""
+    """A transition, stored as a delta to the encoded state, the messages sent and the new commit index."""
 
     __slots__ = ("change", "commit", "damages", "fault", "sends", "server")
 
@@ -85,7 +88,7 @@ class Edge:
 
 @final
 class Cell:
-    """The state of one server and the messages that can reach it. The outgoing edges are computed on first use."""
+    """The state of one server and the messages that can reach it. Its transitions are computed on first use."""
 
     __slots__ = ("absorbed", "answers", "edges", "inbox", "known", "number", "server")
 
@@ -95,8 +98,8 @@ class Cell:
         self.inbox = inbox
         self.known = False
         self.edges: list[Edge] = []
-        self.answers = 0  # In eager mode, the set of messages sent by steps that have no other effect.
-        self.absorbed: dict[int, int] = {}  # The delta to the group state when a set of messages arrives.
+        self.answers = 0  # In eager mode, the messages that the server can send without changing state.
+        self.absorbed: dict[int, int] = {}  # The change in the encoded state, by arriving message set.
 
 
 @final
@@ -113,7 +116,7 @@ class GroupTable:
         self.end = HISTORY_BITS + CELL_BITS * positions  # Higher bits hold the ID of a violated property.
         # The following lists are indexed by the ID of a server state.
         self.position_of: list[int] = []
-        self.stale: list[int] = []  # A mask of the messages that this server will always ignore.
+        self.stale: list[int] = []  # A bitmask of the messages that the server will always ignore.
         self.commits: list[int] = []
         self.heard: list[dict[int, Step]] = []
         self.moves: list[list[Step] | None] = []
@@ -121,10 +124,10 @@ class GroupTable:
         self.sent_by = [[0] * positions for _ in range(positions)]  # Indexed by recipient and then by sender.
         self.conflicts: list[list[list[int]]] = [
             [] for _ in range(positions)
-        ]  # Indexed by recipient and message, with one mask of conflicting messages per inbox.
-        self.properties: list[list[str]] = [[] for _ in range(positions)]  # The property that a conflict violates.
-        self.sets: list[list[int]] = [[0] * positions]  # Sets of messages sent in one step, as one mask per inbox.
-        self.opposed: dict[int, list[int]] = {}  # The conflicting messages for each set, as one mask per inbox.
+        ]  # For each recipient and message, the bitmasks of the messages that conflict with that message.
+        self.properties: list[list[str]] = [[] for _ in range(positions)]  # The property violated by each conflict.
+        self.sets: list[list[int]] = [[0] * positions]  # Each set of sent messages, as one bitmask per inbox.
+        self.opposed: dict[int, list[int]] = {}  # For each message set, bitmasks of the messages that conflict with it.
         self.set_numbers: dict[tuple[int, ...], int] = {(0,) * positions: 0}
         # The following lists are indexed by the ID of a commit history.
         self.lengths = [0]
@@ -149,7 +152,7 @@ class GroupTable:
     def add_message(self, source: int, target: int, property_id: str) -> int:
         """Register a message from ``source`` to ``target``, and return its index in the inbox of ``target``.
 
-        If a conflicting message is also sent, the property ``property_id`` is violated.
+        ``property_id`` names the property that is violated if this message and a conflicting message are both sent.
         """
         number = len(self.conflicts[target])
         self.properties[target].append(property_id)
@@ -158,7 +161,10 @@ class GroupTable:
         return number
 
     def add_conflicts(self, one: tuple[int, int], other: tuple[int, int]) -> None:
-        """Record that a correct group never sends both messages. Each message is a (recipient, index) pair."""
+        """Record two messages as conflicting, which means that a correct Raft group never sends both.
+
+        Each message is identified by a (recipient, index) pair.
+        """
         self.opposed.clear()
         self.conflicts[one[0]][one[1]][other[0]] |= 1 << other[1]
         self.conflicts[other[0]][other[1]][one[0]] |= 1 << one[1]
@@ -197,7 +203,7 @@ class GroupTable:
         return sum([self.cell(server, 0) << self.shifts[index] for index, server in enumerate(servers)])
 
     def cell(self, server: int, inbox: int) -> int:
-        """Return the ID of the cell with this server state and inbox. Cell IDs are unique per server."""
+        """Return the ID of the given pair of server state and inbox. Each server has its own sequence of IDs."""
         position = self.position_of[server]
         inbox &= ~self.stale[server]
         key = inbox << 20 | server
@@ -211,7 +217,7 @@ class GroupTable:
         return number
 
     def cells_of(self, state: int) -> list[Cell]:
-        """Decode ``state`` into one cell per server."""
+        """Decode ``state`` into one ``Cell`` (a server state and an inbox) for each server."""
         mask = (1 << CELL_BITS) - 1
         return [self.cells[index][state >> self.shifts[index] & mask] for index in range(self.positions)]
 
@@ -226,8 +232,8 @@ class GroupTable:
     def expand(self, level: list[int], seen: set[int]) -> tuple[list[int], int, int]:
         """Add the successors of all states in ``level`` to ``seen``.
 
-        Return the new states, the number of transitions, and the first new state that violates a property. The third
-        value is -1 if no new state violates a property.
+        Return the new states, the number of transitions, and the first new state that violates a property. If no new
+        state violates a property, -1 is returned in place of the violating state.
         """
         found: list[int] = []
         transitions = 0
@@ -253,7 +259,7 @@ class GroupTable:
         for index in range(self.positions):
             cell = cells[index]
             if self.symmetric and index and cell.server == index and self._not_begun(cells, index - 1):
-                break  # By symmetry, only the first of several untouched servers needs to act.
+                break  # Servers in their initial state are symmetric, so only the first one needs to take a step.
             if not cell.known:
                 self._learn(index, cell)
             for edge in cell.edges:
@@ -323,7 +329,7 @@ class GroupTable:
         return (self.cell(cell.server, cell.inbox | added) - cell.number) << self.shifts[position] if added else 0
 
     def _rare(self, before: int, after: int, edge: Edge) -> int:
-        """Return ``after`` with an updated history, or a violating state if the step violates a property."""
+        """Return the state ``after`` with its commit history updated, or an error state if a property is violated."""
         if edge.fault:
             return self._faulty(before, edge.fault)
         if after >> self.end:
@@ -340,7 +346,7 @@ class GroupTable:
         return after - history + known
 
     def _closed(self, state: int) -> int:
-        """Return ``state`` after sending every message that can be sent without changing a server."""
+        """Return ``state`` after each server has sent every message that it can send without changing state."""
         before = -1
         while before != state and not state >> self.end:
             before = state
@@ -388,7 +394,7 @@ class GroupTable:
         cell.known = True
 
     def _answers(self, cell: Cell, sends: int) -> bool:
-        """Add ``sends`` to the eagerly sent messages of ``cell``. Return False if the messages conflict."""
+        """Add ``sends`` to the messages that ``cell`` sends immediately. Return False if any two messages conflict."""
         both = self.add_set(
             tuple([self.sets[cell.answers][index] | self.sets[sends][index] for index in range(self.positions)])
         )

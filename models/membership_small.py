@@ -1,6 +1,7 @@
 """Exhaustive check that the quorums before and after every permitted membership change overlap.
 
-The model applies the production rule ``one_voter_apart`` to all combinations of voters and learners in a scope.
+The model tests the production membership rule, ``one_voter_apart``, on every assignment of servers to the voter and
+learner roles.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Checks that compare the messages that publishers sent with the messages that a stream stores (P5, P7, P10).
 
 Each message is identified by its payload, so clients must not send the same payload twice. The checks also assume that
-no message is removed from the stream. After a subject's newest message is deleted, the stream could legitimately accept
-the same expected sequence a second time.
+no message is removed from the stream. If a subject's newest message were deleted, two publishes with the same expected
+last sequence could both succeed legitimately.
 """
 
 from __future__ import annotations
@@ -12,7 +12,11 @@ from typing import Final, NamedTuple
 
 
 class Claim(NamedTuple):
-    """A publish that expected ``last`` as the last sequence of subject ``scope``, or of the stream if that is empty."""
+    """A conditional publish that expected the last sequence to be ``last``.
+
+    ``scope`` is the subject whose last sequence is checked, or an empty string if the condition covers the whole
+    stream.
+    """
 
     scope: str
     last: int

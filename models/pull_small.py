@@ -1,12 +1,12 @@
-"""Exhaustive comparison of the core's pull planner with the reference, in small scopes.
+"""Exhaustive comparison of how the core and the reference model serve pull requests, in small configurations.
 
-The model explores every order of requests, publishes, acks, naks, expiries, unpins and pauses. Each request must
-receive the same messages and the same status from both implementations. Decisions take effect at once, as they do on a
-standalone server. The property tests of whole servers cover ``max_bytes``, ``max_waiting``, heartbeats and
-disconnected clients.
+The model explores every order of requests, publishes, acks, naks, expiries, unpins and pauses. Each pull request must
+receive the same messages and the same status from the core and from the reference model. The model applies each
+delivery immediately, as a standalone server does. Separate property-based tests on complete servers cover
+``max_bytes``, ``max_waiting``, heartbeats and disconnected clients.
 
-The core's request queue cannot be copied. A state is therefore stored as the events that first led to it, and those
-events are replayed for each step from that state.
+The core's queue of pull requests cannot be copied. Each state is therefore stored as a list of events, which is
+replayed whenever the search needs that state.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ Event: TypeAlias = tuple[str, int]
 @final
 @dataclass(frozen=True, slots=True)
 class Asking:
-    """A named pull request. ``pin`` is a pin ID issued by the reference implementation."""
+    """A named pull request. ``pin`` is a priority group pin ID that the reference model issued."""
 
     name: str
     batch: int
@@ -67,7 +67,7 @@ class Asking:
 
 @final
 class Pulls:
-    """One stream, one consumer and its waiting requests, in both the core and the reference."""
+    """A stream, a consumer and its waiting pull requests, run side by side in the core and the reference model."""
 
     def __init__(
         self, policy: reference_config.PriorityPolicy, *, room: int = -1, most: int = -1, core_rules: str = ""
@@ -79,7 +79,7 @@ class Pulls:
         self.heard: dict[str, list[reference.Delivery | str]] = {}
         self.requests: dict[str, reference.PullRequest] = {}
         self.pins: dict[str, str] = {}
-        """The core's pin IDs, by the corresponding pin ID of the reference."""
+        """A map from each pin ID that the reference model issued to the matching pin ID in the core."""
         self.first: list[Seq] = []
         """The sequences of the messages delivered so far, excluding redeliveries."""
         self.fault = ""
@@ -117,7 +117,7 @@ class Pulls:
     # -- planning -----------------------------------------------------------------------------------------------
 
     def _look(self) -> None:
-        """Run the planner and execute its decisions until the consumer no longer changes."""
+        """Run the core's delivery planner and execute its decisions until the consumer no longer changes."""
         if self.config.pause_until and self.config.pause_until <= self.now:
             self.config.pause_until = None
             self.changes.retry = True
@@ -172,11 +172,11 @@ class Pulls:
 
     @property
     def expected(self) -> dict[str, list[reference.Delivery | str]]:
-        """The messages and the status that each request has received from the reference."""
+        """The messages and the status that each pull request has received from the reference model."""
         return {name: [*each.messages, *filter(None, [each.status])] for name, each in self.requests.items()}
 
     def _compare(self) -> None:
-        """Let the core serve its requests, and compare the result with the reference."""
+        """Let the core serve its waiting pull requests, and compare the responses with the reference model's."""
         self._look()
         if self.first != list(range(1, len(self.first) + 1)):
             self.fault = "C1"
@@ -192,7 +192,7 @@ class Pulls:
         self._compare()
 
     def ask(self, asking: Asking) -> None:
-        """Add a pull request to both queues without validating it, because the planner sees only valid requests."""
+        """Add a pull request to the core and the reference model, bypassing request validation."""
         if asking.pin and asking.pin == self.queue.pin_id:
             self.queue.pin_deadline = self.waiting.pin.until = self.now + PIN_TIMEOUT
         self.heard[asking.name] = []
@@ -250,7 +250,7 @@ class Pulls:
         self._compare()
 
     def let_time_pass(self, passing: Nanos) -> None:
-        """Advance the clock by ``passing``, and compare both implementations at each deadline on the way."""
+        """Advance the clock by ``passing``, and compare the core with the reference model whenever a timer fires."""
         end = self.now + passing
         while self.now < end:
             self.now = min(time for time in [end, *self.queue.deadlines()] if time > self.now)
@@ -262,7 +262,7 @@ class Pulls:
     def fingerprint(self) -> tuple[object, ...]:
         """Return a hashable value that identifies the current state."""
         changes, pin, model = self.changes, self.waiting.pin, self.queue
-        # A pin is identified by the request that it was issued to, which is the first request with that ID.
+        # Replace each pin ID by the name of the first pull request that carried the ID.
         owners = {each.id: name for name, each in reversed(self.requests.items()) if each.id}
         names = {core_id: owners.get(model_id, "") for model_id, core_id in self.pins.items()}
         queue = [
@@ -280,9 +280,9 @@ class Pulls:
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The pull requests of an exploration. Each request may arrive once, at any time.
+    """The pull requests to include in one model-checking run. Each request may arrive once, at any time.
 
-    A mutant sets ``core_rules`` to give the core a different priority policy from the reference.
+    To inject a bug, set ``core_rules`` to a priority policy that differs from the policy of the reference model.
     """
 
     name: str
@@ -305,7 +305,7 @@ class PullsModel(Model[int]):
         self._transitions: list[tuple[Event, ...]] = []
         self._faults: list[str] = []
         self._numbers: dict[tuple[object, ...], int] = {}
-        self._fresh: dict[int, Pulls] = {}  # Live objects for new states, each reusable once without a replay.
+        self._fresh: dict[int, Pulls] = {}  # Cached objects for new states. Each one saves one replay of events.
 
     def initial(self) -> int:
         return self._number((), self._after(()))
@@ -362,7 +362,7 @@ class PullsModel(Model[int]):
                 pulls.pause(TICK // SECOND)
 
     def _asking(self, pulls: Pulls, which: int) -> Asking:
-        """Return the request at index ``which``. A request that uses a pin gets the most recently issued pin ID."""
+        """Return the pull request at index ``which``, with the latest pin ID if the request is from a pinned client."""
         request = self.scope.requests[which]
         pin = list(pulls.pins)[-1] if request.pin and pulls.pins else ""
         return replace(request, pin=pin)

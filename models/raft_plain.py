@@ -1,11 +1,13 @@
 """Exploration of the production Raft code, for comparison with the Promela specification.
 
-The main Raft model, ``raft_small``, skips symmetric orderings and ignored messages, and it distinguishes states by
-every field of the implementation. This module uses neither of those reductions and reports only *views*. A server's
-view consists of its term, vote, role, log length, last log term and commit index.
+The main Raft model, ``raft_small``, reduces its search by skipping symmetric orderings and messages that have no
+effect. The main model also distinguishes states by every field of the implementation. This module searches without the
+main model's reductions, and it reports only state summaries called *views*. A server's view consists of its term, vote,
+role, log length, last log term and commit index.
 
-Two equivalent descriptions of Raft must reach the same views. ``refjs.models.specification.spin`` compares the views of
-the production code with the views of the specification in ``models/promela``.
+If the Raft code and its specification are equivalent, they reach the same set of state summaries.
+``refjs.models.specification.spin`` compares the views of the production code with the views of the specification in
+``models/promela``.
 """
 
 from __future__ import annotations
@@ -68,16 +70,17 @@ class PlainRaft:
         self._steps: dict[tuple[int, int], _Step] = {}
         self._moves: dict[int, list[_Step]] = {}
         self._known_options: dict[tuple[int, int], tuple[int, list[_Step]]] = {}
-        self._accepted: list[int] = []  # For each server state, a mask that excludes messages with no effect.
+        self._accepted: list[int] = []  # For each server state, a bitmask of the messages that may affect it.
         self.states = 0
         """The number of distinct combinations of full server states, ignoring the messages in flight."""
 
     def views(self) -> set[tuple[View, ...]]:
-        """Explore the whole scope, and return every reachable view of the group.
+        """Explore the whole scope, and return a summary (view) of every reachable state of the Raft group.
 
-        The set of messages in the network only grows. If two states differ only in their messages, the state with a
-        superset of the messages can take every step that the other state can. The search therefore follows only the
-        state with the superset. A step that only sends messages is taken immediately.
+        A message is never removed from the modelled network. If two states differ only in their messages, the state
+        with a superset of the messages can take every step that the other state can. The search therefore skips a state
+        if it has found the same server states with a superset of the messages. A step that sends messages without
+        changing any server is taken immediately.
         """
         first = tuple([self._number(self._started(name, Recovered())) for name in self._names])
         known = {first: [0]}
@@ -85,7 +88,7 @@ class PlainRaft:
         while waiting:
             servers, network = waiting.popleft()
             if network not in known[servers]:
-                continue  # The same servers were later reached with a superset of these messages.
+                continue  # The search has since reached the same server states with more messages in the network.
             for after, in_flight in self._successors(servers, network):
                 others = known.setdefault(after, [])
                 if not any(in_flight & ~other == 0 for other in others):
@@ -155,7 +158,7 @@ class PlainRaft:
         return moves
 
     def _step(self, server: int, event: Callable[[Raft], None]) -> _Step:
-        """Return the effect of one event on one server, whose writes are durable immediately."""
+        """Return the effect of one event on one server, assuming that disk writes are durable immediately."""
         raft = self._servers[server].fork(NullStore())
         event(raft)
         return self._stabilized(raft)

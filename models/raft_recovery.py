@@ -1,11 +1,11 @@
 """Liveness check that a Raft group recovers from any state once the faults stop.
 
-The check first drops all messages in flight. From then on, messages arrive in order and fsyncs complete immediately. A
-timer fires only when no message is in flight. The leader's heartbeat timer fires first, and the check tries the other
-timers in every possible order.
+The liveness check first drops all messages in flight. After the faults stop, messages arrive in order and fsyncs
+complete immediately. A timer fires only when no message is in flight. The leader's heartbeat timer fires first, and the
+check tries the other timers in every possible order.
 
-For every order of the timers, the group must soon elect a leader and replicate a new entry to all members. A server
-that lost its log must also become able to vote again.
+Whichever order the timers fire in, the Raft group must soon elect a leader and replicate a new entry to all members. A
+server that lost its log must also become able to vote again.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Recovery:
             subject = server.fork()
             if subject.waits_for_disk():
                 subject.sync()
-                subject.take()  # The messages that the completed fsync releases are dropped too.
+                subject.take()  # Also drop the messages that were waiting for the fsync to complete.
             group.append(self._number(subject))
         calm = tuple(group)
         verdict = self._verdicts.get(calm)
@@ -126,7 +126,7 @@ class Recovery:
         return known
 
     def _delivered(self, group: Group, position: int, subject: Server) -> Group:
-        """Put ``subject`` at ``position``, deliver all resulting messages, and return the resulting group."""
+        """Replace the server at ``position`` with ``subject``, deliver its messages, and return the new group state."""
         in_flight = deque(subject.take())
         after = list(group)
         after[position] = self._number(subject)

@@ -1,10 +1,11 @@
-"""The scopes of the Raft model, and the mutants that the model checker must detect.
+"""The scopes (bounded configurations) of the Raft model, and the injected bugs that it must detect.
 
-``SCOPES`` are small enough for every test run, and ``LARGE_SCOPES`` are meant for nightly runs. No scope includes
-clocks, learners or leadership transfer. The randomised tests and the simulator cover those features.
+``SCOPES`` are small enough for every test run, and ``LARGE_SCOPES`` are meant for nightly runs. The Raft model does not
+include clocks, learners or leadership transfer. Randomised tests and the simulator cover clocks, learners and
+leadership transfer instead.
 
-A counterexample can be converted to a simulator plan. ``refjs sim run --plan FILE`` replays the steps of the
-counterexample on complete servers and checks the result.
+A counterexample from the model checker can be converted to a plan file for the simulator. ``refjs sim run --plan FILE``
+replays the steps of the counterexample on complete servers and checks the result.
 """
 
 from __future__ import annotations
@@ -21,10 +22,10 @@ from refjs.raft.config import RaftRules
 CHECKED: Final = ("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R8")
 """The properties that the simulator checks when it replays a counterexample."""
 STEP_MS: Final = 10_000
-"""The time between replayed steps. It exceeds the election timeout, so any timer can fire at the next step."""
+"""The time between replayed steps, which exceeds the election timeout so that any timer is due at each step."""
 _SERVER: Final = re.compile(r"\b[a-e]\b")
 _STORE: Final = Scope("", stored=True, slow_sync=True)
-"""The base for scopes that run the production log store, in which any prefix of unsynced writes can survive."""
+"""Shared settings for the scopes that test the production log store against partial loss of unsynced writes."""
 SCOPES: Final = (
     Scope("log: two terms, two entries", crash=False),
     Scope("crash: two terms, one entry, power failures", log_max=1),
@@ -88,7 +89,7 @@ RECOVERIES: Final = (
         compacts=True,
     ),
 )
-"""Scopes in which the group must also recover from every reachable state after the faults stop."""
+"""Scopes that also check liveness: the Raft group must recover from every reachable state after faults stop."""
 LARGE_SCOPES: Final = (
     Scope("three terms, two entries; a, b, then a campaigns", terms_max=3, crash=False, candidates="aba"),
     Scope("two terms, two entries, power fails at any time"),
@@ -103,13 +104,13 @@ class Mutant:
 
     name: str
     within: str
-    """The label before the colon in the name of one of ``SCOPES``."""
+    """The scope in which to test the bug, identified by the part of the scope's name before the colon."""
     rules: RaftRules
     property_id: str
 
     @property
     def scope(self) -> Scope:
-        """The scope named by ``within``, with the mutant's broken rule enabled."""
+        """The scope that ``within`` names, with the injected Raft bug enabled."""
         [valid] = [scope for scope in SCOPES if scope.name.startswith(f"{self.within}:")]
         return replace(valid, name=self.name, rules=self.rules)
 

@@ -49,7 +49,7 @@ class Server:
         is_new_group = raft.state.is_new_group and raft.last_index == 0
         known = (raft.me, raft.fingerprint(), is_new_group, held, self.waits_for_disk())
         snapshot = (_key(raft.state.snapshot), raft.state.snapshot_wanted)
-        # The hard state file is omitted, since only its last record counts.
+        # The fingerprint omits the bytes of the hard state file, because only the last record affects recovery.
         log = b"" if self.drive is None else self.drive.read(LOG)
         return (*known, self.applied, *snapshot, log, kept(durable), *self.after_power_failure())
 
@@ -128,7 +128,7 @@ class Server:
                 self.ticket = ready.sync
                 if not slow_sync:
                     self.sync()
-            if self.raft.state.snapshot_wanted:  # ``GroupCompaction`` does the same in production.
+            if self.raft.state.snapshot_wanted:  # The production server also compacts and offers a snapshot here.
                 self.compact()
                 self.raft.offer(written(self.applied))
             elif ready.sync == 0 or slow_sync:

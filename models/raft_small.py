@@ -1,10 +1,12 @@
-"""Exhaustive model check of the production Raft code, in small scopes.
+"""Exhaustive model check of the production Raft code, in small configurations called scopes.
 
-The model checks Raft's safety properties under every interleaving of messages, timeouts, fsyncs and crashes. A scope
-bounds the number of terms and the length of the log.
+The model checks Raft's safety properties under every interleaving of messages, timeouts, fsyncs and crashes. Each scope
+limits the number of Raft terms and the length of the log.
 
-The network is a set of messages that only grows. A sent message may arrive at any time, any number of times, or never.
-Clocks are not modelled, so any timer may fire at any time. The following options of a scope enable further events:
+The network is modelled as a set of messages from which no message is ever removed. A sent message may arrive at any
+time, any number of times, or never. Clocks are not modelled, so any timer may fire at any time. The following options
+of a scope enable further events:
+
 - ``crash`` lets a server lose power, which discards its unsynced writes.
 - ``restart`` lets a server restart, which discards only its in-memory state.
 - ``damage`` lets one server lose its log, once per run.
@@ -12,8 +14,8 @@ Clocks are not modelled, so any timer may fire at any time. The following option
 - ``stored`` runs the production log store on a drive that can keep any prefix of the unsynced writes.
 
 Server states and messages are interned, so a group state consists of a few small integers. The production code computes
-the result of each event in each server state only once. Caching those results is effective because a few server states
-combine into many group states.
+the result of each event in each server state only once. Caching the results per server is effective, because a few
+distinct server states combine into many group states.
 """
 
 from __future__ import annotations
@@ -61,7 +63,7 @@ ASSERTIONS: Final = "CHECK"
 
 _MOVES: Final = 1
 _HEARS: Final = 2
-"""The tuple lengths that distinguish the two kinds of server query in ``RaftModel.asked``."""
+"""A query recorded in ``RaftModel.asked`` has two elements for a received message and one for a local step."""
 
 Committed: TypeAlias = tuple[tuple[int, bytes, int], ...]
 """Every entry ever committed, in log order, as (entry term, entry bytes, term in which it was committed)."""
@@ -78,8 +80,8 @@ class Scope:
     log_max: int = 2
     batch: int = 8
     window: int = 1  # The maximum number of append messages in flight per follower.
-    candidates: str = ""  # The only server that may start an election in each term. If empty, any server may.
-    fed: str = ""  # The only servers that receive AppendEntries. If empty, all servers do.
+    candidates: str = ""  # One server name per term, giving the only allowed candidate. Empty means any server.
+    fed: str = ""  # The servers that can receive AppendEntries. An empty string means all servers.
     members: str = ""  # The initial voters. If empty, all servers are voters.
     changes: tuple[str, ...] = ()  # The new voter sets that a leader may propose.
     crash: bool = True
@@ -92,9 +94,9 @@ class Scope:
     compacts: bool = False  # Whether servers compact their applied entries into snapshots.
     part: int = 1 << 16  # The size of a snapshot chunk, in bytes.
     collect: bool = True
-    eager: bool = False  # Whether to take send-only steps immediately, which safely reduces the state space.
+    eager: bool = False  # Whether to shrink the search by taking steps that only send messages immediately.
     recovers: bool = False  # Whether to check recovery from every reachable state (see ``raft_recovery``).
-    is_new_group: bool = False  # Whether servers start with the new-group marker, as they do in a real cluster.
+    is_new_group: bool = False  # Whether servers start with the on-disk marker of a newly created Raft group.
     rules: RaftRules = field(default_factory=RaftRules)
 
 
@@ -129,7 +131,7 @@ class RaftModel(Model[int]):
         self._histories: list[tuple[Committed, bool]] = [((), False)]
         self._history_ids: dict[tuple[Committed, bool], int] = {((), False): 0}
         self.asked: list[tuple[int, ...]] = []
-        """The table's queries about messages, spontaneous steps and histories, recorded in order for replay."""
+        """The transition table's queries to this model, recorded in order so that a checkpoint can replay them."""
         self._recovery = Recovery(self.names)
         self._matching: dict[tuple[int, int], bool] = {}
         self.table = GroupTable(
@@ -174,7 +176,7 @@ class RaftModel(Model[int]):
         return Description(servers, self._histories[self.table.history_of(state)][0], frozenset(map(encode, messages)))
 
     def repeat(self, asked: list[tuple[int, ...]], cells: list[list[tuple[int, int]]]) -> None:
-        """Replay the queries of another model of the same scope, so that both models assign the same IDs."""
+        """Replay the queries that another model instance recorded, so that both instances assign the same state IDs."""
         for question in asked:
             if len(question) == _HEARS:
                 self._receive(*question)
@@ -348,7 +350,7 @@ class RaftModel(Model[int]):
     # --- the properties ----------------------------------------------------------------------------------------
 
     def _check(self, servers: list[int], history: int) -> str:
-        """Check each server against the commit history and against every other server. Return any violation."""
+        """Check each server's log against the committed entries and the other logs, and return any violation."""
         for index, server in enumerate(servers):
             unfit = self._compared(history, server)
             if unfit:

@@ -10,11 +10,11 @@ from refjs.stream.entries import Duplicate, Outcome, Publish, Refused, Removed, 
 from refjs.types.config import Discard, Retention, StorageKind, StreamConfig
 
 Reply: TypeAlias = reference.PubAck | reference.ApiError | int
-"""A reply of the reference: an acknowledgement, an error, or the number of messages removed."""
+"""A reply from the reference model, which is a publish ack, an error, or the number of messages removed."""
 
 
 def config_of(config: reference.StreamConfig) -> StreamConfig:
-    """Convert a stream configuration from the reference's type to the core's type."""
+    """Convert a stream configuration of the reference model to the core's ``StreamConfig``."""
     return StreamConfig(
         name=config.name,
         subjects=[">"],
@@ -44,7 +44,7 @@ def entry_of(message: Message) -> Publish:
 
 
 def reply_of(outcome: Outcome) -> Reply:
-    """Convert a result of the core to the reference's reply type."""
+    """Convert the outcome of a stream operation in the core to the reply type of the reference model."""
     match outcome:
         case Stored():
             return reference.PubAck(outcome.message.seq)

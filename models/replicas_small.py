@@ -1,13 +1,13 @@
-"""Exhaustive model check of a stream and its consumer on three servers, in small scopes.
+"""Exhaustive model check of a stream and its consumer on three servers, in small configurations.
 
-Every response that a client has received must remain true after a leader change. The model explores every order of
-publishes, deliveries, acks, ack timeouts and leader changes. Several entries can be in flight at once, and each entry
-is checked when it commits. When the leader changes, an entry in flight is either lost or committed without a response
-to the client.
+A leader change must never contradict a response that a client has already received. The model explores every order of
+publishes, deliveries, acks, ack timeouts and leader changes. Several log entries can be in flight at once, and the
+invariants are checked whenever an entry commits. When the leader changes, an entry in flight is either lost or
+committed without a response to the client.
 
-The model assumes that the servers agree on one log, which ``raft_small`` checks. Each server is a production
-``Replica`` that has applied a prefix of that log. Each step restores the replica from a snapshot and serialises it
-again.
+The model assumes that all servers agree on one log, because ``raft_small`` checks Raft itself. Each server is a
+production ``Replica`` that has applied a prefix of the shared log. Each step restores the replica from a snapshot and
+serialises it again.
 
 The model has only one client. Waiting pull requests are covered by ``pull_small`` instead.
 """
@@ -70,7 +70,10 @@ class Scope:
 @final
 @dataclass(frozen=True, slots=True)
 class Client:
-    """The responses that the client received and the acks that it sent. ``sent`` includes lost deliveries."""
+    """The responses that the client received and the acks that it sent.
+
+    The ``sent`` field lists all deliveries, including those that never reached the client.
+    """
 
     stored: tuple[tuple[int, Seq], ...] = ()
     sent: tuple[Seq, ...] = ()
@@ -83,10 +86,10 @@ class Client:
 @final
 @dataclass(frozen=True, slots=True)
 class State:
-    """One state of the group, including the client and the entries in flight.
+    """One state of the Raft group, including the client and the uncommitted log entries.
 
-    ``servers`` holds the ID of each server's replica state, with the leader first. ``newest`` is the ID of the replica
-    state after all committed entries.
+    ``servers`` holds the ID of each server's replica state, with the leader first. ``newest`` is the ID of the state
+    that a replica has after it applies all committed entries.
     """
 
     servers: tuple[int, ...]
@@ -110,7 +113,7 @@ class ReplicasModel(Model[State]):
         self._numbers: dict[bytes, int] = {}
         self._known: list[Known] = []
         self._transitions: list[tuple[bytes, ...]] = []  # The log entries that first led to each replica state.
-        self._grown: list[bool] = []  # Whether applying those entries without snapshots gives the same state.
+        self._grown: list[bool] = []  # For each state, whether replaying the log without snapshots reproduces it.
         self._applied: dict[tuple[int, bytes], tuple[int, GroupOutcome]] = {}
 
     def initial(self) -> State:
@@ -207,7 +210,10 @@ class ReplicasModel(Model[State]):
         return replace(state, newest=newest, in_flight=state.in_flight[1:], client=client, fault=fault)
 
     def _new_leaders(self, state: State) -> list[State]:
-        """Return the states after each follower becomes leader, with each possible prefix of the entries in flight."""
+        """Return every state that can follow a leader change.
+
+        Any follower can become the leader, and any prefix of the uncommitted log entries can survive.
+        """
         found: list[State] = []
         after = state
         for kept in range(len(state.in_flight) + 1):
@@ -274,9 +280,9 @@ class ReplicasModel(Model[State]):
         return state.fault
 
     def _checked(self, state: State) -> State:
-        """Check the leader against the responses that the client has received.
+        """Check that the leader's state is consistent with the responses that the client has received.
 
-        Return ``state`` with any violation and with the current ack floor.
+        Return ``state``, updated with any violation and with the current ack floor.
         """
         if state.fault:
             return state

@@ -1,8 +1,8 @@
-"""Checkpoint files that let an interrupted exploration resume from its last complete level.
+"""Checkpoint files that let an interrupted model-checking run resume from its last complete search depth.
 
-A level is the set of all states at one depth of the breadth-first search. Each state is an integer that is meaningful
-only with the lookup tables of the exploration that produced it. Each level is therefore saved together with the model
-queries that extended those tables. A new process rebuilds the tables by replaying the saved queries. Replaying a few
+A level is the set of all states at one depth of the breadth-first search. Each state is an integer that can be decoded
+only with the lookup tables of the search that produced it. A checkpoint therefore also stores the model queries that
+built the lookup tables. A new process rebuilds the lookup tables by replaying the saved queries. Replaying a few
 thousand steps of the production code is enough to restore millions of states.
 """
 
@@ -27,18 +27,18 @@ OnProgress: TypeAlias = Callable[[str], None]
 _FORMAT: Final = 1
 _DIGITS: Final = 8
 _NUMBER: Final = re.compile(rb"[0-9a-f]{8}")
-"""A saved level starts with two hexadecimal fields, the size of its states in bytes and a checksum of its data."""
+"""Each checkpoint record starts with two hexadecimal fields: the size of its states in bytes, and a checksum."""
 
 
 @final
 class SavedLevels(LevelStore[int]):
-    """Saves the levels of one exploration in a file, which is locked against other processes."""
+    """Saves each completed depth of a search in a checkpoint file, which is locked against other processes."""
 
     def __init__(self, path: Path, model: RaftModel, on_progress: OnProgress) -> None:
         """Create or reopen the checkpoint file. Raise ``OSError`` if the file cannot be opened or locked.
 
-        A checkpoint from a different scope or from different code is discarded. If the file is corrupt, the exploration
-        resumes after the last intact level.
+        A checkpoint is discarded if it was written for a different scope or by a different version of the code. If the
+        checkpoint file is corrupt, the search resumes after the last intact record.
         """
         path.parent.mkdir(parents=True, exist_ok=True)
         self._path = path
@@ -85,7 +85,7 @@ class SavedLevels(LevelStore[int]):
         return Level(states.tolist(), saved["transitions"])
 
     def add(self, level: Level[int]) -> None:
-        """Append a complete level to the checkpoint file."""
+        """Append all states at one completed search depth to the checkpoint file."""
         data = array("Q", level.states).tobytes()
         saved = {
             "transitions": level.transitions,

@@ -1,10 +1,11 @@
-"""Exhaustive comparison of the core's ``Stream`` with the reference stream, in small scopes.
+"""Exhaustive comparison of the core's ``Stream`` with the reference stream, in small configurations.
 
-The model explores every order of publishes, duplicates, purges, deletions and clock ticks. After each step, both
-streams must have given the same reply and must hold the same messages. Each step restores the core's stream from a
-snapshot, so recovery is checked too.
+The model explores every order of publishes, duplicates, purges, deletions and clock ticks. After each step, the core's
+stream and the reference stream must have given the same reply and must hold the same messages. Each step restores the
+core's stream from a snapshot, so recovery is checked too.
 
-The property tests cover what this model leaves out: headers other than message IDs, sizes and configuration updates.
+Property-based tests cover message sizes, configuration updates and headers other than message IDs, which this model
+omits.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ WINDOW: Final = 2 * TICK
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The bounds of an exploration. In a mutant, the core gets ``core_rules`` instead of ``rules``."""
+    """The bounds of a search. To inject a bug, ``core_rules`` gives the core a different stream configuration."""
 
     name: str
     rules: StreamConfig

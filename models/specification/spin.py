@@ -1,8 +1,8 @@
 """Runs SPIN on the independent specification in ``models/promela``.
 
-``compare`` explores the same scope twice, once in the specification and once in the production code. Both explorations
-must reach the same views of the group. A view that only one exploration reaches indicates a bug in either the
-specification or the code.
+``compare`` explores the same scope twice, once in the specification and once in the production code. The specification
+and the code must reach the same set of state summaries, which are called views. If only the specification or only the
+code can reach a state summary, one of the two has a bug.
 
 ``why_refused`` uses SPIN to check that the specification allows the history of a simulated Raft group.
 """
@@ -28,7 +28,7 @@ _SECONDS: Final = 600
 _OPTIONS: Final = ("-w", "-DSAFETY", "-DNOREDUCE", "-DPRINTF")
 """Compiler options that disable partial order reduction, so that every state is counted, and enable ``printf``."""
 _MANY_STATES: Final = 50_000
-"""Below this number of states, optimising the verifier takes more time than it saves."""
+"""For a search with fewer states than this, compiling SPIN's verifier with ``-O1`` costs more than it saves."""
 _ASSERTED: Final = {
     "leader[term[s]]==255": "R1",
     "safe_last>term[s]": "R4",
@@ -44,7 +44,7 @@ _HISTORY_PART: Final = 4_000
 
 
 Views: TypeAlias = frozenset[tuple[tuple[int, ...], ...]]
-"""A set of views. Each view has one tuple of integers per server, or per message for a consumer."""
+"""A set of state summaries, each with one tuple of integers per Raft server or per consumer message."""
 
 
 class SpinError(Exception):
@@ -54,7 +54,7 @@ class SpinError(Exception):
 @final
 @dataclass(frozen=True, slots=True)
 class Explored:
-    """The result of a SPIN search, with the state count, the views and any failed property or assertion."""
+    """The result of a SPIN search, with the state count, the state summaries and any failed assertion."""
 
     states: int
     views: Views
@@ -64,7 +64,7 @@ class Explored:
 @final
 @dataclass(frozen=True, slots=True)
 class Compared:
-    """The number of views that both the specification and the code reach, and the views that only one reaches."""
+    """The state summaries (views) that the specification and the code share, and those unique to each side."""
 
     specification: Explored
     both: int
@@ -163,7 +163,8 @@ def why_refused(servers: int, transitions: Sequence[str]) -> str:
 def _processes(parts: Sequence[Sequence[str]]) -> Iterable[str]:
     """Yield the Promela source that replays a history as a chain of processes.
 
-    Each transition becomes a message to the specification, and each process ends by starting the next process.
+    Each recorded transition is sent to the specification as a Promela message. Each Promela process ends by starting
+    the next process in the chain.
     """
     yield f'proctype history_{len(parts)}() {{ printf("admitted\\n") }}'
     for number in range(len(parts) - 1, -1, -1):

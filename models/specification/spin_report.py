@@ -1,4 +1,4 @@
-"""The ``refjs models spin`` command, which checks every scope and mutant of the specification and prints a table."""
+"""The ``refjs models spin`` command, which checks the Promela specification and prints a table of results."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The scopes in which SPIN explores the specification, and the mutants that SPIN must detect.
+"""The bounds within which SPIN checks the specification, and the injected bugs that SPIN must detect.
 
-The expected state counts are exact. A different count reveals that the search ended early or that the specification
-allows different behaviours.
+Each SPIN search must visit exactly the number of states listed here. An unexpected state count means that the search
+ended early or that the behaviour of the specification has changed.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ class SpinScope:
 @final
 @dataclass(frozen=True, slots=True)
 class SharedScope:
-    """A scope in which the specification and the code must reach the same views.
+    """A scope in which the specification and the code must reach the same state summaries (views).
 
-    ``views`` is the expected number of views, and ``states`` is the expected number of SPIN states.
+    ``views`` is the expected number of state summaries, and ``states`` is the expected number of SPIN states.
     """
 
     code: PlainScope | ConsumerScope
@@ -64,7 +64,7 @@ class SpinMutant:
 OVERWRITING: Final = SharedScope(
     PlainScope("overwriting: two terms with alternating candidates", 3, 2, 2, turns=True), 1_133, 4_828
 )
-"""A scope in which a server overwrites an entry after its nonzero commit index, which requires three servers."""
+"""A three-server scope in which a server with some committed entries overwrites a later, uncommitted entry."""
 SHARED: Final = (
     SharedScope(PlainScope("three servers, one term, two entries", 3, 1, 2), 668, 668),
     SharedScope(PlainScope("three servers, one term, power failures", 3, 1, 1, crash=True), 426, 477),
