@@ -25,7 +25,7 @@ _OVERHEAD_MAX: Final = 256
 """An upper bound on the bytes that a message uses in addition to its body, unless its subject is unusually long."""
 UNLIMITED: Final = JetStreamLimits()
 _NO_TIER: Final = JetStreamLimits(0, 0, 0, 0, 0, 0, 0)
-"""The limits for streams whose replica count has no configured tier."""
+"""The limits for a stream in an account that has tiered limits but no tier for the stream's replica count."""
 
 
 @final
@@ -49,7 +49,7 @@ class AccountQuota:
         self.bounds_bytes = False
         """Whether a byte limit must be checked before each message is stored."""
         self.is_watched = True
-        """Whether any storage limit applies, so that the publish path has to call ``is_due``."""
+        """Whether any account or server storage limit applies, in which case each publish calls ``is_due``."""
         self.refresh()
 
     @property
@@ -78,7 +78,7 @@ class AccountQuota:
     def check_new(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> ApiError | None:
         """Return an error if the account's limits do not allow a new stream in addition to ``streams``.
 
-        The limits are also checked if a stream with the same name already exists.
+        The account's limits are checked even if a stream with the requested name already exists.
         """
         if self._tiers and tier_name(config.num_replicas) not in self._tiers:
             return table.NO_LIMITS
@@ -105,7 +105,10 @@ class AccountQuota:
         return self._server.check_window(config, asked.duplicate_window)
 
     def check_reserved(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> ApiError | None:
-        """Return an error if the stream's ``max_bytes`` cannot be reserved; a stream without a limit needs one byte."""
+        """Return an error if the account or the server has too little free space to reserve a stream's ``max_bytes``.
+
+        A stream without a ``max_bytes`` limit needs one free byte.
+        """
         limit = _bytes(self._limits_of(config.num_replicas), config.storage)
         peers = self._of_tier(config, streams)
         others = [each for name, each in peers.items() if name != config.name and each.storage is config.storage]
@@ -138,7 +141,8 @@ class AccountQuota:
     def exceeded_by(self, config: StreamConfig, size: int) -> bool:
         """Return whether storing ``size`` more bytes in a stream would exceed the account's limit (STR-ACC-002).
 
-        Every replica counts toward an account-wide limit. A tiered limit counts only one replica of each stream.
+        The bytes of every replica count toward an account-wide storage limit. If the account has separate limits for
+        each replica count, only one replica of each stream counts toward the limit.
         """
         limit = _bytes(self._limits_of(config.num_replicas), config.storage)
         if limit == NO_LIMIT:
@@ -151,7 +155,7 @@ class AccountQuota:
         return used > limit
 
     def is_due(self, size: int) -> bool:
-        """Return whether the limits must be checked before storing a message with a body of ``size`` bytes."""
+        """Return whether the storage limits must be checked before storing a message body of ``size`` bytes."""
         return self._server.is_due(size + _OVERHEAD_MAX) or self.bounds_bytes
 
     def has_room(self, config: StreamConfig, size: int) -> bool:
@@ -159,7 +163,7 @@ class AccountQuota:
         return not self.exceeded_by(config, size) and self._server.has_room(config.storage, size)
 
     def exhausts_server(self, storage: StorageKind, size: int) -> bool:
-        """Return whether the server-wide storage limit is exceeded, before storing a message of ``size`` bytes."""
+        """Return whether the server's storage limit is already exceeded when a message of ``size`` bytes arrives."""
         return self._server.is_exhausted(storage, size)
 
     # -- consumers ------------------------------------------------------------------------------------------------

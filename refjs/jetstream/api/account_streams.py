@@ -33,10 +33,14 @@ class AccountStreams:
         self.assignments: dict[str, AssignStream] = {}
         self.configs: dict[str, StreamConfig] = {}
         self.coming: dict[str, StreamConfig] = {}
-        """New streams that this server has proposed; they count toward the account's limits before they are committed.
+        """The configurations of new streams that this server has proposed but that are not committed yet.
+
+        A proposed stream already counts toward the account's limits.
         """
         self.updates: dict[str, deque[Callable[[], None]]] = {}
-        """For each stream with an uncommitted change proposed by this server, the updates queued behind that change."""
+        """The update requests that are waiting for an earlier change to the same stream to be committed, by stream
+        name.
+        """
         self._captured: Interest[str] = Interest()
         self.hosts: dict[str, StreamHost] = {}
         self.quota = AccountQuota(account, self._kept, self.configs, server)
@@ -45,7 +49,7 @@ class AccountStreams:
         self.offline_consumers: dict[tuple[str, str], str] = {}
         """The reason why each offline consumer cannot be served, by stream name and consumer name."""
         self.restored: dict[str, StreamHost] = {}
-        """The streams that have been restored from a backup and are about to be assigned, by group name."""
+        """The streams that have been restored from a backup but are not yet in the metadata log, by group name."""
         self.request_order = RequestOrder()
         self.api_total = 0
         self.api_errors = 0
@@ -64,8 +68,8 @@ class AccountStreams:
             self._captured.insert(subject.encode(), assignment.name)
 
     def new_group(self, name: str, rng: Rng) -> str:
-        """Generate a unique group name for a stream that is also a valid file name on any file system."""
-        # Interned, like the strings that ``Reader.text`` returns.
+        """Generate a unique name for a stream's Raft group. The group name is a valid file name on any file system."""
+        # Intern the group name, because ``Reader.text`` also interns the names that it decodes.
         return intern(f"{_legible(self.account.name)}/{_legible(name)}-{rng.token(8).decode()}")
 
     def remove(self, name: str) -> AssignStream | None:
@@ -130,7 +134,10 @@ class AccountStreams:
         return [name, *mirrors] if mirrors else []
 
     def _kept(self) -> list[Stream]:
-        """Return the streams hosted on this server, except for streams being restored, which are counted separately."""
+        """Return the streams hosted on this server, excluding streams that are still being restored from a backup.
+
+        The storage used by an unfinished restore is counted separately.
+        """
         return [host.replica.stream for host in self.hosts.values() if host.restoring is None]
 
     def consumers(self) -> int:

@@ -1,7 +1,7 @@
 """Limits on the number of API requests that can wait for other servers in the cluster.
 
-Requests beyond the queue limit are dropped. A server replies immediately if it does not need other servers, so API
-requests never queue on a standalone server.
+API requests that arrive while the queue is full are dropped. A standalone server never has to wait for other servers,
+so it replies to every API request immediately.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _TYPE: Final = "io.nats.jetstream.advisory.v1.api_limit_reached"
 
 @final
 class ApiQueue(Worker):
-    """Enforces the API queue limits and reports the number of dropped requests once per turn (STR-API-017)."""
+    """Enforces the API queue limits and reports dropped requests once per event loop turn (STR-API-017)."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -30,13 +30,16 @@ class ApiQueue(Worker):
         """The number of stream updates that are waiting for an earlier change and have not been proposed yet."""
 
     def admits_change(self, waiting: int) -> bool:
-        """Return whether the queue has room for a request that modifies state; if not, count the request as dropped."""
+        """Return whether the API queue has room for a request that modifies state.
+
+        If the API queue is full, the request is counted as dropped.
+        """
         return self._admits(waiting + self.late, self._engine.options.bounds.request_queue_limit)
 
     def postpone(self, again: Callable[[], None], late: deque[Callable[[], None]], waiting: int) -> None:
         """Append a stream update to the queue ``late``, unless the API queue limit has been reached.
 
-        The update counts toward the queue limit until the update resumes.
+        A postponed stream update counts toward the API queue limit for as long as the update waits.
         """
         if self.admits_change(waiting):
             self.late += 1
@@ -47,7 +50,10 @@ class ApiQueue(Worker):
         again()
 
     def admits_question(self, waiting: int) -> bool:
-        """Return whether the queue has room for a read-only request; if not, count it as dropped (STR-API-018)."""
+        """Return whether the API queue has room for a read-only request (STR-API-018).
+
+        If the API queue is full, the request is counted as dropped.
+        """
         bounds = self._engine.options.bounds
         return self._admits(waiting, bounds.info_queue_limit or bounds.request_queue_limit)
 

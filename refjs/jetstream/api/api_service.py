@@ -1,8 +1,8 @@
 """Dispatch of one account's ``$JS.API.>`` requests to their handlers (STR-API-005, CON-API-001).
 
 Every server receives every API request, but only one server replies. The stream leader replies to requests about a
-single stream. The metadata leader replies to all other requests. A request on an unknown API subject gets no reply
-(ERR-GEN-006).
+single stream. The metadata leader replies to the API requests that no stream leader handles, such as creating or
+listing streams. A request on an unknown API subject gets no reply (ERR-GEN-006).
 """
 
 from __future__ import annotations
@@ -31,12 +31,13 @@ Handler: TypeAlias = "Callable[[ApiRequest], None]"
 
 _WHOLE: Final = b"$JS.API.>"
 _INFO_REQUEST: Final = b"$JS.API.INFO"
-"""An account that imports this subject uses the JetStream API of the exporting account."""
+"""An account that imports ``$JS.API.INFO`` uses the JetStream API of the exporting account."""
 _PREFIX_TOKENS: Final = 2  # $JS.API
 _UNSERVED: Final = (b"$JS.API.CONSUMER.MSG.NEXT.", b"$JS.API.DIRECT.GET")
 """The API subject prefixes that consumers and streams subscribe to directly.
 
-If no consumer or stream is subscribed, the client gets a "no responders" status (CON-PUL-016).
+If a pull request or a direct get request reaches no consumer or stream, the client gets a "no responders" status
+(CON-PUL-016).
 """
 
 
@@ -100,27 +101,33 @@ _OF_OPERATORS: Final = (
     _Endpoint("ACCOUNT.STREAM.MOVE", 2, "stream_update_response", lambda by: by.cluster.move),
     _Endpoint("ACCOUNT.STREAM.CANCEL_MOVE", 2, "stream_cancel_move_response", lambda by: by.cluster.cancel_own_move),
 )
-"""The move endpoints, which an operator can use for any account and an account can use for its own streams."""
+"""The API endpoints that move a stream to other servers or cancel a move.
+
+An operator can move the streams of any account, and an ordinary account can move only its own streams.
+"""
 
 _Endpoints: TypeAlias = tuple[_Endpoint, ...]
 
 _FOR_META: Final[_Endpoints] = (_INFO, *_OF_ALL_STREAMS, *_OF_KEEPERS, *_OF_OPERATORS)
 _FOR_STREAM: Final[_Endpoints] = (*_OF_ONE_STREAM, *_OF_LEADERS)
-"""In a cluster, the stream leader handles these endpoints and the metadata leader handles ``_FOR_META``."""
+"""The API endpoints that the stream leader handles in a cluster."""
 _FOR_META_ONLY: Final[_Endpoints] = (_INFO, *_OF_ALL_STREAMS, *_OF_CLUSTERS)
 _FOR_STREAM_ONLY: Final[_Endpoints] = _OF_ONE_STREAM
 
 
 @final
 class ApiService:
-    """The JetStream API of one account, which rejects requests if the account has no JetStream (CFG-JS-004)."""
+    """The JetStream API of one account. Requests are rejected if JetStream is disabled for the account (CFG-JS-004)."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams, *, enabled: bool = True) -> None:
         self._engine = engine
         self._hears_all = engine.profile.api_always_heard
         self._meta = meta
         self._is_standalone = engine.cluster_view.is_standalone
-        """Whether this is a standalone server, which rejects cluster requests and receives no routed requests."""
+        """Whether this server runs without a cluster.
+
+        A standalone server rejects requests that need a cluster, and receives no requests from other servers.
+        """
         self._streams = streams
         self._enabled = enabled
         self._request_owner = RequestOwner(engine, meta, streams)
@@ -154,18 +161,18 @@ class ApiService:
     def _attract(self) -> None:
         """Subscribe to the API subjects so that other servers route API requests to this server.
 
-        The subjects in ``_UNSERVED`` are excluded, so that other servers can detect when those subjects have no
-        responder.
+        The API service does not subscribe to pull requests or direct get requests (``_UNSERVED``). Other servers can
+        therefore detect that a pull request or a direct get request has no responder.
         """
         served = [endpoint.words for endpoint in [*self._for_meta, *self._for_stream]]
         for subject in dict.fromkeys([_attracted(words) for words in served]):
             self._subscribe(Subscription(subject, sink=_leave))
 
     def _receive_in_domain(self, message: Message) -> bool:
-        """Handle a request with a domain prefix that did not come directly from a client (STR-API-019).
+        """Handle an API request with a domain prefix that did not come directly from a client (STR-API-019).
 
-        Client requests never reach this method, because subject mapping has already removed their domain prefix
-        (PRO-ACC-014).
+        When a directly connected client sends an API request, subject mapping removes the JetStream domain prefix
+        before the request is dispatched (PRO-ACC-014).
         """
         account = self._streams.account
         subject = message.subject
@@ -225,7 +232,8 @@ class ApiService:
         if demands_too_much(request.block, self._engine.profile):
             request.refuse(table.REQUIRED_API_LEVEL)
         elif not self._enabled and endpoint not in _OF_CLUSTERS:
-            # With leaf node connections, a remote server may reply instead (STR-API-012).
+            # If the account has leaf node connections, send no error, because a remote server may handle the request
+            # (STR-API-012).
             if not self._streams.account.leafnodes:
                 request.refuse(table.NOT_ENABLED_FOR_ACCOUNT)
         elif refusal is not None:
@@ -241,15 +249,15 @@ class ApiService:
 
 
 def _leave(_message: Message) -> bool:
-    """Ignore a request, because ``ApiService.receive`` also receives and handles it."""
+    """Ignore an API request, because ``ApiService.receive`` handles the same request through another subscription."""
     return False
 
 
 def _attracted(words: list[str]) -> Subject:
     """Return the subject to subscribe to for an endpoint.
 
-    All stream endpoints share one wildcard subject. Consumer endpoints use separate subjects, so that the subscriptions
-    do not match pull requests.
+    All stream endpoints share one wildcard subject. Each consumer endpoint has its own subject, because one wildcard
+    for all consumer endpoints would also match pull requests.
     """
     if len(words) == 1:
         return b"$JS.API." + words[0].encode()

@@ -68,7 +68,8 @@ class BackupApi:
             return
         client = self._engine.audit.client_of(request.account)
         subject = new_upload_subject(config.name, self._engine.rng)
-        # A Raft group has no members until the metadata log assigns them, so assign the stream first.
+        # In a cluster, add the stream to the metadata log before the upload starts. The stream's Raft group has no
+        # members to store the backup until the metadata log assigns servers to the group.
         if not self._engine.cluster_view.is_standalone:
             self._assign(request, config, Upload(request.reply, subject, client))
             return
@@ -88,7 +89,7 @@ class BackupApi:
         restore.start()
 
     def _assign(self, request: ApiRequest, config: StreamConfig, upload: Upload) -> None:
-        """Assign the stream to a new Raft group, whose leader receives the backup and replies (STR-RST-004)."""
+        """Assign the stream to a new Raft group, whose leader receives the backup from the client (STR-RST-004)."""
         streams, engine = self._streams, self._engine
         refused = streams.quota.check_new(config, streams.configs)
         chosen = refused or engine.logs.choose(config, [])

@@ -24,9 +24,9 @@ _CHUNK_MAX: Final = 1 << 20
 _WINDOW: Final = 8 << 20
 _WINDOW_MAX: Final = 32 << 20
 _PER_TURN: Final = 1 << 20
-"""The maximum number of bytes to send before yielding to other work."""
+"""The maximum number of backup bytes that the server sends in one event loop turn."""
 _PART: Final = 1 << 15
-"""The maximum number of bytes to send before yielding to other work, if the ``incremental`` option is on."""
+"""The maximum number of backup bytes sent in one event loop turn if the ``incremental`` option is on."""
 
 _INTEREST_WAIT: Final[Nanos] = 2 * SECOND
 _FLOW_WAIT: Final[Nanos] = 5 * SECOND
@@ -35,7 +35,7 @@ _ID_SIZE: Final = 22
 
 @final
 class BackupSender(Worker):
-    """One backup transfer in progress, which cleans up after itself when it completes or fails."""
+    """The transfer of one backup to a client. The sender removes its subscription and timer when the transfer ends."""
 
     def __init__(self, engine: Engine, host: StreamHost, request: SnapshotRequest, client: str) -> None:
         self._engine = engine
@@ -65,9 +65,10 @@ class BackupSender(Worker):
         self._acks = Subscription(self._prefix + b"*", sink=self._acknowledged)
 
     def start(self) -> None:
-        """Wait briefly for a subscription on the exact deliver subject, and then start sending.
+        """Wait briefly for the client to subscribe to the backup's deliver subject, and then start sending the backup.
 
-        Many clients subscribe to the deliver subject only after they receive the API response.
+        The subscription must name the deliver subject exactly, without wildcards. Many clients subscribe to the deliver
+        subject only after they receive the API response.
         """
         self._engine.log(Level.INFO, f"Starting snapshot for stream {self._label}")
         self._account.subscribe(self._acks)
@@ -91,7 +92,8 @@ class BackupSender(Worker):
 
     def _acknowledged(self, _message: Message) -> bool:
         self._slots += 1
-        if self._engine.incremental:  # Send once per turn, regardless of how many acks arrive in that turn.
+        # Send chunks only once per event loop turn, even if several acks arrive in the same turn.
+        if self._engine.incremental:
             self._engine.timers.set(self._timer, self._engine.now + 1)
         else:
             self._engine.timers.set(self._timer, None)
@@ -127,7 +129,7 @@ class BackupSender(Worker):
         self._engine.timers.set(self._timer, self._engine.now + wait)
 
     def _fill(self) -> None:
-        """Read backup data until the buffer holds a full chunk or the per-turn byte limit is reached."""
+        """Read backup data until the buffer holds a full chunk or the byte limit for one event loop turn is reached."""
         left = self._per_turn
         while not self._read_all and len(self._buffer) < self._chunk and left > 0:
             piece = self._content.read()

@@ -79,7 +79,7 @@ class ClusterApi:
         elif isinstance(entry := moved_back(known, self._engine.now), ApiError):
             request.refuse(entry)
         else:
-            # The stream leader replies after the change is applied.
+            # The stream leader replies to the client after the cancellation is applied.
             entry.reply, entry.kind = request.reply, request.kind
             self._meta.propose(entry)
 

@@ -98,16 +98,17 @@ class ConsumerApi:
             self._propose(request, stream, name, config)
 
     def _comes_too_soon(self, stream: StreamHost, config: ConsumerConfig) -> bool:
-        """Return whether a create request must wait for uncommitted changes that could affect it (CLU-CON-004)."""
+        """Return whether a request to create a consumer must wait for uncommitted consumer changes (CLU-CON-004)."""
         if not stream.pending_changes.busy():
             return False
         others_matter = stream.replica.stream.config.retention is Retention.WORK_QUEUE or self._limit(stream) > 0
         return others_matter or stream.pending_changes.busy(config.name or config.durable_name)
 
     def _adapt(self, request: ApiRequest, stream: StreamHost, config: ConsumerConfig) -> ApiError | None:
-        """Adapt the configuration of a mirror or source consumer to the origin stream (CON-SRC).
+        """Adapt the configuration of a consumer that feeds a mirror or source to the stream being copied (CON-SRC).
 
-        Return an error if the request was meant for an earlier stream with the same name.
+        Return an error if the create request was meant for a deleted stream that had the same name as the current
+        stream.
         """
         if not sourcing.is_for_servers(config):
             return None
@@ -170,7 +171,7 @@ class ConsumerApi:
     def _is_full(self, stream: StreamHost) -> bool:
         """Return whether the stream has reached its consumer limit (STR-RET-009).
 
-        The consumers of mirrors and sources do not count toward the limit.
+        The internal consumers that feed mirrors and sources do not count toward a stream's consumer limit.
         """
         limit = self._limit(stream)
         consumers = stream.replica.consumers
@@ -179,7 +180,7 @@ class ConsumerApi:
         return sum(not sourcing.is_for_servers(each.config) for each in consumers.values()) >= limit
 
     def _limit(self, stream: StreamHost) -> int:
-        """Return the maximum number of consumers for a stream; 0 or less means unlimited."""
+        """Return the maximum number of consumers for a stream, or a value of 0 or less if there is no limit."""
         default = self._engine.profile.default_max_consumers
         return self._streams.quota.consumers_max(stream.replica.stream.config, default)
 
@@ -190,7 +191,8 @@ class ConsumerApi:
         def answer(_: GroupOutcome) -> None:
             block = stream_identity.block(stream.assignment) if sourcing.is_for_servers(config) else b""
             info = stream.consumers[name].info()
-            # After a deliver subject change, only later responses report ``push_bound`` (CON-PSH-002).
+            # The response to an update that changes the deliver subject always has ``push_bound`` set to false
+            # (CON-PSH-002).
             info.push_bound = info.push_bound and not is_moved
             request.answer(answers.consumer(request.kind, info, self._engine.profile), block)
             stream.pending_changes.end(name)
@@ -305,7 +307,7 @@ def _listed(stream: StreamHost) -> list[str]:
 def _leaves_threshold_out(asked: ConsumerConfig) -> bool:
     """Return whether a request describes an ephemeral consumer without an inactive threshold.
 
-    A configuration without a durable name or an inactive threshold never counts as equal to an existing consumer's
-    configuration (CON-API-009).
+    If a create request has neither a durable name nor an inactive threshold, the server never treats the request as
+    identical to an existing consumer (CON-API-009).
     """
     return not asked.durable_name and not asked.inactive_threshold

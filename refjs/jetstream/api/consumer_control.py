@@ -57,7 +57,7 @@ class ConsumerControl:
         stream = self._streams.hosts.get(request.tokens[0])
         host = None if stream is None else stream.consumers.get(request.tokens[1])
         if stream is None or host is None:
-            request.ignore()  # The consumer itself answers reset requests, so a missing consumer means no reply.
+            request.ignore()  # A reset request for a consumer that does not exist gets no reply, not even an error.
             return
         seq = decode_consumer_reset(request.body)
         refused = seq if isinstance(seq, ApiError) else _refusal(stream, host, seq)

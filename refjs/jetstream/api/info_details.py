@@ -1,7 +1,8 @@
 """Encoding of the subject counts and deleted sequences in a STREAM.INFO response.
 
-Both lists reflect the state of the stream at the time of the request. The lists can be long, so the server encodes them
-incrementally and serves other clients between steps.
+The subject counts and deleted sequences reflect the state of the stream at the time of the request. A large stream can
+have very many subjects and deleted sequences, so the server encodes them in steps and serves other clients between the
+steps.
 """
 
 from __future__ import annotations
@@ -20,14 +21,17 @@ from refjs.types.units import Nanos, Subject
 _SUBJECTS: Final = 1024
 """The number of subjects to encode in one step."""
 _AT_ONCE: Final = 4096
-"""The number of subjects to sort or sequences to list before yielding; encoding a subject counts as two."""
+"""The number of subjects to sort or deleted sequences to list in one event loop turn.
+
+Encoding one subject as JSON costs as much of this budget as sorting two subjects.
+"""
 
 
 @final
 class InfoDetails:
     """An incremental encoder for one page of subject counts and the list of deleted sequences.
 
-    After the last step, the ``reply`` callback receives both lists as JSON.
+    When encoding is complete, the ``reply`` callback receives the subject counts and the deleted sequences as JSON.
     """
 
     def __init__(
@@ -42,12 +46,14 @@ class InfoDetails:
         self._reply = reply
         self._subjects: list[str] = []
         self._deleted: list[str] = []
-        self._spent = 0 if subjects is None else len(subjects)  # Collecting the subjects was the first step.
+        # The caller has already collected the subjects, which counts toward the work budget of the first event loop
+        # turn.
+        self._spent = 0 if subjects is None else len(subjects)
         self._parts = self._write(subjects, shown, missing)
         self._timer = Timer(self._on_timeout)
 
     def go_on(self) -> None:
-        """Run encoding steps until the budget for this turn is used up, and reply after the last step."""
+        """Encode until the work budget of this event loop turn is used up, and reply when encoding is complete."""
         while (cost := next(self._parts, None)) is not None:
             self._spent += cost
             if self._spent >= _AT_ONCE and self._engine.incremental:
@@ -60,7 +66,7 @@ class InfoDetails:
         self.go_on()
 
     def _write(self, subjects: SubjectCounts | None, shown: range, missing: MissingSeqs | None) -> Iterator[int]:
-        """Encode both lists, yielding the cost of each step."""
+        """Encode the subject counts and the deleted sequences in steps, yielding the amount of work in each step."""
         if subjects is not None:
             yield 0
             yield from subjects.sort(shown.stop)

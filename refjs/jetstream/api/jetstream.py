@@ -55,9 +55,11 @@ class JetStream(AccountWatcher):
         Each key is a tuple of the account name and the stream name.
         """
         self._taken: dict[str, Interest[str]] = {}
-        """The subjects of the dormant streams, by account name."""
+        """The subjects of the streams that are not served because their account has JetStream disabled, by account
+        name.
+        """
         self._asleep: dict[str, StreamHost] = {}
-        """The local replicas of the dormant streams, by group name."""
+        """The local replicas of streams whose account has JetStream disabled, by group name."""
         self._services: dict[str, ApiService] = {}
         self._groups: dict[str, StreamHost] = {}
         self._waiting: dict[int, Done] = {}
@@ -128,7 +130,10 @@ class JetStream(AccountWatcher):
             streams.quota.refresh()
 
     def sleeping_accounts(self) -> list[str]:
-        """Return the accounts that have streams but no active JetStream, possibly because they are not loaded yet."""
+        """Return the accounts that have stored streams but for which JetStream is not running on this server.
+
+        The list can include accounts that the server has not loaded yet.
+        """
         return list(dict.fromkeys([account for account, _ in self._dormant]))
 
     def _refuse(self, account: Account) -> None:
@@ -184,7 +189,7 @@ class JetStream(AccountWatcher):
         """Propose an entry to the metadata log.
 
         ``done`` is called after this server applies the entry, provided that this server has remained the leader. If
-        the API queue is full, the request is dropped and the entry is not proposed.
+        the API queue is full, the client's request is dropped and no metadata entry is proposed.
         """
         if done is not None and not self.queue.admits_change(len(self._waiting)):
             return
@@ -203,7 +208,7 @@ class JetStream(AccountWatcher):
             self._engine.hooks.lose_disk(error)
 
     def postpone(self, again: Callable[[], None], late: deque[Callable[[], None]]) -> None:
-        """Queue a request until an earlier change is applied, or drop the request if the API queue is full."""
+        """Queue a stream update until an earlier change is applied, or drop the update if the API queue is full."""
         self.queue.postpone(again, late, len(self._waiting))
 
     def follow_meta(self) -> None:
@@ -241,7 +246,7 @@ class JetStream(AccountWatcher):
         return write_assignments(self.assignments())
 
     def _restore(self, snapshot: bytes) -> None:
-        """Replace all stream assignments with those in a metadata snapshot, deleting streams that it does not list."""
+        """Load all stream assignments from a metadata snapshot, and delete streams that the snapshot omits."""
         wanted = {entry.group: entry for entry in read_assignments(snapshot)}
         for streams in self.streams.values():
             for known in list(streams.assignments.values()):
@@ -249,8 +254,8 @@ class JetStream(AccountWatcher):
                     self._remove(RemoveStream(known.account, known.name))
         for known in [each for each in self._dormant.values() if each.group not in wanted]:
             self._delete_dormant(known)
-        # A dormant replica has no assignment in ``_dormant`` if ``_take_up`` skipped the stream because the disk was
-        # unreadable.
+        # Also delete unserved replicas that have no entry in ``_dormant``. A replica lacks that entry if ``_take_up``
+        # skipped the stream because the disk was unreadable.
         for group in [group for group in self._asleep if group not in wanted]:
             self._asleep.pop(group).delete()
         self._engine.logs.drop_deleted(set(wanted))
@@ -275,7 +280,7 @@ class JetStream(AccountWatcher):
         return 0 if host is None else host.replica.stream.store.bytes
 
     def snapshot_of(self, group: str) -> bytes | None:
-        """Serialize a stream's state in a canonical encoding, or return None if the stream is not served here."""
+        """Serialize a stream's state canonically, or return None if this server does not serve the stream."""
         host = self._groups.get(group)
         return None if host is None else host.replica.snapshot()
 
@@ -322,10 +327,10 @@ class JetStream(AccountWatcher):
         return None
 
     def _overlaps_dormant(self, entry: AssignStream | ReassignStream) -> bool:
-        """Return whether the subjects of a stream overlap with the subjects of another dormant stream.
+        """Return whether a stream's subjects overlap with another stream in an account that has JetStream disabled.
 
-        The result must match ``AccountStreams.overlaps``, because all servers must reach the same decision, whether or
-        not they have JetStream enabled for the account.
+        This overlap check must give the same result as ``AccountStreams.overlaps``. All servers must accept or reject
+        the same metadata entries, even if only some servers have JetStream enabled for the account.
         """
         known, taken = self._dormant.get((entry.account, entry.name)), self._taken.get(entry.account)
         if taken is None:
@@ -342,7 +347,7 @@ class JetStream(AccountWatcher):
             taken.insert(subject, assignment.name)
 
     def _delete_dormant(self, assignment: AssignStream) -> None:
-        """Delete the local data of a dormant stream, which is either an open replica or unopened files."""
+        """Delete the local replica or the unopened files of a stream whose account has JetStream disabled."""
         host = self._asleep.pop(assignment.group, None)
         if host is None:
             self._engine.logs.drop_group(assignment)
@@ -350,7 +355,7 @@ class JetStream(AccountWatcher):
             host.delete()
 
     def _remove_dormant_replica(self, assignment: AssignStream) -> None:
-        """Remove the local replica of a dormant stream if the stream has moved to other servers."""
+        """Remove the local replica of a stored but unserved stream if the stream has moved to other servers."""
         host = self._asleep.get(assignment.group)
         if host is not None and not self._engine.logs.keeps(assignment, host.replica.revision):
             del self._asleep[assignment.group]
@@ -361,7 +366,10 @@ class JetStream(AccountWatcher):
             self._taken[assignment.account].remove(subject, assignment.name)
 
     def _why_unchanged(self, known: AssignStream | None, entry: ReassignStream) -> ApiError | None:
-        """Return an error if a reassignment cannot be applied to the current assignment, ignoring subject overlap."""
+        """Return an error if a metadata entry that updates a stream conflicts with the stream's current assignment.
+
+        The caller checks separately whether the new subjects overlap with another stream.
+        """
         if known is None or known.group != entry.group:
             return table.STREAM_NOT_FOUND
         if entry.basis not in (0, known.revision):  # The entry is stale and would undo a newer change.
@@ -372,10 +380,11 @@ class JetStream(AccountWatcher):
 
         is_free = (
             self._engine.cluster_view.is_standalone or len(entry.peers) > 0
-        )  # A standalone server is the only possible placement.
+        )  # Without a cluster, every stream is placed on this server.
         if is_free or is_placed_alike(decode_stream_config(entry.config), decode_stream_config(known.config)):
             return None
-        # The entry keeps the current peers, but an earlier update has since changed the placement or replica count.
+        # This update would leave the stream on its current servers. Those servers may no longer be suitable, because an
+        # earlier update changed the stream's placement or replica count.
         return table.STREAM_RECONFIGURE_IN_PROGRESS
 
     def _assign(self, entry: AssignStream) -> ApiError | None:
@@ -396,10 +405,10 @@ class JetStream(AccountWatcher):
         return None
 
     def _take_up(self, streams: AccountStreams, assignment: AssignStream, config: StreamConfig) -> None:
-        """Host a replica if the assignment names this server, or if the disk has a replica from an earlier revision.
+        """Open a replica if the stream is assigned to this server, or if an old replica is still on disk.
 
-        A replica from an earlier revision is opened before it is removed, because its log may show that the assignment
-        is out of date.
+        The server opens an old replica before removing it, because the replica's log may show that the stream's
+        assignment is out of date.
         """
         logs = self._engine.logs
         if logs.keeps(assignment) or logs.has_kept(assignment):
@@ -417,7 +426,8 @@ class JetStream(AccountWatcher):
             host = StreamHost(self._engine, streams.account, assignment, config, streams.quota)
         else:
             host.assignment, host.quota = assignment, streams.quota
-            self._engine.logs.follow(assignment)  # The assignment may have changed while the stream was dormant.
+            # The stream's assignment may have changed while JetStream was disabled for the account.
+            self._engine.logs.follow(assignment)
         streams.hosts[assignment.name] = host
         self._groups[assignment.group] = host
         reason = self._why_offline(streams, config, host)
@@ -432,7 +442,7 @@ class JetStream(AccountWatcher):
             host.follow_log()
 
     def _why_offline(self, streams: AccountStreams, config: StreamConfig, host: StreamHost) -> str:
-        """Return why the emulated version cannot serve the stream or one of its consumers, or an empty string."""
+        """Return why the emulated nats-server version cannot serve a stream or its consumers, or an empty string."""
         profile = self._engine.profile
         reason = why_unsupported(config.metadata, profile)
         for name, consumer in host.replica.consumers.items():
@@ -483,7 +493,8 @@ class JetStream(AccountWatcher):
     ) -> None:
         """Replace the current assignment of a stream.
 
-        ``kind`` is the response type for an update, or an empty string for a repeated create request.
+        ``kind`` is the type of the API response if a client updated the stream. ``kind`` is an empty string if a client
+        repeated the request that created the stream.
         """
         self._engine.logs.count_assignment(streams.assignments[assignment.name], -1)
         self._engine.logs.count_assignment(assignment, 1)
@@ -509,7 +520,7 @@ class JetStream(AccountWatcher):
         if host is not None:
             del self._groups[host.assignment.group]
             host.delete()
-        else:  # The disk may still have files from before a restart, when this server hosted the stream.
+        else:  # If this server hosted the stream before a restart, the stream's files may still be on disk.
             self._engine.logs.drop_group(known)
         return None
 
@@ -521,7 +532,7 @@ class JetStream(AccountWatcher):
         return self._quota.free_space([host.replica.stream.config for host in hosts])
 
     def know(self, account: str, about: str) -> list[tuple[str, bytes]]:
-        """Answer the query ``about`` for each stream of ``account`` that this server leads."""
+        """Answer the metadata leader's query ``about`` for each stream of ``account`` that this server leads."""
         streams = self.streams.get(account)
         led = [] if streams is None else [host for host in streams.hosts.values() if host.leading]
         from refjs.jetstream.api import leader_info
@@ -529,7 +540,7 @@ class JetStream(AccountWatcher):
         return [(host.name, leader_info.of(host, about)) for host in led]
 
     def host_of(self, group: str) -> StreamHost | None:
-        """Return the local replica for a group name, or None if no replica exists or the stream is dormant."""
+        """Return the local replica for a Raft group name, or None if this server does not serve the group's stream."""
         return self._groups.get(group)
 
     def assignments(self) -> list[AssignStream]:

@@ -18,13 +18,15 @@ ITEM: Final = "item"
 
 MOVED: Final = "stream_update_response"
 MOVED_BACK: Final = "stream_cancel_move_response"
-"""The queries for the response to a stream move and to a cancelled stream move (CLU-CHG-009)."""
+"""The queries that ask a stream leader to build the API response after a stream move is started or cancelled
+(CLU-CHG-009).
+"""
 
 USAGE: Final = "usage"
 """The query for a stream's stored bytes and consumer count (STR-API-020)."""
 
 _BEYOND: Final = "beyond"
-"""The prefix of the query for the consumers that exceed given consumer limits (STR-CFG-028)."""
+"""The prefix of the query that asks a stream leader which consumers exceed the given limits (STR-CFG-028)."""
 
 
 def beyond(limits: ConsumerLimits) -> str:
@@ -44,7 +46,7 @@ class AccountUsage:
 
 
 def of(host: StreamHost, about: str) -> bytes:
-    """Answer the query ``about`` for one stream, or return empty bytes if this version does not support the query."""
+    """Answer the metadata leader's query ``about`` for one stream, or return empty bytes if the query is unknown."""
     if about == ITEM:
         return answers.stream_list_item(host.info(), host.engine.profile)
     if about in (MOVED, MOVED_BACK):
@@ -72,7 +74,7 @@ def read_usage(text: bytes) -> AccountUsage:
 def gather(engine: Engine, streams: AccountStreams, about: str, names: list[str], reported: ReplyCallback) -> None:
     """Send a query to the leaders of the named streams, and call ``reported`` with the replies.
 
-    A standalone server answers the query immediately. A cluster does not wait for streams whose servers are all
+    A standalone server answers the query immediately. In a cluster, the query skips any stream whose replicas are all
     offline.
     """
     cluster_view = engine.cluster_view

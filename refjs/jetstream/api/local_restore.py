@@ -25,7 +25,7 @@ from refjs.types.records import StreamInfo
 
 @final
 class LocalRestore(RestoreTarget):
-    """A restore target that writes the backup to a new stream log and then assigns the stream."""
+    """Writes an uploaded backup to a new stream log, and then adds the restored stream to the metadata log."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams, config: StreamConfig) -> None:
         self._engine = engine
@@ -47,7 +47,7 @@ class LocalRestore(RestoreTarget):
         if self._host is None:
             engine, streams, config = self._engine, self._streams, self._config
             group, peers = streams.new_group(config.name, engine.rng), engine.logs.choose(config, [])
-            # ``why_not`` reports a placement error at the end of the restore.
+            # If the stream cannot be placed on this server, ``why_not`` reports the error when the upload ends.
             servers = [] if isinstance(peers, ApiError) else peers
             assignment = AssignStream(
                 streams.account.name, config.name, encode_config(config), group, servers, b"", engine.now

@@ -27,11 +27,11 @@ class MetadataLog(Protocol):
         """Propose an entry to the metadata log.
 
         ``done`` is called after this server applies the entry, provided that this server has remained the leader. If
-        the API queue is full, the request is dropped and the entry is not proposed (STR-API-017).
+        the API queue is full, the client's request is dropped and no metadata entry is proposed (STR-API-017).
         """
 
     def postpone(self, again: Callable[[], None], late: deque[Callable[[], None]]) -> None:
-        """Queue a request until an earlier change is applied, or drop the request if the API queue is full."""
+        """Queue a stream update until an earlier change is applied, or drop the update if the API queue is full."""
 
 
 @final
@@ -52,7 +52,10 @@ class MetadataCompaction(Worker):
             self._engine.wake(self)
 
     def work(self) -> None:
-        """Compact the metadata log; after a disk error, leave the log unchanged and retry when the log grows."""
+        """Compact the metadata log.
+
+        After a disk error, the metadata log stays unchanged, and compaction is retried when the log next grows.
+        """
         try:
             self._log.compact(self._snapshot())
         except DiskError as error:

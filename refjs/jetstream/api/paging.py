@@ -14,6 +14,9 @@ LIST_PAGE: Final = 256
 
 
 def page_of(names: list[str], offset: int, limit: int) -> tuple[Page, list[str]]:
-    """Return the paging fields and the names for the page at ``offset``, which is clamped to the list length."""
+    """Return the ``total``, ``offset`` and ``limit`` of a list response, and the names on the requested page.
+
+    An offset beyond the end of the list is reduced to the length of the list.
+    """
     offset = min(offset, len(names))
     return Page(len(names), offset, limit), names[offset : offset + limit]

@@ -41,7 +41,7 @@ class ApiRequest:
         self._send(text, block)
 
     def ignore(self) -> None:
-        """Drop the request without a reply, because the entity that would reply does not exist."""
+        """Drop the request without a reply, because the stream or consumer that would reply does not exist."""
         self._audit.forget(self.account, self.reply)
 
     def answer_uncounted(self, text: bytes) -> None:

@@ -17,7 +17,7 @@ from refjs.types.message import Client, Message
 class RequestOrder:
     """The queued API requests of one account, by client.
 
-    All requests that other servers have forwarded are treated as coming from a single client.
+    All API requests that other servers have forwarded share one queue, as if a single client had sent them.
     """
 
     def __init__(self) -> None:
@@ -45,7 +45,7 @@ class RequestOrder:
         return True
 
     def release(self, client: Client | None) -> None:
-        """Process a client's queued requests in order, stopping if a request starts another incremental response."""
+        """Process a client's queued API requests in order, stopping at a request whose response takes several steps."""
         waiting = self._waiting.pop(client, None)
         while waiting and client not in self._waiting:
             waiting.popleft()()

@@ -1,8 +1,8 @@
 """Selection of the server that replies to a request about a stream, and of the errors it returns (CLU-RD).
 
-Normally the stream leader replies. If a stream has lost its quorum, the remaining replicas answer STREAM.INFO and
-reject all other requests. If all replicas are offline or the stream does not exist, the metadata leader replies with an
-error.
+Normally the stream leader replies to a request about a stream. If a stream has lost its quorum, the remaining replicas
+answer STREAM.INFO and reject all other requests. If all replicas are offline or the stream does not exist, the metadata
+leader replies with an error.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _GONE: Final = {"CONSUMER.INFO": table.CONSUMER_OFFLINE, "CONSUMER.CREATE": tabl
 
 @final
 class RequestOwner:
-    """Decides which of an account's stream requests this server must answer."""
+    """Decides whether this server is the one that must reply to an API request about one of an account's streams."""
 
     def __init__(self, engine: Engine, meta: MetadataLog, streams: AccountStreams) -> None:
         self._engine = engine

@@ -77,8 +77,8 @@ class StreamApi:
     def update(self, request: ApiRequest, violators: bytes | None = None) -> None:
         """Update a stream's configuration after any earlier change to the stream has been applied (STR-UPD).
 
-        ``violators`` lists the consumers that exceed the new consumer limits. Only the stream leader can compute that
-        list, so ``violators`` is None until the stream leader has been queried.
+        ``violators`` lists the consumers that exceed the new consumer limits. Only the stream leader knows which
+        consumers exceed the limits, so ``violators`` is None until the stream leader has been queried.
         """
         late = self._streams.updates.get(request.tokens[0])
         if late is not None:
@@ -158,7 +158,8 @@ class StreamApi:
             entry = ReassignStream(
                 account, name, encoded, known.group, reply, update=update, peers=peers, timestamp=self._engine.now
             )
-            # Another update may be committed before this update.
+            # In a cluster, another update of the stream may be committed first, so record the revision that this update
+            # is based on.
             if update and not self._engine.cluster_view.is_standalone:
                 entry.basis = known.revision
         else:
@@ -315,14 +316,18 @@ class StreamApi:
                 request.answer(answers.success(request.kind))
             elif config.sealed or config.deny_delete:
                 request.refuse(outcome.error)
-            else:  # An error from the message store is not counted as an API error (STR-API-016).
+            # If the message store fails to delete the message, the API statistics do not count an error (STR-API-016).
+            else:
                 request.answer(answers.refusal(request.kind, outcome.error))
 
         host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=not asked.no_erase), answer)
 
 
 def _subjects(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:
-    """Return the paging fields and the subjects that match the filter, or None for an empty page (STR-INF-004)."""
+    """Return the paging fields of a STREAM.INFO response and the subjects that match the request's filter.
+
+    The subjects are None if the requested page is empty (STR-INF-004).
+    """
     subjects = SubjectCounts(host.replica.stream.store, asked.subjects_filter.encode())
     if not len(subjects):
         return answers.NO_PAGE, None

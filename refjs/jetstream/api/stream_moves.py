@@ -24,7 +24,7 @@ Post: TypeAlias = Callable[[bytes], None]
 
 
 def moved(known: AssignStream, config: bytes, peers: list[str], timestamp: Nanos) -> ReassignStream:
-    """Build a metadata entry that reassigns a stream to ``peers`` and has no reply subject."""
+    """Build a metadata entry that reassigns a stream to the servers ``peers`` without replying to a client."""
     entry = ReassignStream(
         known.account, known.name, config, known.group, b"", update=True, peers=peers, timestamp=timestamp
     )
@@ -44,7 +44,7 @@ def moved_back(known: AssignStream, timestamp: Nanos) -> ReassignStream | ApiErr
 def why_it_stays(assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
     """Return an error if a stream update both moves and scales the stream, or conflicts with a change in progress.
 
-    An update without a placement does not count as a move.
+    A stream update that omits the ``placement`` field does not count as moving the stream.
     """
     known = decode_stream_config(assignment.config)
     moves = wanted.placement is not None and wanted.placement != known.placement
@@ -74,7 +74,11 @@ class StreamMoves:
         self._cluster_view = engine.cluster_view
 
     def move(self, streams: AccountStreams, name: str, priority_options: MoveRequest | ApiError, post: Post) -> None:
-        """Move one replica of a stream from the named server, or from any server if none is named (CLU-CHG-009)."""
+        """Move one replica of a stream to another server (CLU-CHG-009).
+
+        If the move request does not name the server to move the replica from, any one of the stream's servers is
+        chosen.
+        """
         known = streams.assignments.get(name)
         found: ReassignStream | ApiError = table.STREAM_NOT_FOUND
         if isinstance(priority_options, ApiError):
@@ -107,7 +111,8 @@ class StreamMoves:
         leaves = [] if known.move is None else [peer for peer in known.move.origin if peer not in known.peers]
         config = decode_stream_config(known.config)
         chosen = self._engine.logs.choose(config, left, without=(server, *leaves))
-        if isinstance(chosen, ApiError):  # Reusing a server that the stream is leaving is better than losing a replica.
+        # If no other server is suitable, reuse a server that the stream is moving away from.
+        if isinstance(chosen, ApiError):
             chosen = self._engine.logs.choose(config, left, without=(server,))
         peers = left if isinstance(chosen, ApiError) else chosen
 
@@ -167,7 +172,8 @@ class StreamMoves:
 def _one_more(config: StreamConfig, tags: list[str]) -> StreamConfig:
     """Return a stream configuration for selecting one additional server that has ``tags``.
 
-    The new server must also have the stream's placement tags. The existing peers do not need to have ``tags``.
+    The additional server must have both the requested tags and the stream's placement tags. The servers that already
+    host the stream do not need the requested tags.
     """
     placement = config.placement or Placement()
     return replace(config, num_replicas=1, placement=replace(placement, tags=[*(placement.tags or []), *tags]))

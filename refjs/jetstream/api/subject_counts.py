@@ -12,12 +12,15 @@ from refjs.types.units import Subject
 _RUN: Final = 2048
 """The number of subjects to sort in one step."""
 _SAMPLED: Final = 64
-"""The sampling interval within each sorted run; the sampled subjects divide the merge into steps."""
+"""The distance between the subjects that are sampled from each sorted sublist.
+
+The sampled subjects are used as boundaries, so that the sublists can be merged in steps of similar size.
+"""
 
 
 @final
 class SubjectCounts:
-    """The subjects that match a pattern at construction time, with their message counts.
+    """The subjects that matched a pattern when this object was created, with the message count of each subject.
 
     ``ordered`` and ``counts`` are empty until ``sort`` fills them.
     """

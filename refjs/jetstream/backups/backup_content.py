@@ -37,7 +37,7 @@ Empty subject tokens are allowed, because subject transforms can produce them (S
 _CONSUMERS: Final = b"consumers/"
 _PIECE: Final = 1 << 18
 _PART: Final = 1 << 20
-"""The target number of message bytes per log entry during a restore; an entry can exceed the target."""
+"""The approximate number of message bytes that a restore puts into one log entry. A log entry can be larger."""
 
 
 @final
@@ -56,7 +56,10 @@ class BackupWriter:
         self._pending = head
         self._marked = False
         self.piece = _PIECE
-        """The target number of bytes for each call to ``read``, which may be exceeded by one message."""
+        """The approximate number of bytes that each call to ``read`` returns.
+
+        The result can be larger by one message.
+        """
         self.losses: list[LostMessage] = []
         """The messages that were omitted from the backup because they could not be read from disk."""
 
@@ -183,7 +186,8 @@ class BackupReader:
         for position in (backup.delivered, backup.ack_floor):
             _check_reach(max(position.consumer_seq, position.stream_seq))
         _check_reach(max(backup.redelivered.values(), default=0))
-        # The stream was scaled, or is being restored with a different replica count.
+        # The consumer's replica count may not suit the stream if the stream was scaled or is being restored with a
+        # different replica count. In that case, the consumer inherits the stream's replica count.
         if not rules.may_have_replicas(backup.config, self._config):
             backup.config.num_replicas = 0
         config = rules.with_defaults(backup.config, self._config, self._profile, pedantic=False)
@@ -204,7 +208,7 @@ class BackupReader:
     def last_part(self, store: MessageStore, now: Nanos) -> RestorePart:
         """Return the final log entry of a restore, which holds the remaining messages and all consumers.
 
-        ``store`` must already contain the messages from all earlier entries.
+        ``store`` must already contain the messages from all earlier log entries of the restore.
         """
         stored = {message.seq for message in self._messages}
         consumers = [_encoded(name, backup, store, stored, now) for name, backup in self._consumers]

@@ -80,7 +80,7 @@ class RestoreTarget(ABC):
 class Restore:
     """One restore in progress, which writes the chunks that arrive on ``subject`` to ``restore_target``.
 
-    The restore cleans up after itself when it completes, fails or times out.
+    The restore removes its subscription and its timer when it completes, fails or times out.
     """
 
     def __init__(  # noqa: PLR0913 - a restore needs all of these arguments
@@ -106,7 +106,7 @@ class Restore:
         self._received = 0
         self._backup = BackupReader(config, engine.profile)
         self._open = 0
-        """The number of backup parts that have been passed to the restore target but are not yet stored."""
+        """The number of backup parts that have been submitted to the new stream but are not yet stored."""
         self._replies: list[Subject] = []
         """The reply subjects of the chunks that have not been acknowledged yet."""
         self._end: Subject = b""
@@ -170,7 +170,8 @@ class Restore:
     def _go_on(self) -> None:
         """Acknowledge the chunks after they are stored, and then wait for more chunks or finish the restore."""
         if self._open:
-            self._engine.timers.set(self._timer, None)  # The client is not causing the delay, so suspend the timeout.
+            # The client is waiting for the server to store a chunk, so suspend the upload timeout.
+            self._engine.timers.set(self._timer, None)
             return
         replies, self._replies = self._replies, []
         for reply in replies:

@@ -15,7 +15,7 @@ from refjs.types.units import Nanos, Subject
 from refjs.wire import headers
 
 Answer: TypeAlias = Callable[[GroupOutcome], None]
-"""A callback that receives the outcome of an entry, if this server proposed the entry and is still the leader."""
+"""A callback that receives the result of a log entry, if this server proposed the entry and is still the leader."""
 
 NEXT: Final = b"+NXT"
 NAK: Final = b"-NAK"
@@ -25,7 +25,7 @@ PROGRESS: Final = b"+WPI"
 
 @final
 class Ack:
-    """A parsed acknowledgement: the entry to propose, if any, and whether the client requests another message."""
+    """A parsed acknowledgement, with its log entry (if any) and whether the client requested another message."""
 
     __slots__ = ("entry", "next")
 
@@ -49,13 +49,13 @@ def is_plain(payload: bytes) -> bool:
 def is_final_ack(payload: bytes) -> bool:
     """Return whether ``payload`` is a plain ack or ``+TERM``.
 
-    The server confirms these two kinds of acknowledgement only for messages that it has delivered.
+    The server replies to a plain ack or a ``+TERM`` only if the consumer has already delivered the message.
     """
     return is_plain(payload) or payload.startswith(TERM)
 
 
 def parse_ack(payload: bytes, position: AckPosition, timestamp: Nanos) -> Ack:
-    """Convert an ack payload to a consumer entry. An unknown payload produces no entry (CON-ACK-001)."""
+    """Convert an ack payload to a consumer log entry. An unknown ack payload produces no log entry (CON-ACK-001)."""
     if is_plain(payload):
         return Ack(Acknowledge(position.seq, position.consumer_seq, timestamp))
     if payload.startswith(NEXT):
@@ -70,7 +70,10 @@ def parse_ack(payload: bytes, position: AckPosition, timestamp: Nanos) -> Ack:
 
 
 def confirmation(router: Router, account: Account, reply: Subject) -> Answer | None:
-    """Return a callback that confirms an applied ack, or None if the ack has no reply subject (CON-ACK-002)."""
+    """Return a callback that replies to the client after its ack is applied (CON-ACK-002).
+
+    Return None if the ack has no reply subject.
+    """
     if not reply:
         return None
 

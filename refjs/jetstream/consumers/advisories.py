@@ -19,7 +19,10 @@ from refjs.types.units import Nanos, Seq
 
 @final
 class Raw:
-    """A value that is already encoded as JSON. If the text is empty, the field is omitted."""
+    """An advisory field value that is already encoded as JSON.
+
+    A field with an empty value is left out of the advisory.
+    """
 
     __slots__ = ("text",)
 
@@ -136,7 +139,7 @@ class Advisories:
     def acknowledged(
         self, consumer: str, seq: Seq, consumer_seq: Seq, deliveries: int, ack_time: Nanos, percent: int
     ) -> None:
-        """Publish an ack metric with a probability of ``percent`` percent (CON-MET-001, EVT-MET-001)."""
+        """Publish a metric event for an ack, sampling ``percent`` percent of the acks (CON-MET-001, EVT-MET-001)."""
         if percent < _PERCENT and self._engine.rng.below(_PERCENT) >= percent:
             return
         members: list[Member] = [

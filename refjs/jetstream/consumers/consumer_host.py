@@ -64,7 +64,8 @@ _PUSH_BASED: Final = headers.build(b"409 Consumer is push based", [])
 class PendingChanges:
     """The uncommitted changes to a stream's consumers, and the API requests that wait for them (CLU-CON-004).
 
-    A standalone server applies each change immediately, so its requests never wait.
+    A standalone server applies each consumer change immediately, so API requests never have to wait on a standalone
+    server.
     """
 
     __slots__ = ("_in_flight", "_waiting")
@@ -74,11 +75,14 @@ class PendingChanges:
         self._waiting: deque[Callable[[], None]] = deque()
 
     def busy(self, name: str = "") -> bool:
-        """Return whether a change to the consumer ``name`` is in flight. An empty name means any consumer."""
+        """Return whether the consumer ``name`` has an uncommitted change.
+
+        If ``name`` is empty, all consumers are checked.
+        """
         return name in self._in_flight if name else bool(self._in_flight)
 
     def wait(self, request: Callable[[], None]) -> None:
-        """Queue ``request`` to run after all changes in flight have been applied."""
+        """Queue an API request to run after all proposed consumer changes have been applied."""
         self._waiting.append(request)
 
     def begin(self, name: str) -> None:
@@ -150,7 +154,7 @@ class ConsumerHost(Worker):
         self._timer = Timer(self._on_timeout)
         self._subscriptions: list[Subscription] = []
         self._watched: Subject = b""
-        """The deliver subject whose subscribers wake this host. The subject is empty for a pull consumer."""
+        """The deliver subject that is watched for subscription changes, or empty bytes for a pull consumer."""
         self._in_flight: Decision | None = None
         """The batch of deliveries that has been proposed but is not committed yet."""
         self._pace: ReplayPace | None = None
@@ -158,14 +162,16 @@ class ConsumerHost(Worker):
         self._last_demand = decode_pull_request(b"")
         """The last pull request in parsed form.
 
-        Clients usually repeat the same request, so caching it saves parsing.
+        Clients usually send the same pull request repeatedly, so the cached result avoids parsing each request again.
         """
         self._searches = True
-        """Whether a new request or subscriber lets the next unsuccessful search move the position (CON-POS-014)."""
+        """Whether the next search that finds no message may advance a consumer that has not delivered anything yet
+        (CON-POS-014). The flag is set again for each new pull request or subscriber.
+        """
         self._max_ack_pending = 0
         """The last known ``max_ack_pending``, which is used to detect an update of the limit."""
         self._time_passes = False  # Whether an AdvanceTime entry is proposed but not committed yet.
-        self._acked: list[Seq] = []  # The acks received in this turn that are not proposed yet.
+        self._acked: list[Seq] = []  # The acks that arrived in this event loop turn and are not proposed yet.
         self._idle = Inactivity(consumer, engine.now)
         self._pause = ConsumerPause(consumer, group.advisories)
 
@@ -188,7 +194,8 @@ class ConsumerHost(Worker):
             self._changes.retry = True
         self._idle.since = self.engine.now
         if self._pause.follow_config(self.engine.now):
-            self._changes.retry = True  # Also recheck requests that max_ack_pending blocks (CON-PUL-020).
+            # Also recheck the pull requests that are blocked by ``max_ack_pending`` (CON-PUL-020).
+            self._changes.retry = True
         self.wake()
 
     def _listen(self) -> None:
@@ -199,7 +206,8 @@ class ConsumerHost(Worker):
         if self.consumer.config.flow_control:
             for prefix in (old_form(FLOW, stream, name), new_form(FLOW, options, account, stream, name)):
                 self._subscriptions.append(Subscription(prefix + b"*", sink=self._receive_flow))
-        if self.consumer.config.ack_policy in _ACKNOWLEDGED:  # Other policies use no ack subjects (CON-DLV-004).
+        # Only the ack policies "explicit" and "all" need a subscription for acks (CON-DLV-004).
+        if self.consumer.config.ack_policy in _ACKNOWLEDGED:
             old, new = old_form(ACK, stream, name), new_form(ACK, options, account, stream, name)
             self._subscriptions.append(Subscription(old + b">", sink=self._receive_ack, defers=True))
             self._subscriptions.append(Subscription(new + b">", sink=self._receive_new_ack, defers=True))
@@ -222,7 +230,9 @@ class ConsumerHost(Worker):
         self._subscriptions = []
         self._watch(b"")
         decision, self._in_flight = self._in_flight, None
-        if decision is not None:  # Requeue the requests of the uncommitted batch, so that they also get the status.
+        # Requeue the pull requests whose deliveries are not committed, so that those requests also receive the final
+        # status message.
+        if decision is not None:
             for index in range(len(decision.messages)):
                 self.service.give_back(decision, index)
         self.service.close(reason)
@@ -231,8 +241,9 @@ class ConsumerHost(Worker):
     def delete(self, answer: acks.Answer | None = None) -> None:
         """Propose the deletion of the consumer.
 
-        A new consumer with the same name can be created only after the deletion is applied. Otherwise the new consumer
-        could receive entries that were meant for the old one.
+        A new consumer with the same name can be created only after the deletion is applied. If a consumer were
+        recreated before its deletion is applied, the new consumer could receive log entries that were meant for the
+        deleted consumer.
         """
         pending, name = self.group.pending_changes, self.name
 
@@ -296,7 +307,8 @@ class ConsumerHost(Worker):
     def _is_ahead(self, seq: Seq) -> bool:
         """Return whether an ack refers to a message that has not been delivered yet (CON-ACK-003).
 
-        A consumer with flow control accepts such acks, so the result is always false for it.
+        Always return False for a consumer with flow control, because flow control consumers accept acks for undelivered
+        messages.
         """
         position = max(self.consumer.next_seq, self.service.scanned + 1)
         return seq >= position and seq not in self.consumer.pending and not self.consumer.config.flow_control
@@ -307,14 +319,17 @@ class ConsumerHost(Worker):
         return config.ack_policy is AckPolicy.EXPLICIT and not config.sample_freq and seq in self.consumer.pending
 
     def _propose_acks(self) -> None:
-        """Propose the acks that were received in this turn as one log entry."""
+        """Propose all acks that arrived in the current event loop turn as one log entry."""
         acked, self._acked = self._acked, []
         if self._subscriptions:
             self._propose(AcknowledgeEach(acked, self.group.timestamp()))
             self.wake()
 
     def _advise(self, subject: Subject, index: AckPosition, payload: bytes) -> None:
-        """Publish the advisory or metric for an ack. A repeated ``+TERM`` repeats its advisory (EVT-ADV-007)."""
+        """Publish the advisory or metric for an ack.
+
+        If a client sends ``+TERM`` twice for a message, the advisory is published twice (EVT-ADV-007).
+        """
         name, say, config = self.name, self.group.advisories, self.consumer.config
         if payload.startswith(acks.TERM):
             reason = payload[len(acks.TERM) :].strip().decode("utf-8", "replace")
@@ -372,7 +387,7 @@ class ConsumerHost(Worker):
     # -- delivering ---------------------------------------------------------------------------------------------
 
     def wake(self) -> None:
-        """Schedule a delivery pass for the end of this turn, even if the stream has no new messages."""
+        """Schedule a search for deliverable messages at the end of this event loop turn, even if no message is new."""
         self._changes.anything = True
         self.engine.wake(self)
 
@@ -381,7 +396,8 @@ class ConsumerHost(Worker):
         if not self._subscriptions:
             return  # This host no longer serves the consumer.
         if not self._changes.anything and self.service.is_idle() and not self._is_late():
-            self._searches = True  # The next request can move the position again.
+            # The next pull request may again advance the consumer past messages that do not match its filters.
+            self._searches = True
             return
         if self._watched and self.consumer.config.inactive_threshold:
             self._idle.note_listeners(self.engine.now, heard=self.service.active())
@@ -404,7 +420,10 @@ class ConsumerHost(Worker):
         return decision
 
     def _carry_out(self, decision: Decision) -> None:
-        """Propose the entries for a delivery decision. The messages are sent after their entry is committed."""
+        """Propose the log entries for a batch of deliveries.
+
+        Messages are sent to clients only after the entry commits.
+        """
         order = decision.order
         for loss in order.losses:
             self.group.lose(loss)
@@ -422,7 +441,7 @@ class ConsumerHost(Worker):
             self._propose(Requeue(decision.put_back, self.group.timestamp()))
 
     def _skip(self, scanned: Seq, *, dismissed: bool) -> None:
-        """Move an unused consumer past the messages that a search found not to match its filters (CON-POS-014)."""
+        """Advance a consumer with no deliveries past the messages that its filters exclude (CON-POS-014)."""
         if self.consumer.delivered.consumer_seq or self.consumer.ack_floor.stream_seq:
             return
         if not self.service.active() and not dismissed:
@@ -439,14 +458,17 @@ class ConsumerHost(Worker):
             self._propose(AdvanceTime(self.engine.now))
 
     def _next_passing(self) -> Nanos | None:
-        """Return when the next ``AdvanceTime`` entry is due, or None if none is needed or one is already in flight."""
+        """Return when the consumer next needs an ``AdvanceTime`` log entry.
+
+        Return None if the consumer has no deadline, or if an ``AdvanceTime`` entry is already waiting to be committed.
+        """
         return None if self._time_passes else self.consumer.next_deadline()
 
     def _propose(self, entry: ConsumerEntry, answer: acks.Answer | None = None) -> None:
         self.group.propose(ForConsumer(self.name, entry), answer)
 
     def applied(self, entry: ConsumerEntry, outcome: Applied) -> None:
-        """Handle an applied entry by sending its messages and advisories, and schedule the next delivery pass."""
+        """Send the messages and advisories that result from an applied log entry, and schedule further deliveries."""
         for seq in outcome.exhausted:
             self.group.advisories.max_deliver(self.name, seq, self.consumer.deliveries[seq])
         if isinstance(entry, AdvanceTime):
@@ -466,7 +488,10 @@ class ConsumerHost(Worker):
             self.wake()
 
     def _deliver(self, decision: Decision, deliveries: list[Delivery]) -> None:
-        """Send the messages of a committed batch, except those that were acknowledged or removed in the meantime."""
+        """Send the messages of a committed delivery batch to the clients.
+
+        A message is skipped if it was acknowledged or removed while the batch was being committed.
+        """
         made = 0
         for index, message in enumerate(decision.messages):
             if made < len(deliveries) and deliveries[made].seq == message.seq:
@@ -525,9 +550,9 @@ class ConsumerHost(Worker):
         )
 
     def _pick_servers(self) -> GroupInfo | None:
-        """Return the cluster information for consumer info, limited to the consumer's replica count.
+        """Return the ``cluster`` field of a consumer info response, with one server for each requested replica.
 
-        All servers of the stream store the consumer, even if the consumer requested fewer replicas.
+        Every server that hosts the stream also stores the consumer, even if the consumer requested fewer replicas.
         """
         index, stream = self.group.cluster_info(), self.group.replica.stream.config
         return None if index is None else index.limited_to(replicas_of(self.consumer.config, stream))
@@ -551,7 +576,9 @@ class ConsumerHost(Worker):
         if not self._subscriptions:
             return
         deadlines = [self._idle.deadline()]
-        if self._in_flight is None:  # If a batch is in flight, its commit wakes this host.
+        # While deliveries are uncommitted, no delivery timer is needed, because the commit triggers the next search for
+        # messages.
+        if self._in_flight is None:
             deadlines += [self._next_passing(), self.service.next_deadline()]
             deadlines.append(None if self._pace is None else self._pace.next_at)
         deadlines.append(self._pause.deadline())

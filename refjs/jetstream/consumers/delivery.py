@@ -1,7 +1,8 @@
-"""The interface between a consumer's host and its pull or push delivery service.
+"""The interface between ``ConsumerHost`` and the code that implements pull delivery or push delivery.
 
-``PullRequests`` or ``PushDelivery`` decides which messages and statuses to send. ``ConsumerHost`` carries out the
-decision. One such round is called a delivery pass.
+``PullRequests`` or ``PushDelivery`` decides which messages and statuses to send. ``ConsumerHost`` then proposes the
+deliveries to the log and sends the messages. A delivery pass is one round of selecting and sending a consumer's
+messages.
 """
 
 from __future__ import annotations
@@ -28,15 +29,16 @@ Status: TypeAlias = tuple[Subject, bytes]
 
 @final
 class Changes:
-    """The events that have affected a consumer since its last delivery pass."""
+    """The events that have affected a consumer since the consumer last looked for messages to deliver."""
 
     __slots__ = ("anything", "last_seq", "pin_over", "request_due", "request_joined", "retry")
 
     def __init__(self) -> None:
         self.anything = True
-        """Whether an event other than a new message has occurred.
+        """Whether any event other than the arrival of a new stream message has affected the consumer.
 
-        If not, a consumer without requests skips the pass.
+        If only new messages have arrived and no pull request is waiting, the consumer does not look for messages to
+        deliver.
         """
         self.request_joined = False
         self.request_due = False
@@ -44,21 +46,22 @@ class Changes:
         self.retry = False
         """Whether an event has occurred that can unblock a delivery.
 
-        Such events are a redelivery that becomes due, an ack that makes room, an unpinned client, a changed
-        ``max_ack_pending``, and a changed or ended pause.
+        A delivery can be unblocked when a redelivery becomes due, an ack frees a slot under ``max_ack_pending``, or a
+        client is unpinned. A delivery can also be unblocked when ``max_ack_pending`` changes, or when a pause changes
+        or ends.
         """
         self.pin_over = False
         """Whether the pinned client has timed out because it sent no pull requests."""
         self.last_seq: Seq = 0
-        """The stream's last sequence at the previous delivery pass. All later messages are new."""
+        """The stream's last sequence at the time when the consumer last looked for messages to deliver."""
 
     def forget(self, last_seq: Seq) -> None:
-        """Clear the recorded events after a delivery pass, and remember the stream's ``last_seq``."""
+        """Clear the recorded events after the consumer has processed them, and remember the stream's ``last_seq``."""
         self.anything = self.request_joined = self.request_due = self.retry = self.pin_over = False
         self.last_seq = last_seq
 
     def note_applied(self, consumer: Consumer, entry: ConsumerEntry, outcome: Applied) -> bool:
-        """Record an applied entry, and return whether the queued redeliveries should be retried (CON-DLV-010)."""
+        """Record an applied log entry, and return whether to retry the queued redeliveries (CON-DLV-010)."""
         if not consumer.pending.count_due():
             return False
         if isinstance(entry, Nak):
@@ -71,11 +74,14 @@ class Changes:
         return retry
 
     def are_any(self, consumer: Consumer, store: MessageStore) -> bool:
-        """Return whether an event has occurred that moves an undeliverable redelivery to the back of its queue."""
+        """Return whether any event has occurred that makes the consumer try a queued redelivery again.
+
+        If no pull request can take the retried message, the message moves to the back of the redelivery queue.
+        """
         return self.request_due or self.pin_over or self.any_relevant(consumer, store)
 
     def any_relevant(self, consumer: Consumer, store: MessageStore) -> bool:
-        """Return whether a request has arrived, a matching message was stored, or ``retry`` is set."""
+        """Return whether a pull request or matching message has arrived, or a delivery may be unblocked."""
         if self.request_joined or self.retry:
             return True
         return next_matching(store, consumer.filters, self.last_seq + 1) is not None
@@ -83,7 +89,7 @@ class Changes:
 
 @final
 class Decision:
-    """The result of a delivery pass: a batch of messages, the statuses to send, and the message to requeue."""
+    """The messages and statuses that a consumer is about to send, and any message to requeue for redelivery."""
 
     __slots__ = (
         "after",
@@ -100,17 +106,22 @@ class Decision:
 
     def __init__(self, order: DeliveryOrder) -> None:
         self.order = order
-        """The search behind this decision, which lists the exhausted and lost messages and the last sequence scanned.
+        """The cursor that selected the messages to deliver.
+
+        The cursor also records unreadable messages, messages that reached ``max_deliver``, and the last sequence
+        searched.
         """
         self.before: list[Status | PinnedClient] = []
-        """The statuses and pin advisories that are sent immediately, in this order."""
+        """The status messages and "client pinned" advisories to send, in order, before the messages are delivered."""
         self.messages: list[StoredMessage] = []
         self.targets: list[Subject] = []
         """The destination subject of each message."""
         self.requests: list[PullRequest] = []
         """The pull request that receives each message. The list is empty for a push consumer."""
         self.sizes: list[int] = []
-        """The size that each message counts against its request's ``max_bytes``, or 0 if the request has no limit."""
+        """The number of bytes that each message uses of its pull request's ``max_bytes`` limit, or 0 if the request has
+        no byte limit.
+        """
         self.pins: list[str | None] = []
         """The ``Nats-Pin-Id`` header of each message, or None for no header (CON-PRI-003).
 
@@ -121,14 +132,17 @@ class Decision:
         self.put_back: Seq = 0
         """The sequence to move to the back of the redelivery queue, or 0 (CON-DLV-010)."""
         self.dismissed = False
-        """Whether a request was ended because of its ``max_bytes`` limit or an outdated pin ID."""
+        """Whether a pull request was ended because of its ``max_bytes`` limit or an outdated pin ID."""
 
 
 class DeliveryService(ABC):
     """The base class of pull delivery and push delivery."""
 
     scanned: Seq = 0
-    """The highest sequence that was searched for new messages. Idle heartbeats report it (CON-PUL-010)."""
+    """The highest stream sequence that the consumer has searched for new messages.
+
+    Idle heartbeats report this sequence to the client (CON-PUL-010).
+    """
 
     @abstractmethod
     def decide(self, order: DeliveryOrder) -> Decision:
@@ -154,9 +168,9 @@ class DeliveryService(ABC):
 
     @abstractmethod
     def give_back(self, decision: Decision, position: int) -> None:
-        """Undo the planned delivery of one message in the batch, which was acknowledged or removed before the commit.
+        """Undo the planned delivery of a message that was acknowledged or removed before the delivery committed.
 
-        The second argument is the zero-based index of the message in the batch.
+        ``position`` is the zero-based index of the message in the batch of deliveries.
         """
 
     @abstractmethod

@@ -1,7 +1,7 @@
 """The order in which a consumer delivers messages: redeliveries first, then new messages (CON-DLV-006, CON-DLV-007).
 
-``DeliveryOrder`` selects one batch of messages without changing the consumer's state. The batch then becomes one
-``Deliver`` entry.
+``DeliveryOrder`` selects one batch of messages without changing the consumer's state. The leader then proposes the
+selected messages as one ``Deliver`` log entry.
 """
 
 from __future__ import annotations
@@ -16,28 +16,35 @@ from refjs.types.message import LostMessage, StoredMessage
 from refjs.types.units import MILLISECOND, Nanos, Seq
 
 _GAP_MIN: Final[Nanos] = MILLISECOND
-"""An original replay ignores gaps of this length or less."""
+"""A consumer that replays messages at their original speed does not delay a message if the interval since the previous
+message is this short or shorter.
+"""
 
 
 @final
 class ReplayPace:
     """The delays between deliveries for a consumer with ``replay_policy="original"`` (CON-DLV-008).
 
-    Each new message waits as long as the gap between its timestamp and that of the previous message. The gap starts
-    when the message could otherwise be delivered. The delays end permanently when the consumer catches up with the
-    stream.
+    The consumer delays each new message by the difference between the message's timestamp and the previous message's
+    timestamp. The replay delay starts at the moment when the message is ready for delivery. After the consumer has
+    caught up with the stream, the consumer never delays a message again.
     """
 
     def __init__(self, *, replays: bool) -> None:
         self._replays = replays
         self._last: StoredMessage | None = None
         self._gap_start: Nanos | None = None
-        """The time at which the current replay gap started, or None if no gap has started since the last delivery."""
+        """The time at which the consumer started to delay the next message, or None if no delay has started since the
+        last delivery.
+        """
         self.next_at: Nanos | None = None
-        """The time at which the current replay wait ends, or None if the consumer is not waiting."""
+        """The time at which the delayed message may be delivered, or None if the consumer is not delaying a message."""
 
     def holds_back(self, message: StoredMessage, now: Nanos) -> bool:
-        """Start or continue the replay gap before ``message``, and return whether the message must still wait."""
+        """Return whether ``message`` must still be delayed to reproduce the original timing of the stream.
+
+        The first call for a message starts the message's delay.
+        """
         if self._last is None or not self._replays:
             return False
         gap = message.ts - self._last.ts
@@ -48,7 +55,10 @@ class ReplayPace:
         return True
 
     def advance(self, now: Nanos) -> None:
-        """End the current wait if its time is up. Removing the delayed message does not end the wait."""
+        """End the replay delay if its deadline has passed.
+
+        A replay delay continues even if the delayed message is removed from the stream.
+        """
         if self.next_at is not None and self.next_at <= now:
             self.next_at = None
 
@@ -62,7 +72,7 @@ class ReplayPace:
 
 @final
 class DeliveryOrder:
-    """A cursor over the messages that a consumer can deliver now. A paused consumer has no such messages."""
+    """A cursor over the messages that a consumer can deliver now. The cursor is empty while the consumer is paused."""
 
     def __init__(self, consumer: Consumer, store: MessageStore, now: Nanos, pace: ReplayPace | None = None) -> None:
         self.consumer = consumer
@@ -81,14 +91,17 @@ class DeliveryOrder:
         self._candidate: StoredMessage | None = None
         self._is_new = False
         self.losses: list[LostMessage] = []
-        """The messages that could not be read from disk. The host removes them before it delivers the batch."""
+        """The messages that could not be read from disk.
+
+        The leader removes unreadable messages from the stream before it delivers the readable messages.
+        """
         self.scanned: Seq = 0
-        """The sequence up to which the stream contains no further matching message for this batch."""
+        """The stream sequence up to which the search for new matching messages has progressed."""
         self.exhausted: list[Seq] = []
         """The messages that have reached ``max_deliver`` and must not be delivered again."""
 
     def peek(self) -> StoredMessage | None:
-        """Return the next message without taking it, or None if no message can be delivered now."""
+        """Return the next deliverable message without advancing the cursor, or None if there is none."""
         if self.paused:
             return None
         while self._candidate is None:
@@ -109,8 +122,9 @@ class DeliveryOrder:
     def will_go_on(self) -> bool:
         """Return whether delivery will continue without any input from a client.
 
-        Delivery continues when a replay gap ends (CON-DLV-008), or when an exhausted message makes room under
-        ``max_ack_pending`` (CON-ACK-012).
+        A consumer that replays messages at their original speed continues when the current delay ends (CON-DLV-008).
+        Delivery also continues when a message reaches ``max_deliver`` and so stops counting toward ``max_ack_pending``
+        (CON-ACK-012).
         """
         return bool(self.exhausted) or (self._pace is not None and self._pace.next_at is not None)
 
@@ -119,7 +133,7 @@ class DeliveryOrder:
         return self._candidate is None and not self._has_room()
 
     def refused(self) -> Seq:
-        """Return the sequence of the redelivery that ``peek`` returned but no request took, or 0."""
+        """Return the sequence of the message that is due for redelivery but that no pull request took, or 0."""
         return 0 if self._candidate is None or self._is_new else self._candidate.seq
 
     def take(self) -> None:
@@ -138,9 +152,9 @@ class DeliveryOrder:
         return len(b"%d.%d.%d.%d.%d" % (count, message.seq, consumer_seq, message.ts, consumer.num_pending - self._new))
 
     def backlog(self) -> tuple[int, int]:
-        """Return the pending and ack-pending counts that the ``overflow`` policy compares (CON-PRI-002).
+        """Return the numbers of undelivered and unacknowledged messages for the ``overflow`` policy (CON-PRI-002).
 
-        The pending count includes the message that ``peek`` returned.
+        The number of undelivered messages includes the message that is about to be delivered.
         """
         consumer = self.consumer
         new = self._new - self._is_new
@@ -174,7 +188,10 @@ class DeliveryOrder:
         return message
 
     def _next_initial(self) -> StoredMessage | None:
-        """Return the next initial message of a ``last_per_subject`` consumer, or None (CON-POS-006)."""
+        """Return the next message of the initial set that a ``last_per_subject`` consumer delivers (CON-POS-006).
+
+        Return None after the last message of every subject has been delivered.
+        """
         for seq in self._first:
             message = self.store.get(seq)
             if message is not None:

@@ -17,10 +17,7 @@ class FlowControl:
 
     def __init__(self, prefix: Subject, rng: Rng) -> None:
         self.asked: Subject = b""
-        """The reply subject of the outstanding flow control request.
-
-        The subject is empty if there is no such request.
-        """
+        """The reply subject of the outstanding flow control request, or empty bytes if no request is outstanding."""
         self._prefix = prefix
         self._rng = rng
         self._window = _WINDOW_FIRST
@@ -45,7 +42,8 @@ class FlowControl:
     def confirmed(self, subject: Subject) -> bool:
         """Handle a flow control response, and return whether it matches the outstanding request.
 
-        A matching response frees the confirmed bytes and doubles the window, up to the maximum size.
+        A response to the outstanding flow control request frees the bytes that were sent before the request. The
+        response also doubles the flow control window, up to the maximum window size.
         """
         if subject != self.asked:
             return False

@@ -1,7 +1,7 @@
 """Tracking of a consumer's idle time, which decides when ``inactive_threshold`` deletes it (CON-INA-001).
 
-A pull consumer is not idle while it waits for acks. When a message is queued for redelivery, the consumer stays active
-for one more ack wait, so that a client can still request the message.
+A pull consumer is not idle while it waits for acks. When a message is queued for redelivery, the consumer counts as
+active for another ``ack_wait`` period, so that a client can still request the message.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ class Inactivity:
         """The time until which a queued redelivery keeps the consumer active."""
 
     def note_listeners(self, now: Nanos, *, heard: bool) -> None:
-        """Record whether the deliver subject has a subscriber. The idle time starts when the last subscriber leaves."""
+        """Record whether the deliver subject has a subscriber.
+
+        A push consumer becomes idle when the last subscriber of its deliver subject unsubscribes.
+        """
         if heard or self._heard:
             self.since = now
         self._heard = heard
@@ -39,11 +42,12 @@ class Inactivity:
         if not threshold or now - self.since < threshold:
             return False
         if not self._consumer.config.deliver_subject:
-            self.since = max(self.since, self._awaited_until())  # The next deadline counts from this time.
+            # A pull consumer is idle only after its last ack deadline has passed.
+            self.since = max(self.since, self._awaited_until())
         return now - self.since >= threshold
 
     def _awaited_until(self) -> Nanos:
-        """Return the time at which the last ack wait ends, or 0 if no message is unacknowledged."""
+        """Return the latest ack deadline of the consumer's messages, or 0 if no message is unacknowledged."""
         pending = self._consumer.pending
         return max(self._expected if pending.count_due() else 0, pending.last_deadline())
 

@@ -12,7 +12,7 @@ from refjs.types.units import Nanos
 
 @final
 class ConsumerPause:
-    """The pause state that was last announced for one consumer."""
+    """The pause state of one consumer, as last published in a pause advisory."""
 
     def __init__(self, consumer: Consumer, advisories: Advisories) -> None:
         self._consumer = consumer
@@ -24,8 +24,8 @@ class ConsumerPause:
     def follow_config(self, now: Nanos) -> bool:
         """Publish a pause advisory after a configuration update, and return whether ``pause_until`` has changed.
 
-        The advisory is published if the consumer is paused, if it was paused before the update, or if ``pause_until``
-        has changed.
+        A pause advisory is published if the consumer is paused, if the consumer was paused before the update, or if
+        ``pause_until`` has changed.
         """
         changed = self._end() != self._until
         self._until = self._end()
@@ -35,7 +35,7 @@ class ConsumerPause:
         return changed
 
     def ends(self, now: Nanos) -> bool:
-        """Return whether the pause has just expired, and publish the advisory if it has (CON-PAU-003)."""
+        """Return whether the consumer's pause has just expired, and if so publish a pause advisory (CON-PAU-003)."""
         if not self._is_on or self._consumer.is_paused(now):
             return False
         self._is_on = False

@@ -1,6 +1,7 @@
-"""The leader's state for priority groups, which selects the next request and tracks the pinned client (CON-PRI).
+"""Priority groups on the leader: selecting the next pull request and tracking the pinned client (CON-PRI).
 
-This state is not replicated. A new leader pins a client again, and the previously pinned client receives status 423.
+The state of a consumer's priority groups is not replicated. After a leader change, the new leader pins a client again,
+and the previously pinned client receives status 423.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ _PIN_SIZE: Final = 22
 
 @final
 class Pin:
-    """The pinned client of a consumer. The client stays pinned if the priority policy changes (CON-PRI-004)."""
+    """The pinned client of a consumer.
+
+    A pinned client stays pinned even if an update changes the consumer's priority policy (CON-PRI-004).
+    """
 
     def __init__(self) -> None:
         self.name = ""
@@ -41,7 +45,8 @@ def policy_of(consumer: Consumer, pin: Pin) -> PriorityPolicy:
 def priority_options_of(demand: PullDemand) -> PriorityOptions:
     """Return the priority options of a pull request (CON-PRI-007).
 
-    The options are kept under every policy, because an update can change the policy while the request waits.
+    A pull request keeps its priority options even if the current priority policy ignores them. A consumer update can
+    change the priority policy while a pull request is waiting.
     """
     return PriorityOptions(
         demand.group,
@@ -71,7 +76,10 @@ class PriorityGroups:
     # -- new requests -------------------------------------------------------------------------------------------
 
     def has_wrong_pin(self, demand: PullDemand, now: Nanos) -> bool:
-        """Return whether a request has a pin ID other than the current one. A matching ID renews the pin."""
+        """Return whether a pull request has a pin ID that differs from the ID of the pinned client.
+
+        A pull request with the current pin ID restarts the timeout of the pinned client.
+        """
         if self._pinned is None or not self._pinned.pin or not demand.id:
             return False
         if demand.id != self._pinned.pin:
@@ -80,7 +88,7 @@ class PriorityGroups:
         return False
 
     def _keep(self, now: Nanos) -> None:
-        """Renew the pin for another ``priority_timeout``."""
+        """Keep the pinned client pinned for another ``priority_timeout`` period."""
         self._pin.until = now + self._consumer.config.priority_timeout
 
     # -- serving ------------------------------------------------------------------------------------------------
@@ -91,7 +99,7 @@ class PriorityGroups:
             self._overflow.pending, self._overflow.ack_pending = order.backlog()
 
     def take_unpinned_requests(self) -> list[PullRequest]:
-        """Remove and return the requests with an outdated pin ID whose turn has come."""
+        """Remove and return the pull requests that reached the front of the queue with an outdated pin ID."""
         if self._pinned is None or not self._pinned.unpinned_requests:
             return []
         unpinned_requests, self._pinned.unpinned_requests = self._pinned.unpinned_requests, []

@@ -1,21 +1,22 @@
 """The rules that assign messages to pull requests and that end requests.
 
-``plan`` computes the decision for one delivery pass, and ``ConsumerHost`` carries it out. ``plan`` sends no messages
-and proposes no entries. The only state that it changes is the request queue and the pace of an original replay.
-``refjs.reference.pull`` states the same rules with plain lists, and ``tests/properties/test_pull_plan.py`` compares the
-two implementations.
+``plan`` decides which messages and statuses the waiting pull requests receive, and ``ConsumerHost`` sends them.
+``plan`` itself sends no messages and proposes no log entries. ``plan`` changes only the queue of pull requests and the
+delay state of a consumer with ``replay_policy="original"``. ``refjs.reference.pull`` is a simpler implementation of the
+pull rules, and ``tests/properties/test_pull_plan.py`` compares the two implementations.
 
 - A paused consumer delivers no messages (CON-PAU-002).
 - Redeliveries come before new messages. ``max_ack_pending`` blocks only new messages (see ``delivery_order``).
-- Requests are served round-robin, or in the order of the priority policy (CON-PUL-012, CON-PRI).
-- A request is dropped if its inbox has no subscriber (CON-PUL-013) or if its pin ID is outdated.
+- Pull requests are served round-robin, or in the order of the priority policy (CON-PUL-012, CON-PRI).
+- A pull request is dropped if its inbox has no subscriber (CON-PUL-013) or if its pin ID is outdated.
 - If a message exceeds a request's ``max_bytes``, that request ends and the next request is tried (CON-PUL-009).
-- If no request can take a redelivery, the message moves to the back of the redelivery queue (CON-DLV-010). The message
-  moves only if an event has occurred since the previous pass.
+- If no request can take a redelivery, the message moves to the back of the redelivery queue (CON-DLV-010). The
+  redelivery queue is reordered only after a new event, such as the arrival of a pull request or a message.
 - A ``no_wait`` request ends when no message is left to send (CON-PUL-007).
 - A ``no_wait`` request with ``expires`` keeps waiting until it has received its first message (CON-PUL-008).
-- A ``no_wait`` request also keeps waiting while ``max_ack_pending`` blocks delivery. That wait ends when any request
-  expires or needs a heartbeat. If the consumer is paused, other events end the wait too (CON-PUL-020).
+- A ``no_wait`` request also keeps waiting while ``max_ack_pending`` blocks delivery. A blocked ``no_wait`` request ends
+  when any pull request of the consumer expires or needs a heartbeat. If the consumer is paused, other events, such as a
+  new request or message, also end a blocked ``no_wait`` request (CON-PUL-020).
 """
 
 from __future__ import annotations
@@ -61,7 +62,10 @@ class Waiting:
         self._rng = rng
 
     def follow_policy(self) -> PriorityGroups | None:
-        """Switch to the consumer's current priority policy, and return the policy's state, or None without a policy."""
+        """Switch the request queue to the consumer's current priority policy, and return the priority groups.
+
+        Return None if the consumer has no priority policy.
+        """
         policy, groups = policy_of(self._consumer, self.pin), self.groups
         if policy is PriorityPolicy.NONE:
             if groups is not None:
@@ -97,7 +101,7 @@ class Waiting:
 
 
 def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
-    """Decide which messages and statuses the waiting requests receive, given the events since the previous pass."""
+    """Decide which messages and statuses to send to the waiting pull requests, given the recent events."""
     decision, queue = Decision(order), waiting.queue
     if len(queue):
         is_over = _serve(decision, order, waiting)
@@ -111,7 +115,11 @@ def plan(order: DeliveryOrder, waiting: Waiting, changes: Changes) -> Decision:
 
 
 def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
-    """Assign messages to the requests in turn. Return False if the batch size limit stopped the assignment."""
+    """Assign messages to the waiting pull requests in turn.
+
+    Return False if the maximum number of deliveries for one log entry was reached while more messages could be
+    assigned.
+    """
     queue, groups = waiting.queue, waiting.groups
     heard: PullRequest | None = None
     while True:
@@ -145,9 +153,9 @@ def _serve(decision: Decision, order: DeliveryOrder, waiting: Waiting) -> bool:
 def _whose_turn(
     decision: Decision, order: DeliveryOrder, waiting: Waiting, heard: PullRequest | None
 ) -> PullRequest | None:
-    """Return the next request whose inbox has a subscriber (CON-PUL-013).
+    """Return the next pull request whose inbox has a subscriber (CON-PUL-013).
 
-    The request ``heard`` is already known to have a subscriber, so it is not checked again.
+    The caller passes as ``heard`` a pull request whose inbox has already been checked for a subscriber.
     """
     queue, groups = waiting.queue, waiting.groups
     if groups is not None:
@@ -173,9 +181,13 @@ def _assign_pin(decision: Decision, groups: PriorityGroups, request: PullRequest
 
 
 def _goes_back(decision: Decision, order: DeliveryOrder, queue: WaitQueue, changes: Changes) -> bool:
-    """Return whether a redelivery that no request can take moves to the back of its queue (CON-DLV-010)."""
+    """Return whether to move a message that no pull request can take to the back of the redelivery queue.
+
+    CON-DLV-010 specifies when the redelivery queue is reordered.
+    """
     if decision.messages:
-        return not len(queue)  # If requests remain, the pass after this batch retries the message.
+        # If pull requests are still waiting, the redelivery is tried again after the current batch is sent.
+        return not len(queue)
     return changes.are_any(order.consumer, order.store)
 
 
@@ -204,10 +216,11 @@ def _end_no_wait_requests(decision: Decision, order: DeliveryOrder, waiting: Wai
 
 
 def _needs_room(consumer: Consumer, queue: WaitQueue) -> bool:
-    """Return whether requests without a subscriber must be dropped now.
+    """Return whether pull requests whose inbox has no subscriber must be dropped now.
 
-    Such requests can fill ``max_waiting`` and block new requests. They can also cause a message to be exhausted early,
-    because the consumer checks ``max_deliver`` only while a request is waiting.
+    Abandoned pull requests count toward ``max_waiting`` and can therefore block new requests. An abandoned pull request
+    can also make the consumer give up on a message too early, because the consumer checks ``max_deliver`` only while a
+    request is waiting.
     """
     config = consumer.config
     return len(queue) >= config.max_waiting or (config.max_deliver > 1 and bool(consumer.deliveries))

@@ -80,7 +80,7 @@ class PullRequests(DeliveryService):
         self._queue = self._waiting.queue
         self._pin = self._waiting.pin
         self._last_move: Nanos = 0
-        """The last time that a request joined the queue or received a message."""
+        """The last time that a pull request was queued or received a message."""
 
     # -- accepting requests -------------------------------------------------------------------------------------
 
@@ -113,7 +113,8 @@ class PullRequests(DeliveryService):
             PullRequest(
                 reply,
                 demand.batch,
-                expires=max(now + demand.expires, 1) if demand.expires else 0,  # A negative value expires at once.
+                # A pull request with a negative ``expires`` value expires immediately.
+                expires=max(now + demand.expires, 1) if demand.expires else 0,
                 no_wait=demand.no_wait,
                 bytes_left=demand.max_bytes or UNBOUNDED,
                 heartbeat=max(demand.idle_heartbeat, SHORTEST_WAIT_NS) if demand.idle_heartbeat > 0 else 0,
@@ -128,8 +129,9 @@ class PullRequests(DeliveryService):
     def _no_wait_status(self, demand: PullDemand) -> bytes:
         """Return the status that rejects a ``no_wait`` request, or empty bytes (CON-PUL-007).
 
-        The request is rejected if no message is available and it has no ``expires``. It is also rejected if earlier
-        requests are waiting for more messages than are available.
+        A ``no_wait`` request without ``expires`` is rejected if no message is available. If some messages are
+        available, a ``no_wait`` request is rejected when earlier requests are already waiting for more messages than
+        that.
         """
         there = self._consumer.num_pending + self._consumer.pending.count_due()
         if self._queue.wanted > there > 0:
@@ -159,7 +161,7 @@ class PullRequests(DeliveryService):
         return decision
 
     def _end_expired(self) -> list[PullRequest]:
-        """Send status 408 to the expired requests. Return those requests and the requests that need a heartbeat."""
+        """Send status 408 to the expired pull requests, and return all requests that expired or need a heartbeat."""
         due = self._waiting.take_due(self._engine.now)
         for request in due:
             self._changes.request_due = True

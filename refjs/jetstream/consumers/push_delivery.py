@@ -20,7 +20,10 @@ _BATCH_MAX: Final = 256
 _BATCH_BYTES: Final = 1 << 20
 _TURN_MAX: Final = 1024
 _TURN_BYTES: Final = 4 << 20
-"""A push consumer yields to other work after this many messages or bytes, because its backlog can be very large."""
+"""The maximum number of messages and bytes that a push consumer sends in one event loop turn.
+
+Without these limits, a consumer with a large backlog would block all other clients.
+"""
 _BITS: Final = 8
 
 
@@ -33,18 +36,21 @@ class PushDelivery(DeliveryService):
         self._account = account
         self._consumer = consumer
         self._group = consumer.config.deliver_group.encode()
-        """The queue group whose subscribers count as interest. The group is fixed when serving starts (CON-CFG-021)."""
+        """The queue group that must be subscribed to the deliver subject before messages are pushed.
+
+        A configuration update does not change the queue group of a running consumer (CON-CFG-021).
+        """
         self._flow_control: FlowControl | None = None
         if consumer.config.flow_control:
             prefix = sent_form(FLOW, engine.options, account.name, stream, consumer.name)
             self._flow_control = FlowControl(prefix, engine.rng)
         self._last_sent: Nanos = engine.now
         self._had_no_subscriber = False
-        """Whether the deliver subject had no subscriber during the previous delivery pass."""
+        """Whether the deliver subject had no subscriber when the consumer last tried to deliver messages."""
         self._more = False
         self._sent = 0
         self._sent_bytes = 0
-        """The number of bytes that were sent in this turn."""
+        """The number of bytes that the consumer has sent in the current event loop turn."""
         self._largest = largest
         """The maximum message size in bytes, which is also the burst size of the rate limit (CON-PSH-006)."""
         self._paid_at: Nanos = 0
@@ -88,7 +94,11 @@ class PushDelivery(DeliveryService):
         return decision
 
     def _may_go(self, size: int, rate_limit: int) -> bool:
-        """Charge ``size`` bytes to the rate limit and return True, or record when they can be sent and return False."""
+        """Return whether the rate limit allows sending ``size`` bytes now.
+
+        If the bytes may be sent, they are deducted from the token bucket. If the rate limit blocks the message, the
+        earliest time for sending the message is recorded.
+        """
         now, at_once = self._engine.now, max(size, self._largest)
         paid_at = max(self._paid_at, now) + size * _BITS * SECOND // rate_limit
         self._next_at = paid_at - at_once * _BITS * SECOND // rate_limit
@@ -98,14 +108,18 @@ class PushDelivery(DeliveryService):
         return True
 
     def rests(self) -> bool:
-        is_copied = self._consumer.config.sourcing  # A consumer for a mirror or source yields after every batch.
+        # A consumer that feeds a mirror or source sends only one batch of messages per event loop turn.
+        is_copied = self._consumer.config.sourcing
         return self._more and (is_copied or self._sent >= _TURN_MAX or self._sent_bytes >= _TURN_BYTES)
 
     def wake_up(self) -> None:
         self._sent = self._sent_bytes = 0
 
     def _pass_beats(self) -> None:
-        """Skip the heartbeats that were due while there was no subscriber, and keep their schedule (CON-PSH-003)."""
+        """Skip the heartbeats that were due while the deliver subject had no subscriber (CON-PSH-003).
+
+        Later heartbeats are still sent at their originally scheduled times.
+        """
         interval = self._consumer.config.idle_heartbeat
         if interval:
             self._last_sent += (self._engine.now - self._last_sent) // interval * interval
@@ -132,8 +146,9 @@ class PushDelivery(DeliveryService):
     def finished(self) -> None:
         """Send a flow control request if ``max_ack_pending`` blocks delivery (CON-PSH-007).
 
-        This applies only to the ack policy ``flow_control``, under which the client's response acknowledges the
-        messages.
+        Only a consumer with the ack policy ``flow_control`` sends a flow control request on reaching
+        ``max_ack_pending``. Under the ``flow_control`` ack policy, the client acknowledges messages by responding to
+        flow control requests.
         """
         config = self._consumer.config
         if config.ack_policy is AckPolicy.FLOW_CONTROL and len(self._consumer.pending) >= config.max_ack_pending:

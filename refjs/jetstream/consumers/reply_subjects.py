@@ -1,7 +1,8 @@
 """Building and parsing of the reply subjects for acks and for flow control.
 
-The old form of a reply subject contains the stream and consumer names. The new form also contains the domain and the
-account hash (CON-DLV-001, CON-DLV-002, CON-PSH-004).
+The old (v1) format of an ack or flow control subject contains the stream and consumer names. The new (v2) format of
+these subjects also contains the JetStream domain and a hash of the account name (CON-DLV-001, CON-DLV-002,
+CON-PSH-004).
 """
 
 from __future__ import annotations
@@ -21,14 +22,17 @@ _TOKENS: Final = 9
 _NUMBERS: Final = 5
 _TOKENS_V2_MIN: Final = 11
 _NUMBERS_AT: Final = 4
-"""The index of the first numeric token in an ack subject of the old form.
+"""The index of the first numeric token in an ack subject of the old (v1) format.
 
-The numeric tokens are the delivery count, the stream sequence, the consumer sequence, the timestamp and the pending
-count.
+The numeric tokens of an ack subject are the delivery count, the stream sequence, the consumer sequence, the timestamp
+and the pending count.
 """
 
 _LAST_TS: Final = (1 << 63) - 1
-"""The largest timestamp that can be stored. An ack subject from a remote server can contain any number."""
+"""The largest timestamp that can be stored.
+
+The timestamp in an ack subject from a remote server is untrusted and can exceed this limit.
+"""
 
 
 @final
@@ -56,26 +60,29 @@ class Delivered:
 
 
 def old_form(kind: str, stream: str, consumer: str) -> Subject:
-    """Return the prefix of a reply subject in the old form, which contains only the stream and consumer names."""
+    """Return the prefix of a v1 ack or flow control subject, which contains the stream and consumer names."""
     return f"{kind}.{stream}.{consumer}.".encode()
 
 
 def new_form(kind: str, options: BrokerOptions, account: str, stream: str, consumer: str) -> Subject:
-    """Return the prefix of a reply subject in the new form, which also contains the domain and the account hash."""
+    """Return the prefix of a v2 ack or flow control subject, which adds the domain and the account hash."""
     return f"{kind}.{options.domain or '_'}.{peer_id(account)}.{stream}.{consumer}.".encode()
 
 
 def sent_form(kind: str, options: BrokerOptions, account: str, stream: str, consumer: str) -> Subject:
-    """Return the prefix of the reply subjects that the server sends to clients. The server accepts both forms."""
+    """Return the prefix of the ack or flow control subjects that the server sends to clients.
+
+    The server accepts replies in both the v1 and the v2 subject format, regardless of the format that it sends.
+    """
     if options.new_reply_subjects:
         return new_form(kind, options, account, stream, consumer)
     return old_form(kind, stream, consumer)
 
 
 def in_old_form(subject: Subject) -> Subject:
-    """Convert an ack subject from the new form to the old form, and drop any extra tokens at the end.
+    """Convert an ack subject from the v2 format to the v1 format, and drop any extra tokens at the end.
 
-    Return empty bytes if the subject has too few tokens.
+    Return empty bytes if the ack subject has too few tokens.
     """
     tokens = subject.split(b".")
     if len(tokens) < _TOKENS_V2_MIN:
@@ -84,15 +91,15 @@ def in_old_form(subject: Subject) -> Subject:
 
 
 def is_whole(subject: Subject) -> bool:
-    """Return whether an ack subject of the old form has the right number of tokens.
+    """Return whether an ack subject in the v1 format has the right number of tokens.
 
-    An ack with the wrong number of tokens is treated as having no subscriber.
+    If an ack subject has the wrong number of tokens, the server behaves as if the subject had no subscriber.
     """
     return subject.count(b".") == _TOKENS - 1
 
 
 def parse_position(numbers: bytes) -> AckPosition | None:
-    """Parse the numeric tokens at the end of an ack subject. Return None if they are invalid."""
+    """Parse the numeric tokens at the end of an ack subject, or return None if the tokens are invalid."""
     tokens = numbers.split(b".")
     if len(tokens) != _NUMBERS:
         return None
@@ -112,7 +119,7 @@ def clients_number(digits: bytes) -> int | None:
 
 
 def read_delivered(reply: Subject) -> Delivered | None:
-    """Parse the reply subject of a delivered message. Return None if it is not a valid ack subject."""
+    """Parse the reply subject of a delivered message, or return None if it is not a valid ack subject."""
     if not reply.startswith(_PREFIX):
         return None
     tokens = (reply if is_whole(reply) else in_old_form(reply)).split(b".")

@@ -12,7 +12,7 @@ _LEVEL: Final = b"Nats-Required-Api-Level"
 
 
 def demands_too_much(block: bytes, profile: Profile) -> bool:
-    """Return whether a request's headers require an API level that the emulated version does not support."""
+    """Return whether a request's headers require a higher API level than the emulated nats-server version has."""
     level = (headers.get(block, _LEVEL) or b"") if block else b""
     return bool(level) and profile.refuses_api_level(level)
 
@@ -20,7 +20,7 @@ def demands_too_much(block: bytes, profile: Profile) -> bool:
 def without_level(message: Publish) -> Publish:
     """Return a batch message without its ``Nats-Required-Api-Level`` header (STR-BAT-010, STR-FST-012).
 
-    The required API level applies only to the publish request, so the header is not stored.
+    The ``Nats-Required-Api-Level`` header applies only to the publish request, so the stream does not store the header.
     """
     block = message.body[: message.header_size]
     if not block or not headers.get(block, _LEVEL):

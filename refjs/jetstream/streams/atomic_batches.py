@@ -76,7 +76,7 @@ class AtomicBatches:
     def receive(self, config: StreamConfig, message: Publish, reply: Subject) -> None:
         """Handle a message that has a ``Nats-Batch-Id`` header (STR-BAT-001).
 
-        The message is validated in the order that STR-BAT-005 specifies.
+        The checks on an atomic batch message run in the order that rule STR-BAT-005 specifies.
         """
         block = message.body[: message.header_size]
         batch_id = headers.get(block, ID) or b""
@@ -125,7 +125,8 @@ class AtomicBatches:
     def _check_first(self, sequence: int, commit: bytes | None) -> ApiError | None:
         """Return an error if a message with an unknown batch ID cannot start a new batch.
 
-        The batch size limit is checked against the message's batch sequence alone (STR-BAT-016).
+        A message whose batch sequence exceeds the batch size limit gets a "batch too large" error, even if the server
+        has no earlier message of the batch (STR-BAT-016).
         """
         if _count(sequence, commit) > self._messages_max:
             return table.ATOMIC_PUBLISH_TOO_LARGE_BATCH.filled(self._messages_max)
@@ -180,7 +181,11 @@ class AtomicBatches:
 
 
 def _count(sequence: int, commit: bytes | None) -> int:
-    """Return the size of a batch that ends at ``sequence``; an ``eob`` marker at sequence 0 counts as infinite."""
+    """Return the number of messages in an atomic batch that ends at the batch sequence ``sequence``.
+
+    An end-of-batch (``eob``) marker is not counted as a message. If an end-of-batch marker has the batch sequence 0,
+    the message count wraps around to the largest 64-bit number.
+    """
     if commit != _END:
         return sequence
     return sequence - 1 if sequence else U64_MAX

@@ -49,7 +49,7 @@ class DirectGet:
         self._timer = Timer(self._on_timeout)
         self._turn: Nanos = 0
         self._turn_bytes = 0
-        """The number of message bytes sent in multi-message responses during the current turn."""
+        """The number of message bytes sent in multi-message responses during the current event loop turn."""
 
     def receive(self, message: Message) -> bool:
         """Handle a request on ``$JS.API.DIRECT.GET.<stream>[.<subject>]``."""
@@ -72,7 +72,7 @@ class DirectGet:
         elif request.multi_last or request.batch:
             if self._turn != self._engine.now:
                 self._turn, self._turn_bytes = self._engine.now, 0
-            # Queue the request until earlier responses have been written.
+            # Queue the direct get request until the responses to earlier requests have been sent.
             if self._waiting or self._turn_bytes >= _TURN_BYTES:
                 self._waiting.append((reply, request))
                 self._engine.timers.set(self._timer, self._engine.now + 1)
@@ -95,7 +95,10 @@ class DirectGet:
             self._answer_batch(reply, request)
 
     def _on_timeout(self, now: Nanos) -> None:
-        """Serve the queued requests up to the per-turn byte limit, skipping requests whose client has unsubscribed."""
+        """Serve queued direct get requests until the byte limit for one event loop turn is reached.
+
+        A queued request is skipped if its reply subject no longer has a subscriber.
+        """
         self._turn, self._turn_bytes = now, 0
         if self._stream.store.is_gone:
             self._waiting.clear()
@@ -152,7 +155,8 @@ class DirectGet:
                     message = self._stream.store.older_than(message)
                 if message is not None:
                     found[message.seq] = message
-                if len(found) > _SUBJECTS_MAX:  # The request will be rejected, so stop collecting messages.
+                # Too many subjects match and the request will be rejected, so stop collecting messages.
+                if len(found) > _SUBJECTS_MAX:
                     return list(found.values())
         return [found[seq] for seq in sorted(found)]
 
@@ -169,7 +173,8 @@ class DirectGet:
         room = request.max_bytes if request.max_bytes > 0 else _BYTES_MAX
         last: Seq = 0
         for message in messages:
-            pending -= 0 if request.no_hdr else 1  # The pending count is updated only if headers are sent.
+            # If the request sets ``no_hdr``, sent messages do not reduce the reported number of pending messages.
+            pending -= 0 if request.no_hdr else 1
             if self._is_lost(message):
                 continue
             self._send(reply, message, request, _progress(pending, last))

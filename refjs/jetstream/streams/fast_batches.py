@@ -1,8 +1,8 @@
 """Fast ingest batches, which carry their control data in the reply subject and need few acks (STR-FST, ADR-50).
 
-The stream stores each message of a fast batch on arrival, but sends only one ack per window of messages. The ack window
-grows as the batch progresses. Only the stream leader tracks the state of a batch. After a leader change, the batch
-state is lost and the publisher must start a new batch.
+The stream stores each message of a fast batch on arrival, but sends only one ack per window of messages. The number of
+messages between two acks grows as a fast batch progresses. Only the stream leader tracks the state of a batch. After a
+leader change, the batch state is lost and the publisher must start a new batch.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class _Batch:
     - ``acked`` is the most recently acknowledged batch sequence.
     - ``window`` is the number of messages between the last ack and the next ack.
     - ``undecided`` is the number of proposed messages that have not been applied yet.
-    - ``passed`` is the batch sequence to which a ping has advanced the batch.
+    - ``passed`` is the batch sequence that the batch skipped ahead to when the publisher sent a ping.
     - ``end`` is the reply subject of the message that ended the batch.
     """
 
@@ -181,7 +181,10 @@ class FastBatches:
     # -- message handling -----------------------------------------------------------------------------------------
 
     def _begin(self, step: _Step, reply: Subject, *, silent: bool) -> _Batch:
-        """Open a batch and send the initial ack window to the publisher, unless ``no_ack`` is set (STR-FST-009)."""
+        """Open a fast batch and send the publisher the initial number of messages per ack (STR-FST-009).
+
+        If the stream has ``no_ack`` set, the publisher gets no reply when the batch is opened.
+        """
         batch = _Batch(step, alone=not self._open)
         self._open[step.batch_id] = batch
         self._engine.fast_batches_open += 1
@@ -192,7 +195,8 @@ class FastBatches:
     def _is_in_sequence(self, batch: _Batch, step: _Step, reply: Subject) -> bool:
         """Report any gap in the batch sequence to the publisher, and return whether the batch continues (STR-FST-006).
 
-        A gap ends the batch if the gap mode is ``fail``. A batch sequence that goes backwards always ends the batch.
+        A missing message ends a fast batch if the publisher chose the gap mode ``fail``. A batch sequence that goes
+        backwards always ends the batch.
         """
         actual = step.seq + 1 if step.operation == _PING else step.seq
         expected = batch.seq + 1
@@ -218,9 +222,10 @@ class FastBatches:
             self._propose(without_level(message), lambda outcome: self._decided(batch, step, reply, outcome))
 
     def _ping(self, batch: _Batch, seq: Seq, reply: Subject) -> None:
-        """Reply to a ping with the latest flow control ack (STR-FST-006).
+        """Reply to a fast batch publisher's ping with the latest flow control ack (STR-FST-006).
 
-        A ping with a higher sequence advances the batch to that sequence, even if messages are missing.
+        If a ping carries a higher batch sequence than the last received message, the batch skips ahead to the ping's
+        sequence, even though messages are missing.
         """
         if seq > batch.seq:
             batch.seq = batch.passed = seq
@@ -252,7 +257,8 @@ class FastBatches:
     def _failed(self, batch: _Batch, step: _Step, reply: Subject, error: ApiError) -> None:
         """Send the publisher the error for a batch message that could not be stored (STR-FST-007).
 
-        The error ends the batch if the gap mode is ``fail`` or if the failed message was the last message of the batch.
+        A rejected message ends a fast batch if the gap mode is ``fail`` or if the message was the last one in the
+        batch.
         """
         if batch.fails and step.seq == 1:
             self._drop(batch)
@@ -268,7 +274,10 @@ class FastBatches:
     # -- flow control ---------------------------------------------------------------------------------------------
 
     def _advance(self, batch: _Batch, seq: Seq) -> bool:
-        """Return whether an ack is due at ``seq``; each ack doubles the window, up to the requested maximum."""
+        """Return whether the publisher is due an ack at the batch sequence ``seq``.
+
+        After each ack, the number of messages per ack doubles, up to the maximum that the publisher requested.
+        """
         if seq < batch.acked + batch.window:
             return False
         batch.acked += (seq - batch.acked) // batch.window * batch.window

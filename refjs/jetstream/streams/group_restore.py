@@ -1,12 +1,12 @@
 """Restoring a stream from a backup in a cluster, on the first leader of the stream's Raft group (STR-RST-004).
 
 The stream is added to the metadata log before the upload starts, so that no other stream can take its name. The leader
-appends the backup to the group's log in parts. The stream becomes visible to clients when the first ``Adopt`` entry is
-applied.
+appends the backup to the group's log in parts. The restored stream becomes visible to clients when its first
+configuration entry (``Adopt``) is applied.
 
 A new leader cannot resume a partial restore, because only the previous leader knew how much of the upload had arrived.
-A new leader that finds a partial restore therefore removes the stream from the metadata. The leader also removes the
-stream if the backup is corrupt or the upload times out.
+A new leader that finds a partial restore removes the stream from the metadata. The leader also removes the stream if
+the backup is corrupt or the upload times out.
 """
 
 from __future__ import annotations

@@ -45,11 +45,12 @@ from refjs.types.config import ConsumerConfig, DeliverPolicy, Retention, StreamC
 from refjs.types.units import Nanos, Seq
 
 PART: Final = 512
-"""The number of messages that one step examines."""
+"""The number of messages that one step of an incremental removal examines."""
 _DENSE_PART: Final = 192
-"""The number of messages that one step examines if most of the examined messages are being removed.
+"""The number of messages that one step of an incremental removal examines if most of them are being removed.
 
-A cluster does not use this smaller step size, because each step in a cluster also waits for replication.
+Only a standalone server reduces the size of a removal step, because in a cluster every additional step must wait for
+replication.
 """
 FEW: Final = 2048
 """The maximum number of messages to remove with a single log entry instead of incrementally."""
@@ -69,7 +70,7 @@ class Sweep:
     """An incremental removal of many messages, which proposes one log entry per step.
 
     The ``make`` callback returns the log entry for the sequence range ``[start, end)``. The ``left`` callback returns
-    how many more messages may be removed. The ``finish`` callback receives the number of removed messages. The sweep
+    how many more messages may be removed. The ``finish`` callback receives the number of removed messages. The removal
     stops before the sequence ``end``, or at the current end of the stream if ``end`` is 0.
     """
 
@@ -92,7 +93,7 @@ class Sweep:
         self._dense_part = _DENSE_PART if stream.engine.cluster_view.is_standalone else PART
         self._part = self._dense_part
         self._span = 0
-        """The number of sequences that the previous step covered."""
+        """The number of sequences that the previous removal step covered."""
         self._timer = Timer(self.step)
 
     def step(self, _now: Nanos) -> None:
@@ -112,11 +113,13 @@ class Sweep:
     def _swept(self, outcome: GroupOutcome) -> None:
         if isinstance(outcome, Removed):
             self._count += outcome.count
-            # A step that stopped early at a page boundary is too small a sample for choosing the next step size.
+            # Adjust the size of the next removal step only if this step covered enough sequences to be representative.
+            # A step can be short because it ended at a page boundary of the message store.
             if self._span >= _DENSE_PART:
                 self._part = self._dense_part if 2 * outcome.count >= _DENSE_PART else PART
             self._stream.engine.timers.set(self._timer, self._stream.engine.now + 1)
-        else:  # The stream rejected this step and will also reject the final log entry.
+        # The stream rejected this removal step, so stop early. The final log entry will fail with the same error.
+        else:
             self._finish(self._count)
 
 
@@ -167,7 +170,11 @@ def _up_to_kept(store: MessageStore, entry: Purge) -> Purge:
 
 
 def _are_few(store: MessageStore, entry: Purge) -> bool:
-    """Return whether a purge should run in one step, because it is small or its ``keep`` option requires one step."""
+    """Return whether a purge should use a single log entry instead of removing messages in steps.
+
+    A small purge uses a single log entry. A purge that combines ``keep`` with a subject filter or a sequence also uses
+    a single log entry.
+    """
     if entry.keep and (entry.seq or entry.subject not in _EVERY_SUBJECT):
         return True
     if entry.subject in _EVERY_SUBJECT:
@@ -181,7 +188,11 @@ def _are_few(store: MessageStore, entry: Purge) -> bool:
 
 
 def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
-    """Delete a consumer, first removing messages incrementally if an interest stream retains many only for it."""
+    """Delete a consumer.
+
+    If an interest stream retains many messages only for the deleted consumer, the leader first removes those messages
+    in small steps.
+    """
     replica = stream.replica
 
     def finish(_count: int) -> None:
@@ -199,7 +210,11 @@ def delete_consumer(stream: SweptStream, name: str, answer: Answer) -> None:
 
 
 def expiry_step(swept: SweptStream, now: Nanos) -> Nanos:
-    """Return the timestamp for the next ``Expire``: ``now``, or an earlier time if many messages have expired."""
+    """Return the timestamp for the next ``Expire`` log entry.
+
+    The timestamp is normally the current time. If many messages have expired, the ``Expire`` entry gets an earlier
+    timestamp, so that the entry removes only the oldest expired messages.
+    """
     stream = swept.replica.stream
     config, store, deadline = stream.config, stream.store, stream.next_deadline()
     if not swept.engine.incremental:
@@ -222,7 +237,10 @@ def prepare_update(stream: SweptStream, config: StreamConfig, finish: Callable[[
 
 
 def _trim(stream: SweptStream, config: StreamConfig, limits: list[Limit], finish: Callable[[], None]) -> None:
-    """Enforce each new limit incrementally and then the retention policy, in the same order as ``Replica``."""
+    """Remove messages in steps to satisfy each new stream limit, and then the new retention policy.
+
+    The limits are enforced in the same order that ``Replica`` uses when it applies a stream update.
+    """
     if not limits:
         _release_unneeded(stream, config, finish)
         return
@@ -273,8 +291,8 @@ def _excess(stream: SweptStream, config: StreamConfig, limit: Limit, most: int) 
 def _too_old(stream: SweptStream, config: StreamConfig, most: int) -> int:
     """Return how many of the oldest messages exceed the ``max_age`` of ``config``, up to ``most``.
 
-    The result is 0 if the stream uses per-message TTLs or delete markers, because a ``TrimRange`` entry supports
-    neither feature.
+    Return 0 if the stream uses per-message TTLs or delete markers, because incremental removal with ``TrimRange``
+    entries supports neither feature.
     """
     now, replica = stream.engine.now, stream.replica.stream
     if not config.max_age or config.allow_msg_ttl or replica.config.allow_msg_ttl or config.subject_delete_marker_ttl:
@@ -289,7 +307,7 @@ def _too_old(stream: SweptStream, config: StreamConfig, most: int) -> int:
 def _over_size(store: MessageStore, config: StreamConfig) -> int:
     """Return the number of messages that must be removed to satisfy ``max_msgs`` and ``max_bytes``.
 
-    A result greater than ``FEW`` is only a lower bound.
+    Counting stops soon after ``FEW`` messages, so the true number can be larger than a result above ``FEW``.
     """
     count = len(store) - config.max_msgs if config.max_msgs > 0 else 0
     size = store.bytes - config.max_bytes if config.max_bytes > 0 else 0
@@ -306,8 +324,9 @@ def _over_size(store: MessageStore, config: StreamConfig) -> int:
 def count_ahead(stream: SweptStream, config: ConsumerConfig, finish: Callable[[], None]) -> None:
     """Compute the ``num_pending`` of a new consumer incrementally, and then call ``finish`` to propose the consumer.
 
-    Only a filtered consumer that starts in the middle of a large stream needs an incremental count. The message store
-    caches the count for the ``CreateConsumer`` entry. Followers compute their own count after they apply the entry (see
+    ``num_pending`` is counted in steps only for a filtered consumer that starts in the middle of a large stream. The
+    message store caches the number of pending messages, so that applying the ``CreateConsumer`` entry does not count
+    them again. Each follower counts the pending messages itself after it applies the ``CreateConsumer`` entry (see
     ``replica.incremental``).
     """
     store, patterns = stream.replica.stream.store, patterns_of(config)

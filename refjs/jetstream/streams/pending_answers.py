@@ -1,6 +1,6 @@
 """Responses to stream create and update requests, deferred until the stream's Raft group has applied the change.
 
-Every replica queues the pending responses, but only the current leader sends them.
+Every replica queues the response to a stream create or update request, but only the current leader sends the response.
 """
 
 from __future__ import annotations

@@ -63,7 +63,11 @@ class Scheduler:
         self._wait()
 
     def with_known_zone(self, block: bytes) -> bytes:
-        """Replace an unknown time zone in the headers with an empty name, so that every replica rejects the message."""
+        """Replace an unknown time zone in a schedule's headers with an empty name.
+
+        An empty time zone name is invalid on every server, so all replicas reject the message even if their time zone
+        databases differ.
+        """
         zone = zone_of(block) if has(block, ZONE) else ""
         if not zone or self._engine.zones.offset(zone, self._engine.now) is not None:
             return block
@@ -84,7 +88,8 @@ class Scheduler:
 
     def _add(self, message: StoredMessage) -> None:
         assert self._stream is not None
-        # Make an unreadable schedule due immediately, so that ``_fire`` reports the loss.
+        # If the schedule message cannot be read from disk, make the schedule due immediately, so that ``_fire`` reports
+        # the lost message.
         if message.find_loss() is not None:
             heappush(self._due, (0, message.seq))
             return
@@ -127,8 +132,8 @@ class Scheduler:
         loss = find_loss(store, schedule)
         if loss is not None:
             self._lose(loss)
-            # If only the source message was lost, the schedule publishes the previous source message or its own
-            # payload.
+            # A schedule can republish the last message of a source subject. If that message is unreadable, the schedule
+            # still fires with the previous message on the source subject or with its own payload.
             if loss.seq == schedule.seq or self._stream is None:
                 return
         block = schedule.headers()

@@ -1,10 +1,10 @@
 """Mirrors and sources, through which a stream's leader copies messages from origin streams (STR-MIR, STR-SRC).
 
-A ``SourceReader`` is an internal JetStream client for one origin stream (docs/decisions/0025). The reader creates a
-consumer on the origin stream, which may be on any server, and proposes each delivered message to the log of the
-destination stream. The position in the origin stream is replicated state, so a new leader resumes from the same
-position. After a timeout, a sequence gap, an error response or a full destination stream, the reader recovers by
-requesting a new consumer.
+A ``SourceReader`` is an internal JetStream client for one origin stream (docs/decisions/0025). A ``SourceReader``
+creates a consumer on the origin stream, which may be on any server, and proposes each delivered message to the log of
+the destination stream. The sequence of the last copied message is replicated, so a new leader resumes copying where the
+previous leader stopped. After a timeout, a sequence gap, an error response or a full destination stream, a
+``SourceReader`` recovers by requesting a new consumer.
 """
 
 from __future__ import annotations
@@ -53,20 +53,20 @@ _RETRY_MAX: Final[Nanos] = 60 * SECOND
 _TOKEN: Final = 8
 _UNKNOWN: Final = 1 << 62
 _LEVELS: Final = (b"5", b"4", b"")
-"""The API levels to request from an origin server, from newest to oldest.
+"""The API levels to request from the server of an origin stream, from newest to oldest.
 
-API level 5 adds stream identities, and API level 4 adds sourcing consumers. The empty level works with any server that
-supports mirrors.
+API level 5 can detect a recreated origin stream, and API level 4 adds dedicated consumers for mirrors and sources. A
+request without an API level works with any server that supports mirrors.
 """
 
 
 def _known_level(profile: Profile) -> int:
-    """Return the index in ``_LEVELS`` of the highest API level that the emulated version supports."""
+    """Return the index in ``_LEVELS`` of the highest API level that the emulated nats-server version supports."""
     return next(index for index, level in enumerate(_LEVELS) if int(level or b"0") <= profile.api_level)
 
 
 class SourcingGroup(StreamGroup):
-    """The operations that a mirror or source needs from its destination stream, beyond those that consumers need."""
+    """The additional operations that a mirror or source needs from the stream that it copies messages into."""
 
     @abstractmethod
     def stored_as(self, subject: Subject) -> Subject:
@@ -107,7 +107,10 @@ class SourceReader(Worker):
         self._phase = _Phase.NOTHING
         self._subscriptions: list[Subscription] = []
         self._unheard: Subject = b""
-        """The API subject of a request that had no responder; the reader retries when the subject gets a subscriber."""
+        """The API subject on which a request to the origin stream had no responder.
+
+        The request is retried when the API subject gets a subscriber.
+        """
         self._made = ""
         """The name of this reader's consumer on the origin stream, or an empty string if no consumer exists."""
         self._identity = b""
@@ -119,16 +122,18 @@ class SourceReader(Worker):
         self._delivery: Seq = 0
         """The consumer sequence of the last accepted delivery."""
         self._seq: Seq = 0
-        """The origin stream's sequence of the last message that was proposed or already copied."""
+        """The sequence, in the origin stream, of the last message that was copied or proposed for copying."""
         self._early: list[Message] = []
-        """The messages that arrived before the response to the consumer request."""
+        """The messages that the origin stream delivered before it responded to the request to create the consumer."""
         self._in_flight: deque[Seq] = deque()
         self._held: Publish | None = None
         """The copied message that the destination stream had no room to store."""
         self._held_until: Nanos = 0
-        """The time at which to request a new consumer even if the blocked message still does not fit.
+        """The time at which to request a new consumer on the origin stream, even if the destination stream is still too
+        full for the next message.
 
-        The retry is needed because the origin stream may have removed the blocked message by then.
+        The origin stream may have removed the message that did not fit, in which case copying can continue with the
+        following message.
         """
         self._flow: Subject = b""
         """The flow control subject to reply to after all proposed messages have been stored."""
@@ -183,7 +188,7 @@ class SourceReader(Worker):
         self._engine.timers.set(self._timer, self._engine.now + duration)
 
     def _again(self, duration: Nanos = 0) -> None:
-        """Abandon the current consumer and request a new consumer after ``duration``."""
+        """Abandon the current consumer on the origin stream, and request a new consumer after ``duration``."""
         self._hang_up()
         self._wait(_Phase.RETRY, duration)
 
@@ -243,8 +248,8 @@ class SourceReader(Worker):
         else:
             request = self._copy_request(deliver)
             request.knows_sourcing = level != b""
-            # Use a new name, because an older server may still have the previous consumer and cannot change its start
-            # position.
+            # Give the consumer a new name. An older nats-server may still have the previous consumer, and cannot change
+            # the start position of an existing consumer.
             if not request.knows_sourcing:
                 request.name += f"-{self._engine.rng.token(_TOKEN).decode()}"
             self._request(request.subject(), inbox, block, request.body())
@@ -297,7 +302,7 @@ class SourceReader(Worker):
         return True
 
     def _refused(self, error: ApiError) -> None:
-        """Handle an error from the origin by restarting the copy, lowering the API level, or retrying later."""
+        """Handle an error response from the origin stream by starting over, lowering the API level, or retrying."""
         if error.is_kind(table.CONSUMER_STREAM_IDENTITY_MISMATCH) and not self._is_new_origin:
             text = f'JetStream source stream "{self.source.name}" for stream {self._label()} was recreated'
             self._engine.log(Level.WARN, text)
@@ -411,15 +416,16 @@ class SourceReader(Worker):
             self._confirm_soon()
 
     def _confirm_soon(self) -> None:
-        """Schedule the flow control reply for a separate turn, after all proposed messages have been stored.
+        """Schedule the flow control reply for a later event loop turn, after all copied messages are stored.
 
-        The reply is deferred because an origin stream on the same server would resume delivery synchronously.
+        If the origin stream is on the same server, an immediate flow control reply would trigger more deliveries within
+        the same call.
         """
         if self._flow and not self._in_flight:
             self._engine.timers.set(self._answering, self._engine.now)
 
     def _confirm(self, _: Nanos) -> None:
-        """Send a flow control reply, which allows the origin to release the copied messages (CON-PSH-007)."""
+        """Send a flow control reply, which acknowledges the copied messages to the origin stream (CON-PSH-007)."""
         flow, self._flow = self._flow, b""
         if not flow or self._in_flight:
             self._flow = flow
@@ -440,7 +446,7 @@ class Sources:
         self._readers: dict[str, SourceReader] = {}
 
     def follow(self, config: StreamConfig) -> None:
-        """Start and stop readers to match the mirror or sources in ``config``."""
+        """Start and stop copying from origin streams to match the mirror or sources in ``config``."""
         wanted = _origins(config)
         for key in [key for key, reader in self._readers.items() if wanted.get(key) != reader.source]:
             self._readers.pop(key).stop(for_good=key not in wanted)
@@ -451,7 +457,10 @@ class Sources:
                 reader.start()
 
     def stop(self, *, for_good: bool = False) -> None:
-        """Stop all readers; if ``for_good`` is true, also delete the consumers that the readers created."""
+        """Stop copying from all origin streams.
+
+        If ``for_good`` is true, also delete the consumers that were created on the origin streams.
+        """
         for reader in self._readers.values():
             reader.stop(for_good=for_good)
         self._readers = {}
@@ -472,8 +481,9 @@ class Sources:
     def show(self, info: StreamInfo) -> None:
         """Add the status of the mirror or sources to a stream info.
 
-        A follower has no readers, so it reports a default status. The response to creating a mirror is sent before
-        copying starts, and omits the mirror's filter subject (STR-MIR-006).
+        A follower does not copy messages from origin streams, so a follower reports default values for each mirror or
+        source. The response to a request that creates a mirror is sent before copying starts, and omits the mirror's
+        filter subject (STR-MIR-006).
         """
         for key, source in _origins(info.config).items():
             reader = self._readers.get(key)

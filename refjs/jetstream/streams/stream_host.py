@@ -111,9 +111,9 @@ class StreamHost(SweptStream):
         self._must_spill = Timer(self._spill_to_disk)
         self._counting = Timer(self._count_on)
         self._is_count_stuck = False
-        """Whether an incremental count was interrupted by an unreadable part of the index.
+        """Whether a follower's background count of ``num_pending`` stopped because the message index was unreadable.
 
-        The count is retried in ``follow_log``, because a Raft group handles disk damage only during that call.
+        ``follow_log`` retries the interrupted count, because the Raft group can handle disk damage only in that method.
         """
         self._subscriptions: list[Subscription] = []
         self._listening_to = config
@@ -139,14 +139,14 @@ class StreamHost(SweptStream):
     def follow_log(self) -> None:
         """Apply newly committed entries, and start or stop serving clients if leadership has changed.
 
-        Leadership is checked before entries are applied. Otherwise an entry from another leader could be mistaken for
-        the result of one of this server's proposals.
+        A deposed leader must stop serving before it applies new entries. A deposed leader could otherwise mistake an
+        entry from the new leader for one of its own proposals.
         """
         snapshot = self.log.take_snapshot()
         if snapshot is not None:
             self.stop_serving()
             self.replica = self.engine.logs.restore(self.assignment, snapshot, self.engine.profile)
-            # The server that created the snapshot has already sent the responses.
+            # The server that created the snapshot has already replied to the pending create and update requests.
             if self.replica.revision >= self.assignment.revision:
                 self._pending_answers.flush(leading=False)
         if self._is_count_stuck:
@@ -218,7 +218,7 @@ class StreamHost(SweptStream):
         self._fast_batches.close()
         self._sources.stop()
         self._scheduler.stop_serving()
-        self.engine.timers.set(self._counting, None)  # Counting resumes when the replica next applies its log.
+        self.engine.timers.set(self._counting, None)  # ``drain`` restarts the background count of ``num_pending``.
         self.engine.timers.set(self._timer, None)
 
     def delete(self) -> None:
@@ -274,8 +274,8 @@ class StreamHost(SweptStream):
     def timestamp(self) -> Nanos:
         """Return the current time, or a time just after the last entry if a previous leader's clock was ahead.
 
-        Message timestamps therefore stay distinct despite clock skew, and a lookup by start time finds the correct
-        message (STR-SEQ-006).
+        Message timestamps must stay distinct and ordered despite clock skew, so that a lookup by start time finds the
+        correct message (STR-SEQ-006).
         """
         now, latest = self.engine.now, self.replica.stream.timestamp
         return now if now >= latest else latest + 1
@@ -301,7 +301,7 @@ class StreamHost(SweptStream):
         return True
 
     def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> bool:
-        """Propose published messages and record their reply subjects; return whether this replica is the leader."""
+        """Propose published messages to the log, and return False if this replica is not the leader."""
         index = self.log.propose(entry)
         if index == 0:
             return False
@@ -343,8 +343,8 @@ class StreamHost(SweptStream):
     def _too_large(self, message: Publish) -> ApiError | None:
         """Return an error if a message is too large for file storage.
 
-        The size is checked before the message is proposed, because logs written by older versions can contain larger
-        messages.
+        The leader checks the size before proposing a message. Replicas cannot check the size when they apply an entry,
+        because logs from older refjs versions can contain oversized messages.
         """
         storage = self.replica.stream.config.storage
         if storage is StorageKind.MEMORY:
@@ -388,7 +388,7 @@ class StreamHost(SweptStream):
         """Propose an ``Expire`` entry to remove expired messages."""
         self._expiring = True
         until = expiry_step(self, now)
-        # If expired messages remain, remove them in the next turn.
+        # If expired messages remain, remove them in the next event loop turn.
         self._expired_at = now if until == now else now + 1 - _EXPIRY_PACE
         # Delete markers get the timestamp of the ``Expire`` entry.
         leaves_markers = self.replica.stream.config.subject_delete_marker_ttl > 0
@@ -398,7 +398,7 @@ class StreamHost(SweptStream):
     def _set_timer(self) -> None:
         """Set the timer for the next message expiry.
 
-        An earlier timer stays set even if the message that it was set for has been removed.
+        The expiry timer is never postponed, even if the message that was due to expire first has been removed.
         """
         deadline = None
         if self.leading and not self._expiring and self.restoring is None:
@@ -406,7 +406,7 @@ class StreamHost(SweptStream):
             if deadline is not None:
                 deadline = max(deadline, self._expired_at + _EXPIRY_PACE)
             elif pending is None:
-                self._expired_at = 0  # The next message expires exactly on time, without rate limiting.
+                self._expired_at = 0  # No expiry is pending, so the minimum interval does not delay the next expiry.
             if pending is not None and (deadline is None or pending < deadline):
                 return
         self.engine.timers.set(self._timer, deadline)
@@ -465,20 +465,20 @@ class StreamHost(SweptStream):
     def check_invariants(self) -> None:
         """Assert the replica's invariants, and assert that a follower has no leftover leader state.
 
-        Leftover leader state would block the replica the next time it becomes the leader.
+        State left over from an earlier term as leader would block the replica the next time it becomes the leader.
         """
         self.replica.check_invariants()
         assert self.leading or not (self._expiring or self._answers or self.pending_changes.busy() or self.consumers)
 
     def is_counting(self) -> bool:
-        """Return whether ``num_pending`` is being computed incrementally.
+        """Return whether a follower is still counting a consumer's ``num_pending`` in the background.
 
-        A checkpoint would force the incremental count to finish in one step.
+        Writing a checkpoint during a background count would force the count to finish in one long step.
         """
         return self._counting.deadline is not None
 
     def _count_on(self, now: Nanos) -> None:
-        """Advance a follower's incremental count of ``num_pending`` by one step."""
+        """Run one step of a follower's background count of a consumer's pending messages."""
         late = self.replica.late_counts
         try:
             if late.tallies:
@@ -665,7 +665,7 @@ _Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
 
 @final
 class PublishBuffer:
-    """The messages that were published to one stream during the current turn and have not been proposed yet."""
+    """The messages that a stream received in the current event loop turn and has not proposed to its log yet."""
 
     def __init__(self, router: Router, propose: _Propose) -> None:
         self._router = router
@@ -770,9 +770,9 @@ class PubAcks:
 
 
 def as_stored(block: bytes) -> bytes:
-    """Prepare a header block for storage by removing the status, the request info and tracing.
+    """Remove the status, the request info header and message tracing from headers that will be stored.
 
-    The status is removed as STR-PUB-004 specifies, and the request info header is removed as PRO-ACC-003 specifies.
+    Rule STR-PUB-004 covers the removal of the status, and rule PRO-ACC-003 covers the request info header.
     """
     block = without_request_info(block)
     if block.find(message_trace.DEST) >= 0:
