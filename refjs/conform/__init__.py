@@ -1,12 +1,15 @@
 """The conformance oracle, which tests any NATS server with test vectors and random traces.
 
-A *vector* is a JSON test script that lists the rules it checks.
-- ``vector`` parses a vector file, and ``corpus`` selects from the built-in vectors.
-- ``interpreter`` runs one vector over a ``link``, and ``matching`` compares responses with patterns.
-- ``run`` runs many vectors, and ``report`` formats the verdicts.
-- ``check_server`` is the entry point for Python programs.
-- ``inprocess`` provides a link to refjs itself, in virtual time.
-- ``catalogue`` parses the rules in ``docs/spec``.
+A *vector* is a JSON test script that lists the specification rules that it checks. A *trace* is a timed sequence of
+client operations that is played on both refjs and the server under test.
+
+- The ``vector`` module parses a vector file, and the ``corpus`` module selects from the built-in vectors.
+- The ``interpreter`` module runs one vector, and the ``matching`` module compares responses with expected patterns.
+- The ``link`` module provides the connections to the server under test.
+- The ``run`` module runs many vectors, and the ``report`` module formats the results.
+- The ``check_server`` module is the entry point for Python programs.
+- The ``inprocess`` module connects the tests to a refjs broker in the same process, which runs in virtual time.
+- The ``catalogue`` module parses the specification rules in ``docs/spec``.
 - The ``traces`` package generates and plays random traces.
 """
 

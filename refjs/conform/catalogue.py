@@ -1,8 +1,9 @@
-"""Parses the rule catalogue in ``docs/spec`` into records with an ID, a text and a source.
+"""Parses the specification rules in ``docs/spec`` into records with an ID, a text and a source.
 
-A rule is a Markdown list item that starts with its ID in bold. A long rule continues in a nested list. Each API error
-is a rule in a table row. ``properties.md`` lists the invariants of every run, also as table rows. The parser ignores
-all other text. The coverage matrix (``make matrix``) and the conformance reports use the parsed rules.
+A rule is a Markdown list item that starts with its ID in bold. A long rule continues in a nested list. Each JetStream
+API error is written as a table row and also counts as a rule. The file ``properties.md`` has a table of the invariants
+that must hold in every simulation run. The parser ignores any text that is not a rule or an invariant. The coverage
+matrix (``make matrix``) and the conformance reports use the parsed rules.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ ID: Final = re.compile(r"[A-Z]{2,4}(?:-[A-Z0-9]+)?-\d{3,5}")
 
 
 def installed(package: Path) -> Path:
-    """Return the catalogue's directory, given the directory of the ``refjs.conform`` package.
+    """Return the directory of the rule catalogue, given the directory of the ``refjs.conform`` package.
 
     A built package contains the catalogue files. In a Git clone, ``spec`` is a symbolic link to ``docs/spec``, or a
     text file if the clone was made without symbolic links.
@@ -46,9 +47,10 @@ class CatalogueError(Exception):
 class Requirement:
     """One rule about server behaviour that a client can observe.
 
-    ``text`` is the rule without its source and annotations. ``releases`` lists the release lines, such as ``2.12``,
-    that the rule or its heading mentions, and is empty if all releases behave the same. ``observed`` names the
-    nats-server binary on which the behaviour was observed, and is empty if the behaviour was not observed.
+    ``text`` is the wording of the rule, without its source citation and annotations. ``releases`` lists the nats-server
+    release lines, such as ``2.12``, that the rule or its heading mentions. ``releases`` is empty if all releases behave
+    the same. ``observed`` names the nats-server binary on which the behaviour was observed, and is empty if the
+    behaviour was not observed.
     """
 
     id: str
@@ -68,7 +70,7 @@ class Requirement:
 @final
 @dataclass(frozen=True, slots=True)
 class Property:
-    """An invariant of every run, with the way it is checked and the requirements that depend on it."""
+    """An invariant that must hold in every run, with how it is checked and the rules that depend on it."""
 
     id: str
     checked_by: str

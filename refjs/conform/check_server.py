@@ -37,15 +37,19 @@ def run_vectors(  # noqa: PLR0913 (many independent options)
 ) -> Report:
     """Run test vectors against the server at ``url`` and return the verdicts.
 
-    The URL ``in-process`` selects refjs itself. ``vectors`` selects vectors by ID or path and accepts wildcards.
-    ``requirements`` selects vectors by rule ID. ``files`` replaces the built-in vectors. ``baseline`` maps the ID of
-    each vector that may fail to a reason. ``jobs`` is the number of vectors that run concurrently.
+    The special URL ``in-process`` runs the vectors against a refjs broker in the current process. The ``vectors``
+    argument selects vectors by ID or path and accepts wildcards. The ``requirements`` argument selects vectors by the
+    IDs of the rules that they check. If ``files`` is given, those vector files run instead of the built-in vectors.
+    ``baseline`` maps the ID of each vector that is allowed to fail to the reason why the failure is accepted. ``jobs``
+    is the number of vectors that run concurrently.
 
-    ``release`` is the nats-server release or release line, such as ``2.12``, whose intended behaviour is expected. The
-    default is the release that the server reports, or the newest release if the reported version is unknown.
+    ``release`` is the nats-server release or release line, such as ``2.12``, whose intended behaviour is expected. By
+    default, the server is checked against the release that it reports, or against the newest release if the reported
+    version is unknown.
 
-    ``start`` is a command that starts the server, in the format that ``OwnedServer`` accepts. With ``start``, the
-    vectors that restart, kill or reconfigure a server also run. ``url`` is optional if the command contains ``{port}``.
+    ``start`` is a command that starts the server, in the format that ``OwnedServer`` accepts. If ``start`` is given,
+    the vectors that restart, kill or reconfigure a server also run. ``url`` is optional if the start command contains
+    ``{port}``.
 
     Raises ``TargetError`` if the server is unreachable. Raises ``VectorError`` if a vector file is invalid, no vector
     is selected, or the release is unknown.
@@ -75,9 +79,10 @@ def check_server(  # noqa: PLR0913 (many independent options)
 ) -> Report:
     """Run the vectors in ``entries`` against the server at ``url``.
 
-    ``name`` replaces the URL in the report. ``start`` is a command that starts the server. ``release`` is the release
-    or release line to check against. ``more`` yields additional vectors, which can be generated while ``entries`` run.
-    ``on_done`` is called once for each vector, from any thread.
+    If ``name`` is given, the report shows that name instead of the server's URL. ``start`` is a command that starts the
+    server. ``release`` is the nats-server release or release line whose behaviour is expected. ``more`` yields
+    additional vectors, which can be generated while the vectors in ``entries`` are running. ``on_done`` is called after
+    each vector finishes, and may be called from any thread.
     """
     salt = secrets.token_hex(8)
     judge_by = None if release is None else _release(release)
@@ -106,10 +111,10 @@ def _release(text: str) -> str:
 
 
 def link_factory(url: str) -> LinkFactory:
-    """Return a function that opens links to ``url``. Raise ``TargetError`` if the URL is invalid.
+    """Return a function that creates a ``Link`` to ``url``. Raise ``TargetError`` if the URL is invalid.
 
-    The URL ``in-process`` gives each vector a new refjs broker in virtual time. With ``in-process:2.12.0``, that broker
-    behaves like nats-server 2.12.0.
+    The URL ``in-process`` gives each vector a new refjs broker that runs in virtual time. With the URL
+    ``in-process:2.12.0``, each new broker behaves like nats-server 2.12.0.
     """
     kind, _, release = url.partition(":")
     if kind == IN_PROCESS and "@" not in url:

@@ -1,7 +1,7 @@
 """The ``refjs conform`` command, which tests a server, validates vector files and compares several servers.
 
-The exit code is 0 if every vector passed or is excused, and 1 if a vector failed. The exit code is 2 for a usage error
-or an invalid vector file, and 3 if the server is unreachable.
+The exit code is 0 if every test vector passed or is listed in the baseline of accepted failures, and 1 if any other
+vector failed. The exit code is 2 for a usage error or an invalid vector file, and 3 if the server is unreachable.
 """
 
 from __future__ import annotations
@@ -104,9 +104,11 @@ class _Parser(argparse.ArgumentParser):
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add the ``conform`` command and its subcommands to the parser. ``run`` executes the parsed arguments."""
+    """Add the ``conform`` command and its subcommands to the argument parser."""
     conform = _parser(subparsers, "conform", "test a NATS server for conformance", "")
-    conform.__class__ = _Parser  # add_parser cannot set the parser class. The subcommands inherit this class.
+    # ``add_parser`` has no option for the parser class, so the class is replaced here. The subcommand parsers inherit
+    # the new class.
+    conform.__class__ = _Parser
     commands = conform.add_subparsers(dest="conform_command", required=True, metavar="COMMAND")
     running = _parser(commands, "run", "run the test vectors against a server", _RUN_EXAMPLES)
     running.add_argument("url", nargs="?", metavar="URL", help=_URL_HELP)
@@ -157,7 +159,8 @@ def run(args: argparse.Namespace) -> int:
         "hunt": hunting_command.run,
     }
     if getattr(args, "start", None) or getattr(args, "restarts", None):
-        signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop the started servers on SIGTERM too.
+        # Treat SIGTERM like Ctrl-C, so that any server that this command started is stopped.
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         for wanted in ("json", "junit", "html", "write_baseline"):
             _check_writable(getattr(args, wanted, None))
@@ -168,12 +171,12 @@ def run(args: argparse.Namespace) -> int:
         return _print_error(str(error), UNREACHABLE)
     except BrokenPipeError:
         raise
-    except OSError as error:  # For example, the disk is full or too many files are open.
+    except OSError as error:  # An OSError can occur if, for example, the disk is full or too many files are open.
         return _print_error(f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE)
 
 
 def _check_writable(path: Path | None) -> None:
-    """Raise ``UsageError`` if an output file is not writable, so that the error comes before the tests run."""
+    """Raise ``UsageError`` if an output file is not writable. The check is made before any test runs."""
     if path is None:
         return
     try:
@@ -231,7 +234,10 @@ def _list(args: argparse.Namespace, console: Console) -> int:
 
 
 def _profile(args: argparse.Namespace) -> Profile:
-    """Return the release profile to check the server against, which also determines the generated vectors."""
+    """Return the profile of the nats-server release whose behaviour the tested server must match.
+
+    The release profile also determines which test vectors are generated.
+    """
     if args.release is not None:
         return _named_release(args.release)
     if args.start is None:
@@ -248,10 +254,10 @@ def _named_release(text: str) -> Profile:
 
 
 def _cases(args: argparse.Namespace, profile: Profile) -> list[Case]:
-    """Return the selected generated test cases.
+    """Return the generated test cases that the command-line options select.
 
-    With the in-process target, generated cases only compare refjs with itself, so they run only if ``--vector`` selects
-    them.
+    The expected results of generated cases come from refjs, so running them against the in-process refjs broker proves
+    little. For the in-process target, generated cases therefore run only if ``--vector`` selects them.
     """
     if args.file or (str(args.url).startswith(IN_PROCESS) and not args.vector):
         return []
@@ -284,7 +290,8 @@ def _compare(args: argparse.Namespace, console: Console) -> int:
         return check_server(url, entries, jobs=args.jobs, name=name, release=args.release, on_done=progress.advance)
 
     with Progress("Running vectors", len(entries) * len(targets)) as progress, ThreadPoolExecutor(len(targets)) as pool:
-        reports = list(pool.map(run_on, targets))  # Use threads, because vectors spend most of their time waiting.
+        # Test all servers in parallel threads, because vectors spend most of their time waiting.
+        reports = list(pool.map(run_on, targets))
     console.print(report.comparison_table(reports))
     for outcome, verdicts in report.differing(reports):
         words, vector = ", ".join(verdict.value for verdict in verdicts), outcome.entry.vector

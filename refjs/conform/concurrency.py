@@ -14,9 +14,9 @@ R = TypeVar("R")
 def side_by_side(do: Callable[[T], R], groups: Sequence[tuple[Iterable[T], int]]) -> list[list[R]]:
     """Call ``do`` on every item of every group and return the results, group by group.
 
-    Each group is a pair of an iterable and a number of threads. Items are read lazily, so they can be generated on
-    demand. If a call raises an exception, no further calls start and this function raises that exception. The threads
-    do not prevent the program from exiting.
+    Each group is a pair of an iterable of items and the number of threads that process those items. Items are read
+    lazily, so they can be generated on demand. If a call to ``do`` raises an exception, no further calls start and this
+    function re-raises the exception. The worker threads do not prevent the program from exiting.
     """
     results: list[dict[int, R]] = [{} for _ in groups]
     failures: queue.SimpleQueue[BaseException | None] = queue.SimpleQueue()

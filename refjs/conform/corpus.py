@@ -25,7 +25,10 @@ Release: TypeAlias = tuple[int, int, int]
 @final
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A vector and its location. ``area`` is the directory, and ``name`` is the file name without its suffix."""
+    """A test vector and the location of its file.
+
+    ``area`` is the name of the file's directory, and ``name`` is the file name without its suffix.
+    """
 
     area: str
     name: str
@@ -33,14 +36,17 @@ class Entry:
 
     @property
     def path(self) -> str:
-        """The vector's path within the corpus, such as ``streams/dedup``."""
+        """The vector's path within the directory of built-in vectors, such as ``streams/dedup``."""
         return f"{self.area}/{self.name}"
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """The server's version and features from INFO. ``checked_as`` is the release whose behaviour is expected."""
+    """The version and the features that a server announces in its INFO message.
+
+    ``checked_as`` is the nats-server release whose behaviour the server is expected to match.
+    """
 
     version: str
     checked_as: str
@@ -85,7 +91,10 @@ def release_of(version: str) -> Release:
 
 
 def profile_of(info: dict[str, object], release: str | None = None) -> Profile:
-    """Build a server's profile from its INFO object. ``release`` overrides the release to check against."""
+    """Build a server's profile from its INFO object.
+
+    If ``release`` is given, the server is checked against that release instead of the version in INFO.
+    """
     version = str(info.get("version", ""))[:_LONGEST_VERSION]
     features = frozenset(name for name in ("headers", "jetstream") if info.get(name))
     return Profile(version, release or meant_by(version), features)

@@ -31,14 +31,14 @@ _FIRST_PORT: Final = 50_000
 
 
 class Steps(Protocol):
-    """The broker methods that a driver calls."""
+    """The broker methods that the ``Driver`` class calls."""
 
     @property
     def max_payload(self) -> int:
         """The largest payload a client may send, in bytes."""
 
     def step(self, event: Event, now: Nanos) -> list[Effect]:
-        """Handle one event and return its effects."""
+        """Handle one event and return the actions that the caller must perform, such as sending data."""
 
     def next_deadline(self) -> Nanos | None:
         """Return the time of the broker's next timer, or None if no timer is set."""
@@ -49,7 +49,10 @@ C = TypeVar("C")
 
 
 class Driver(Generic[B, C]):
-    """Feeds events to a broker and performs its effects.  ``C`` is the type that represents a client."""
+    """Passes events to a broker and performs the actions that the broker requests, such as sending data.
+
+    ``C`` is the type that represents a client.
+    """
 
     def __init__(self, broker: B, now: Nanos) -> None:
         self.broker = broker
@@ -73,7 +76,7 @@ class Driver(Generic[B, C]):
         self.turn(ConnectionOpened(conn, _HOST, _FIRST_PORT + conn))
 
     def feed(self, conn: ConnId, data: bytes) -> None:
-        """Pass ``data`` to the broker as one read from an open connection."""
+        """Pass ``data`` to the broker as if one socket read on the connection had returned it."""
         if operations := self._parsers[conn].feed(data):
             self.turn(Received(conn, operations))
 
@@ -97,7 +100,10 @@ class Driver(Generic[B, C]):
         self.broker = broker
 
     def turn(self, event: Event) -> None:
-        """Pass one event to the broker and perform the resulting effects. An fsync completes instantly."""
+        """Pass one event to the broker and perform the actions that the broker requests.
+
+        An fsync that the broker requests completes instantly.
+        """
         events = deque([event])
         while events:
             for effect in self._step(events.popleft()):

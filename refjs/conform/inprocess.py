@@ -1,6 +1,6 @@
-"""A link to an in-process broker that runs in virtual time, so that waits complete instantly.
+"""Connects test vectors to a refjs broker in the same process. The broker runs in virtual time, so waits are instant.
 
-Each link has its own broker. As a result, vectors cannot interfere with each other, and a vector produces the same
+Each test vector gets its own broker. Vectors therefore cannot interfere with each other, and a vector produces the same
 bytes in every run.
 """
 
@@ -72,10 +72,10 @@ class _Server(Driver[Steps, str]):
 
 @final
 class BrokerLink(Link):
-    """A link to an in-process broker, with a virtual clock that starts at ``now``.
+    """A set of connections to an in-process broker, with a virtual clock that starts at ``now``.
 
-    The clock advances during each wait, and slightly with each send. ``start`` creates the new broker when a vector
-    restarts the server.
+    The virtual clock advances whenever the client waits, and also advances slightly whenever the client sends data. The
+    ``start`` function creates the new broker when a vector restarts the server.
     """
 
     def __init__(self, broker: Steps, now: Nanos = EPOCH, start: Callable[[Nanos], Steps] | None = None) -> None:
@@ -93,7 +93,8 @@ class BrokerLink(Link):
 
     def open(self, conn: str, server: str = "") -> None:
         assert not server, "an in-process link has only one server"
-        self._conns.pop(conn, None)  # Reinsert the key so that ``close_all`` closes in opening order.
+        # Reinsert the key so that ``close_all`` closes connections in the order in which they were opened.
+        self._conns.pop(conn, None)
         self._conns[conn] = self._server.next_conn()
         self._server.accept(conn)
 
@@ -122,7 +123,7 @@ class BrokerLink(Link):
             self.close(conn)
 
     def restart(self, start: Callable[[Nanos], Steps], duration: Nanos) -> None:
-        """Drop all connections, and continue with the broker that ``start`` creates after ``duration``."""
+        """Drop all connections, advance the clock by ``duration``, and call ``start`` to create a new broker."""
         self._server.arrived.clear()
         self._server.now += duration
         self._server.replace_broker(start(self._server.now))
@@ -134,7 +135,7 @@ def new_broker(release: str = DEFAULT.release, now: Nanos = EPOCH, disk: MemoryD
 
 
 def in_process(release: str = DEFAULT.release) -> Callable[[], Link]:
-    """Return a function that opens a link to a new broker, which behaves like the given nats-server release."""
+    """Return a function that creates a ``Link`` to a new broker, which imitates the given nats-server release."""
 
     def connect() -> Link:
         disk = MemoryDisk()

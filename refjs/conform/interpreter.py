@@ -1,7 +1,7 @@
 """Runs the steps of one test vector against a server over a ``Link`` and collects the failures.
 
-Each expectation waits on the link's clock and fails at the first difference. The interpreter never uses the system
-clock or a socket directly, so it does not block on a link with virtual time.
+A step that expects a response waits for it and fails at the first difference from the expected pattern. The interpreter
+gets the time and all network data from the ``Link``, so it never blocks if the ``Link`` uses virtual time.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ _STEP: Final = re.compile(r"steps\[(\d+)\]")
 _STATUS: Final = b"NATS/1.0 "
 _ERROR: Final = b'"error":'
 _MOST: Final = 64 << 20
-"""The limit on bytes received per connection, which stops a faulty server from exhausting the oracle's memory."""
+"""The limit on bytes received per connection, which stops a faulty server from exhausting the test runner's memory."""
 _LONGEST_INFO: Final = 1 << 20
 _FAILURES: Final = 20
 """A vector stops after this number of failures."""
@@ -97,7 +97,10 @@ class Failure:
 
     @property
     def lets_go_on(self) -> bool:
-        """Whether the vector can continue, which is the case if the mismatched response was not an error."""
+        """Whether the vector can continue after this failure.
+
+        A vector continues only if the mismatched response arrived and was neither a status message nor an error.
+        """
         return (
             self.received_message is not None
             and not self.received_message.headers.startswith(_STATUS)
@@ -126,7 +129,7 @@ def step_index(location: str) -> int | None:
 @final
 @dataclass(slots=True)
 class VectorRun:
-    """Runs a vector's steps over a link. ``scope`` holds the values of the ``{{name}}`` variables."""
+    """Runs the steps of one test vector. ``scope`` holds the values of the vector's ``{{name}}`` variables."""
 
     link: Link
     scope: Scope
@@ -146,10 +149,11 @@ class VectorRun:
         self._secrets = Secrets(value for name, value in self.link.login.items() if name != "user")
 
     def run(self, vector: Vector) -> Failure | None:
-        """Run the vector's steps and its cleanup, and return the first failure.
+        """Run the vector's main steps and its cleanup steps, and return the first failure.
 
-        The run continues after a mismatched response that is not an error, and ``failures`` collects every failure.
-        Raises ``PatternError`` if a step uses a variable that no earlier step saves.
+        The vector keeps running after a response that does not match its pattern, unless the response is an error. The
+        ``failures`` attribute collects every failure. Raises ``PatternError`` if a step uses a variable that no earlier
+        step saves.
         """
         self._first = vector.servers[0] if vector.servers else ""
         try:
@@ -479,7 +483,8 @@ class VectorRun:
     def _bytes(self, step: Send | Pub | Request) -> bytes:
         is_json = step.json is not ABSENT
         data = _json_bytes(fill(step.json, self.scope)) if is_json else self._raw_bytes(step.text, step.base64)
-        check_step_size(len(data) * step.repeat)  # Check again, because variables can increase the size.
+        # Check the payload size again, because substituting variables can increase it.
+        check_step_size(len(data) * step.repeat)
         return data * step.repeat
 
     def _raw_bytes(self, text: str | None, encoded: str | None) -> bytes:
@@ -532,7 +537,8 @@ class VectorRun:
             self._send(conn, answer)
 
     def _note(self, prefix: str, data: bytes) -> None:
-        # Redact first, as truncation could split a secret.
+        # Redact secrets before truncating the text, because truncation could cut a secret in half and hide it from
+        # redaction.
         text = self._secrets.redact(text_of(data[: 4 * _TRANSCRIPT_LINE]))
         shown = text[:_TRANSCRIPT_LINE].encode("unicode_escape").decode()
         self.transcript.append(prefix + shown + ("..." if len(text) > _TRANSCRIPT_LINE else ""))

@@ -16,7 +16,7 @@ _MAX_DIGITS: Final = 400
 
 
 class JsonFileError(ValueError):
-    """A file is unreadable or contains invalid JSON. The message is meant to follow the file name."""
+    """A file is unreadable or contains invalid JSON. The caller prefixes the error message with the file name."""
 
 
 def read_bytes(path: Path) -> bytes:

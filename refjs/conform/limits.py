@@ -12,9 +12,13 @@ MAX_JOBS: Final = 1000
 """The maximum number of concurrent vectors. Each vector needs a thread and a few sockets."""
 MAX_SEED: Final = 2**64 - 1
 MAX_HOURS: Final = 168
-"""The limit, in hours, on the ``--budget`` of a hunt and on the sum of all durations in a vector."""
+"""The limit, in hours, on the ``--budget`` option of ``refjs conform hunt`` and on the sum of all durations in a
+vector.
+"""
 MAX_RETRY_TIME: Final = HOUR
-"""The limit on a request's ``eventually`` duration, during which the request is retried every 50 ms."""
+"""The maximum value of a request step's ``eventually`` option, which retries the request every 50 ms for the given
+time.
+"""
 MAX_STEPS: Final = 1_000_000
 """The maximum number of steps in a vector, counting each repetition."""
 MAX_STEP_BYTES: Final = 128 << 20

@@ -1,7 +1,7 @@
-"""Defines the ``Link`` interface through which the oracle reaches a server, and implements it over TCP.
+"""Defines the ``Link`` interface through which conformance tests reach a server, and implements it over TCP.
 
-A link transfers bytes on named connections and provides a clock. Code that uses a link works the same way for a remote
-server and for an in-process broker in virtual time (see ``inprocess``).
+A ``Link`` sends and receives bytes on named connections, and provides a clock. Code that uses a ``Link`` works the same
+way for a remote server and for an in-process broker in virtual time (see ``inprocess``).
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ _CONNECT_SECONDS: Final = 5.0
 _SEND_SECONDS: Final = 10.0
 _DEFAULT_PORT: Final = 4222
 CANNOT_CONNECT: Final = "Cannot connect to"
-"""The prefix of the error message for a failed connection. A hunt uses this prefix to detect a server crash."""
+"""The prefix of the error message for a failed connection.
+
+The ``hunt`` command looks for the prefix to detect a server crash.
+"""
 
 
 class TargetError(Exception):
@@ -51,9 +54,10 @@ class Link(Protocol):
         raise AssertionError(f"this link does not support {operation}")
 
     def open(self, conn: str, server: str = "") -> None:
-        """Open a connection with a new name. Raise ``TargetError`` if the server is unreachable.
+        """Open a connection and give it the unused name ``conn``. Raise ``TargetError`` if the server is unreachable.
 
-        ``server`` names a cluster member. An empty name selects the first or only server.
+        ``server`` names the cluster member to connect to. If ``server`` is empty, the connection goes to the first or
+        only server.
         """
 
     def send(self, conn: str, data: bytes) -> None:
@@ -74,7 +78,7 @@ class Link(Protocol):
 
 @final
 class SocketLink(Link):
-    """A link to ``nats://[user:password@]host:port`` that uses blocking sockets and the real clock."""
+    """A set of TCP connections to ``nats://[user:password@]host:port``, with blocking sockets and the real clock."""
 
     def __init__(self, url: str) -> None:
         self._address = parse_url(url)
@@ -87,7 +91,7 @@ class SocketLink(Link):
         self.open_at(conn, self._address)
 
     def open_at(self, conn: str, address: tuple[str, int]) -> None:
-        """Open a connection to the server at ``address`` instead of the link's own server."""
+        """Open a connection to the server at ``address`` instead of the server in the link's URL."""
         try:
             sock = socket.create_connection(address, _CONNECT_SECONDS)
         except (OSError, UnicodeError) as error:
@@ -150,7 +154,8 @@ def parse_url(url: str) -> tuple[str, int]:
         parts = urlsplit(url if "://" in url else f"nats://{url}")
         host, port = parts.hostname, parts.port
     except ValueError:
-        raise TargetError(f"{problem}.") from None  # The original error may quote part of the password.
+        # Hide the original error, because it may quote part of the password.
+        raise TargetError(f"{problem}.") from None
     if parts.scheme != "nats" or not host or port == 0 or "@" in f"{parts.path}{parts.query}{parts.fragment}":
         raise TargetError(f"{problem}.")
     return host, port or _DEFAULT_PORT

@@ -15,13 +15,16 @@ _ENOUGH: Final = 3
 
 @final
 class Liveness:
-    """Tracks connection failures during a run. ``ask`` probes the server and raises ``TargetError`` if it is down."""
+    """Tracks connection failures during a test run.
+
+    The ``ask`` callback probes the server and raises ``TargetError`` if the server is down.
+    """
 
     def __init__(self, ask: Callable[[], object]) -> None:
         self._ask = ask
         self._unmet = 0
         self.lost = ""
-        """The error that shows that the server is unreachable, or an empty string while the server is reachable."""
+        """The error message from the failed probe of the server, or an empty string while the server is reachable."""
 
     def note(self, failure: Failure | None) -> None:
         """Record a vector's result, and probe the server if several vectors in a row have failed to connect."""

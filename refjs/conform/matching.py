@@ -1,10 +1,11 @@
-"""Matches JSON values against the patterns in a vector, and substitutes ``{{name}}`` variables.
+"""Matches JSON values against the patterns in a test vector, and substitutes ``{{name}}`` variables.
 
-A pattern is a JSON value. A scalar must be equal to the actual value, and an array must match element by element. An
-object pattern matches any object that has the listed fields, even if that object has additional fields.
+A pattern is a JSON value. A scalar pattern must equal the actual value, and an array pattern must match element by
+element. An object pattern matches any object that has the listed fields, even if that object has additional fields.
 
-An object whose keys all start with ``$`` is a matcher, and all of its operators must match. docs/vector-format.md lists
-the operators. The ``$as`` operator saves the matched value in a variable. This module does no I/O.
+In a pattern, an object whose keys all start with ``$`` is a set of operators, such as ``$regex``, and the actual value
+must satisfy all of them. docs/vector-format.md lists the pattern operators. The ``$as`` operator saves the matched
+value in a variable. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -61,7 +62,11 @@ def show(value: object) -> str:
 
 
 def fill(value: Json, scope: Mapping[str, Json]) -> Json:
-    """Substitute every ``{{name}}`` in ``value``. A string that is a single variable takes the variable's type."""
+    """Substitute every ``{{name}}`` variable in ``value``.
+
+    If a string consists of exactly one variable, the string is replaced by the variable's value, which may have any
+    JSON type.
+    """
     if isinstance(value, str):
         return _fill_string(value, scope)
     if isinstance(value, list):
@@ -185,7 +190,7 @@ def _type(argument: Json, actual: object, _scope: Scope, location: str) -> Diffe
 
 
 def _regex(argument: Json, actual: object, _scope: Scope, location: str) -> Difference | None:
-    _check_regex(argument, location)  # Check again, because variables can make the regex invalid.
+    _check_regex(argument, location)  # Validate the regex again, because substituting variables can make it invalid.
     if isinstance(actual, str) and re.fullmatch(str(argument), actual, re.DOTALL) is not None:
         return None
     return Difference(location, f"text matching {argument}", show(actual))
@@ -306,7 +311,10 @@ OPERATORS: Final[Mapping[str, Operator]] = {
 
 
 def assign(patterns: int, values: int, fits: Callable[[int, int], bool]) -> list[int] | None:
-    """Assign a different matching value to each pattern and return the value indexes, or None if impossible."""
+    """Pair each pattern with a different value that matches it.
+
+    Returns the index of the value that was chosen for each pattern, or None if no complete pairing exists.
+    """
     table = [[value for value in range(values) if fits(pattern, value)] for pattern in range(patterns)]
     owners: dict[int, int] = {}
     if not all(_augment(pattern, table, owners) for pattern in range(patterns)):
@@ -352,7 +360,8 @@ def check_pattern(pattern: object, location: str) -> None:
         for key, value in pattern.items():
             if matcher and key != "$as":
                 _check_operator(key, value, f"{location}.{key}")
-            if matcher and key in _OBJECTS:  # These keys are field names, even if they start with $.
+            # The keys inside ``$exact`` and ``$object`` are field names, even if they start with $.
+            if matcher and key in _OBJECTS:
                 check_pattern(list(value.values()), f"{location}.{key}")
             else:
                 check_pattern(value, f"{location}.{key}")

@@ -53,7 +53,8 @@ def _description(received: Received) -> Json:
 def _headers(received: Received, pattern: Json) -> Json:
     """Return a message's headers, or None if the message has no header block.
 
-    A header maps to all of its values if its pattern is a list, and to its first value otherwise.
+    If ``pattern`` expects a list for a header, the result holds all values of that header. For any other header, the
+    result holds only the first value.
     """
     if not received.message.headers:
         return None

@@ -1,7 +1,8 @@
-"""Keeps passwords and tokens out of the oracle's output.
+"""Keeps passwords and tokens out of the output of ``refjs conform``.
 
-Secrets come from the server's URL and from the command that starts the server. A server can also echo a secret in its
-log or in a response, so ``Secrets`` removes the known values from that text.
+The passwords and tokens to hide are taken from the server's URL and from the command that starts the server. A server
+can also echo a secret in its log or in a response, so the ``Secrets`` class removes the known secrets from logs and
+responses.
 """
 
 from __future__ import annotations
@@ -27,7 +28,9 @@ _URL: Final = re.compile(
 _URL_IN_WORD: Final = re.compile(r"[A-Za-z][\w+.-]*://.*|[^=:@'\"]+:.*@.*|[^=@'\"]+@[\w.-]+:\d{1,5}\b.*", re.DOTALL)
 _SHELL_FLAGS: Final = ("-c", "-ec", "-lc")
 _SHORTEST: Final = 4
-"""Secrets shorter than this are not redacted from a server's output, because they would match ordinary values."""
+"""Secrets with fewer characters than this limit are not redacted from a server's output, because they would match
+ordinary values.
+"""
 _DISTINCTIVE: Final = 12
 """Secrets of at least this length are redacted everywhere. Shorter secrets are redacted only as whole words."""
 
@@ -43,7 +46,7 @@ def public_command(command: str) -> str:
 
 
 def public_words(words: Sequence[str]) -> list[str]:
-    """Return the words of a command line, redacted like ``public_command``."""
+    """Return the words of a command line, with credentials and the values of secret options removed."""
     return _redact_words(words, [])
 
 
@@ -103,7 +106,9 @@ def _split_url(url: str) -> tuple[str, list[str]]:
 def _redact_command(command: str, found: list[str]) -> str:
     try:
         words = shlex.split(command)
-    except ValueError:  # With an unclosed quote, the end of a secret is unknown, so stop at the first secret.
+    # If the command has an unclosed quote, it is unclear where a secret ends, so omit everything after the first
+    # secret.
+    except ValueError:
         words = command.split()
         public = _redact_words(words, found)
         last = next((at for at, word in enumerate(public) if word != words[at]), len(words))

@@ -1,7 +1,8 @@
 """Selects the nats-server release to check a server against, and lists the vectors that each release fails.
 
-A release's profile (``refjs.types.profile``) describes its intended behaviour, and ``releases.json`` lists its known
-bugs. ``python -m tests.tools.releases`` generates that file by running every vector on every release.
+The profile of a nats-server release (``refjs.types.profile``) describes the release's intended behaviour, and
+``releases.json`` lists the release's known bugs. ``python -m tests.tools.releases`` generates ``releases.json`` by
+running every vector on every release.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ _RELEASE: Final = re.compile(r"(\d+\.\d+)\.(\d{1,9})")
 
 
 def named(text: str) -> str:
-    """Return the release that ``text`` names. A release line, such as ``2.12``, means its newest release.
+    """Return the release that ``text`` names. A release line, such as ``2.12``, stands for its newest patch release.
 
     Raises ``ValueError`` with a one-sentence message if the release is unknown.
     """
@@ -35,8 +36,9 @@ def named(text: str) -> str:
 def meant_by(version: str) -> str:
     """Return the release whose intended behaviour is expected of a server that reports ``version``.
 
-    A known nats-server release is checked against its own profile. A newer patch release of a known line is checked
-    against the newest known release of that line. Any other version is checked against the newest known release.
+    A known nats-server release is checked against its own intended behaviour. A patch release that is newer than all
+    known releases of its minor version is checked against the newest known release of that minor version. A server with
+    any other unknown version is checked against the newest known release.
     """
     if version in RELEASES:
         return version
@@ -53,7 +55,7 @@ def known(vector: str) -> tuple[str, ...]:
 
 
 def defects_of(release: str) -> dict[str, str]:
-    """Return a baseline that excuses the vectors that a nats-server release is known to fail."""
+    """Return a baseline of accepted failures that lists the vectors that a nats-server release is known to fail."""
     location = RELEASES.index(release)
     ends = {vector: [each.split(" to ") for each in by] for vector, by in _record().items()}
     return {

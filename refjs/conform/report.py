@@ -35,7 +35,7 @@ _SKIP_LABELS: Final = {
 
 
 def areas_of(report: Report) -> list[str]:
-    """Return the areas, such as ``streams``, that a report's vectors belong to, in order."""
+    """Return the test areas, such as ``streams``, of the vectors in a report, in order of first appearance."""
     return list(dict.fromkeys(outcome.entry.area for outcome in report.outcomes))
 
 
@@ -45,7 +45,10 @@ def counted(number: int, noun: str) -> str:
 
 
 def print_report(console: Console, report: Report, *, verbose: bool = False) -> None:
-    """Print the verdict table and a summary of skipped vectors. ``verbose`` lists each skipped or excused vector."""
+    """Print the table of test results and a summary of the skipped vectors.
+
+    With ``verbose``, each vector that was skipped or expected to fail is listed with the reason.
+    """
     version, judged_as = report.profile.version, report.profile.checked_as
     checked_as = "" if version == judged_as else f", checked as nats-server {judged_as}"
     console.print(printable(f"{report.target}, version {version}{checked_as}"), style="bold", soft_wrap=True)
@@ -67,7 +70,7 @@ def _skip_label(reason: str) -> str:
 
 
 def area_table(report: Report) -> Table:
-    """Return a table of the verdict counts for each area."""
+    """Return a table that shows how many vectors passed, failed or were skipped in each test area."""
     table = Table()
     table.add_column("area")
     for verdict in Verdict:
@@ -155,7 +158,10 @@ def _outcome_json(outcome: Outcome) -> dict[str, object]:
 
 
 def as_junit(target: str, report: Report | None, further: ET.Element | None = None) -> str:
-    """Return JUnit XML with a suite per area and a test case per vector. ``further`` is an extra suite."""
+    """Return JUnit XML with one test suite per test area and one test case per vector.
+
+    ``further`` is an additional test suite to append to the XML.
+    """
     root = ET.Element("testsuites", name=xml_text(f"refjs conform {target}"))
     for area in [] if report is None else areas_of(report):
         assert report is not None, "areas exist only if there is a report"

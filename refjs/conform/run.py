@@ -24,7 +24,10 @@ from refjs.lazy_dataclass import dataclass
 from refjs.types.units import Nanos
 
 NOT_CHECKED: Final = "not run: the vector needs "
-"""The prefix of the skip reason for a vector that needs control over the server. A ``Need`` follows the prefix."""
+"""The start of the skip reason for a vector that needs control over the server.
+
+The full skip reason goes on to name the missing capability.
+"""
 
 LOST: Final = "not run: the server became unreachable"
 NO_TIME: Final = "not run: the time budget ran out"
@@ -32,7 +35,10 @@ NO_LOGIN: Final = "not run: the vector uses a raw connection, which does not log
 
 TOKEN_LENGTH: Final = 8
 _CHANCE_MAX: Final = 10
-"""Failed vectors are retried if at most 10 vectors and at most 10 % failed, since races can cause flaky failures."""
+"""Failed vectors are retried only if no more than 10 vectors, and no more than 10 % of all vectors, failed.
+
+A small number of failures may be caused by races instead of bugs.
+"""
 _ALPHABET: Final = "ABCDEFGHJKLMNPQRSTUVWXYZ23456789"
 
 LinkFactory: TypeAlias = Callable[[], Link]
@@ -44,8 +50,8 @@ class Verdict(StrEnum):
 
     PASSED = "passed"
     FAILED = "failed"
-    DEVIATES = "deviates"  # A vector of level SHOULD or MAY failed.
-    EXPECTED = "expected"  # The vector failed, but the baseline excuses the failure.
+    DEVIATES = "deviates"  # A vector that tests optional behaviour (level SHOULD or MAY) failed.
+    EXPECTED = "expected"  # The vector failed, but the baseline file lists it as an accepted failure.
     SKIPPED = "skipped"
 
 
@@ -61,7 +67,7 @@ class Outcome:
     transcript: list[str] = field(default_factory=list)
     elapsed: Nanos = 0
     failures: list[Failure] = field(default_factory=list)
-    """All failures of the vector. ``failure`` is the first element of this list."""
+    """All failures of the vector, the first of which is also stored in ``failure``."""
     names: Scope = field(default_factory=dict)
     """The values of the vector's ``{{name}}`` variables at the end of the run."""
 
@@ -83,15 +89,16 @@ class Report:
 
 
 def token_of(text: str) -> str:
-    """Derive the eight-character value of the ``{{u}}`` variable from ``text``."""
+    """Derive from ``text`` the eight-character name prefix that replaces ``{{u}}`` in a vector."""
     digest = hashlib.sha256(text.encode()).digest()
     return "".join(_ALPHABET[byte % len(_ALPHABET)] for byte in digest[:TOKEN_LENGTH])
 
 
 def probe(connect: LinkFactory, release: str | None = None) -> Profile:
-    """Connect to a server and return its profile. Raise ``TargetError`` if it is not a usable NATS server.
+    """Connect to a server and return its version and features.
 
-    ``release`` overrides the release to check against.
+    If ``release`` is given, the server is checked against that release instead of the version that it reports. Raises
+    ``TargetError`` if the target is not a usable NATS server.
     """
     link = connect()
     try:
@@ -120,13 +127,15 @@ def run(  # noqa: PLR0913 (many independent options)
     more: Iterable[Entry] = (),
     on_done: Callable[[], None] = lambda: None,
 ) -> Report:
-    """Run each vector on its own link and return the verdicts in the order of ``entries``.
+    """Run each vector on its own connections and return the verdicts in the order of ``entries``.
 
-    The vectors in ``more`` run after ``entries`` and can be generated in the meantime. ``on_done`` is called once for
-    each vector. ``pool`` provides dedicated servers for the vectors that restart or reconfigure a server.
+    The vectors in ``more`` run after the vectors in ``entries``, and can be generated while ``entries`` are running.
+    ``on_done`` is called after each vector finishes. ``pool`` provides dedicated servers for the vectors that restart
+    or reconfigure a server.
 
-    ``salt`` makes the stream and subject names of this run unique. ``baseline`` maps the ID of each vector that may
-    fail to a reason. ``release`` overrides the release to check against.
+    ``salt`` makes the stream and subject names of this run unique. ``baseline`` maps the ID of each vector that is
+    allowed to fail to the reason why the failure is accepted. If ``release`` is given, the server is checked against
+    that release instead of the version that it reports.
 
     Raises ``TargetError`` if the server is unreachable. Raises ``VectorError`` if a vector uses a variable that it
     never saved.
@@ -231,7 +240,8 @@ def _check_server(
 
 
 def _close(link: Link) -> None:
-    with suppress(TargetError):  # The verdict already reflects any server failure.
+    # Ignore errors while closing, because a server failure has already made the vector fail.
+    with suppress(TargetError):
         link.close_all()
 
 

@@ -1,4 +1,4 @@
-"""Holds the state of one client connection of a vector. This module does no I/O."""
+"""Holds the state of one client connection that a test vector opened. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -25,10 +25,11 @@ class Subscription:
 @final
 @dataclass(slots=True)
 class Session:
-    """The data received on a connection that no step has consumed yet.
+    """The data received on a connection that no test step has consumed yet.
 
-    A raw session only collects bytes. A parsed session replies to PING, counts PONGs, and stores errors and messages.
-    ``greeting`` is the first line that the server sent, and ``info`` is the latest INFO object.
+    If ``raw`` is True, the session only collects the received bytes. If ``raw`` is False, the session parses the
+    protocol, replies to PING, counts PONGs, and stores errors and messages. ``greeting`` is the first line that the
+    server sent, and ``info`` is the latest INFO object.
     """
 
     raw: bool = False
@@ -45,9 +46,9 @@ class Session:
     _parser: ClientParser = field(default_factory=ClientParser)
 
     def take_info(self, data: bytes, order: Iterator[int]) -> bytes:
-        """Read the initial INFO line and pass the remaining bytes to ``feed``.
+        """Read the server's initial INFO line and pass any bytes that follow it to ``feed``.
 
-        If INFO arrives after its timeout, the remaining bytes may already contain responses.
+        If INFO arrives so late that the test has stopped waiting for it, responses may arrive in the same read as INFO.
         """
         self.received += data
         line, found, rest = self.received.partition(b"\r\n")
@@ -61,8 +62,8 @@ class Session:
     def feed(self, data: bytes, order: Iterator[int]) -> bytes:
         """Process bytes from the server and return the bytes to send in reply.
 
-        ``order`` numbers the messages across all connections. Raises ``ProtocolError`` if the bytes are not valid NATS
-        protocol.
+        ``order`` is a counter that gives each message its arrival number across all connections. Raises
+        ``ProtocolError`` if the bytes are not valid NATS protocol.
         """
         if self.raw:
             self.received += data
@@ -82,5 +83,5 @@ class Session:
                 case InfoReceived():
                     self.info = text_of(event.json)
                 case _:
-                    pass  # Parsed connections ignore +OK.
+                    pass  # Ignore +OK, which only tests on raw connections check.
         return answer

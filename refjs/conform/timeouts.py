@@ -33,7 +33,7 @@ class TimeoutTracker:
         return TIMEOUT if self._silent.total() < _MANY else _LESS
 
     def note(self, vector: Vector, failure: Failure | None) -> None:
-        """Record a vector's timeout, or record the endpoints that the vector used if it passed."""
+        """Record the endpoint on which a vector timed out. If the vector passed, mark its endpoints as supported."""
         silent = "" if failure is None or failure.actual != NOTHING_RECEIVED else _endpoint(failure.asked) or _GREETING
         if silent:
             self._silent[silent] += 1
@@ -42,7 +42,10 @@ class TimeoutTracker:
             self._answered |= asked
 
     def predict_failure(self, vector: Vector) -> Failure | None:
-        """Return the timeout failure that a vector would hit on an unsupported endpoint, or else None."""
+        """Return the timeout failure that a vector would produce by calling an unsupported endpoint.
+
+        Returns None if the vector calls no endpoint that is known to be unsupported.
+        """
         for endpoint, location, step in _requests(vector.steps, "steps"):
             if self._silent[endpoint] >= _ENOUGH and endpoint not in self._answered:
                 return Failure(location, f"request {step.subject}", "a response", NOTHING_RECEIVED, step)

@@ -1,8 +1,9 @@
-"""The engine that finds, confirms and shrinks differences between a server and refjs.
+"""The engine that finds behavioural differences between a server and refjs, and reduces each to a minimal test.
 
-``scheduler`` runs tasks on one of the classes in ``comparisons``. ``triage`` defines the tasks of ``refjs conform
-hunt``, which reports each distinct bug once. ``check`` defines the tasks of ``refjs conform trace``, which gives each
-trace a verdict. ``command`` and ``trace_command`` parse the two command lines.
+The ``scheduler`` module runs many test tasks concurrently, and the ``comparisons`` module plays their traces on the
+server. The ``triage`` module implements ``refjs conform hunt``, which reports each distinct bug once. The ``check``
+module implements ``refjs conform trace``, which reports for each trace whether the server matched refjs. The
+``command`` and ``trace_command`` modules parse the arguments of ``hunt`` and ``trace``, respectively.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Checks the random traces of one seed, and saves its progress in a JSON file so that a run can be resumed."""
+"""Checks the random traces that one seed generates, and saves progress in a JSON file so that a run can resume."""
 
 from __future__ import annotations
 
@@ -29,22 +29,26 @@ _SAVE_SECONDS: Final = 2.0
 
 
 class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
-    """The progress of a run. Each trace with a number below ``played`` is counted in exactly one other field."""
+    """The progress of a run of random traces.
+
+    Each trace with a number below ``played`` is counted in exactly one of ``same``, ``untold``, ``different`` and
+    ``doubtful``.
+    """
 
     seed: int
     played: Annotated[int, msgspec.Meta(ge=0)] = 0
     same: int = 0
     untold: int = 0
-    """The number of inconclusive traces."""
+    """The number of traces for which the comparison with refjs was inconclusive."""
     different: list[int] = []
     doubtful: list[int] = []
-    """The numbers of the traces that have no verdict yet. A resumed run plays these traces first."""
+    """The numbers of the traces that have no verdict yet. A resumed run plays the traces without a verdict first."""
 
     def __str__(self) -> str:
         return f"{self.same:,} same, {len(self.different):,} different, {self.untold:,} inconclusive"
 
     def record(self, number: int, finding: Finding | None) -> None:
-        """Record the verdict of the trace with this number."""
+        """Record whether the server matched refjs on the trace with the given number."""
         self.doubtful += range(self.played, number + 1)
         self.played = max(self.played, number + 1)
         self.doubtful.remove(number)
@@ -84,11 +88,14 @@ def save(path: Path, state: CampaignState) -> None:
 
 @final
 class Campaign:
-    """Checks the traces that ``source`` generates. If ``path`` is given, the progress is kept in that file."""
+    """Compares a server with refjs on the traces that ``source`` generates.
+
+    If ``path`` is given, the progress of the run is saved in that file.
+    """
 
     def __init__(self, source: Source, seed: int, path: Path | None = None) -> None:
         self.state = state = CampaignState(seed=seed) if path is None else load(path, seed)
-        # Findings are not saved, so the traces that differed earlier are played again.
+        # The state file does not hold the details of differences, so the traces that differed earlier are played again.
         state.doubtful, state.different = sorted({*state.different, *state.doubtful}), []
         self.findings: list[Finding] = []
         self._source = source

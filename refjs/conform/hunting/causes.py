@@ -1,4 +1,4 @@
-"""Tracks the distinct bugs that a hunt has found, and decides whether a new difference is a duplicate."""
+"""Tracks the distinct bugs found in a server, and decides whether a new difference duplicates a known bug."""
 
 from __future__ import annotations
 
@@ -14,16 +14,25 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Request, Step, Trace
 
 _CREATES: Final = ("STREAM.CREATE", "STREAM.UPDATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
-"""Requests that later steps depend on. To avoid a known bug, only fields of these requests are removed."""
+"""The create and update requests, which later steps of a trace depend on.
+
+If a create or update request triggers a known bug, only the offending fields are removed and the request itself is
+kept.
+"""
 _VARIANTS: Final = 6
-"""The maximum number of causes with the same symptom. Further findings are attributed to the last such cause."""
+"""The maximum number of distinct bugs that are recorded for one symptom.
+
+After the limit is reached, each new difference with that symptom is counted under the most recently recorded bug.
+"""
 _VARIANTS_AT_ONCE: Final = 2
-"""The lower limit on causes with the same symptom, for a create request or a request that needs no special setup."""
+"""The stricter limit on distinct bugs per symptom, which applies to create requests and to requests that need no
+special setup.
+"""
 
 
 @final
 class Cause:
-    """One distinct server bug, with its smallest reproduction and the number of findings that it explains."""
+    """One distinct server bug, with its smallest reproduction and the number of observed differences it causes."""
 
     def __init__(self, finding: Finding) -> None:
         self.finding = finding
@@ -35,7 +44,7 @@ class Cause:
 
 @final
 class Causes:
-    """All causes that have been found, in order of discovery."""
+    """All distinct bugs that have been found, in order of discovery."""
 
     def __init__(self) -> None:
         self._all: list[Cause] = []
@@ -44,7 +53,10 @@ class Causes:
         return iter(self._all)
 
     def explain(self, finding: Finding) -> Cause | None:
-        """Return the known cause of a finding and increment its count, or return None if the finding looks new."""
+        """Return the known bug that explains a difference, or None if the difference looks like a new bug.
+
+        The count of differences that the returned bug explains is incremented.
+        """
         symptom, parts = symptom_of(finding), features(finding.trace.steps)
         alike = [cause for cause in self._all if symptom in cause.symptoms]
         known = next((cause for cause in alike if cause.parts <= parts), None)
@@ -56,9 +68,9 @@ class Causes:
         return known
 
     def add(self, finding: Finding) -> tuple[Cause, bool]:
-        """Record a shrunk finding, and return its cause and whether that cause is new.
+        """Record a difference whose trace has been minimised, and return its bug and whether the bug is new.
 
-        Findings that the same steps trigger have the same cause, regardless of which request reveals the difference.
+        Two differences count as the same bug if the same steps trigger them, even if different requests reveal them.
         """
         found = Cause(finding)
         for cause in self._all:
@@ -71,7 +83,7 @@ class Causes:
 
 
 def beyond(finding: Finding, cause: Cause) -> Trace | None:
-    """Return the finding's trace modified to avoid the known ``cause``, or None if that is not possible."""
+    """Return a copy of the finding's trace that avoids the known bug ``cause``, or None if that is impossible."""
     trace = finding.trace
     shown = step_of(trace, finding.mismatch.lane)
     if not isinstance(shown, Request):
@@ -86,7 +98,7 @@ def beyond(finding: Finding, cause: Cause) -> Trace | None:
 
 
 def _spared(step: Step, cause: Cause) -> Step:
-    """Remove from a create or update request the fields that appear in the cause's reproduction."""
+    """Remove from a create or update request the fields that the reproduction of a known bug uses."""
     if not isinstance(step, Request) or not endpoint_of(step.subject).startswith(_CREATES):
         return step
     return msgspec.structs.replace(step, json=_without(step.json, cause.parts, name_of(step)))

@@ -16,7 +16,10 @@ from refjs.conform.traces.trace import Trace
 _Key = TypeVar("_Key")
 
 _SPEEDS: Final = (FAST, SLOWER, SLOWEST, SLOWEST)
-"""A difference must appear in four runs, because a nondeterministic result usually changes in at least one run."""
+"""A difference from refjs is reported only if it appears in four runs of the trace.
+
+A nondeterministic result usually changes in at least one of four runs.
+"""
 
 
 def check(
@@ -24,9 +27,10 @@ def check(
     traces: Mapping[_Key, Trace],
     report: Callable[[_Key, Finding | None], None] = lambda _key, _finding: None,
 ) -> dict[_Key, Finding]:
-    """Return a finding for each trace that differs in every run. Some findings may be inconclusive.
+    """Play each trace up to four times, and return a finding for each trace that differs from refjs every time.
 
-    ``report`` is called with each verdict as soon as it is known. Raises ``TargetError`` if the server is unreachable.
+    A returned finding is marked inconclusive if the difference could not be confirmed. ``report`` is called with each
+    trace's result as soon as the result is known. Raises ``TargetError`` if the server is unreachable.
     """
     findings: dict[_Key, Finding] = {}
 
@@ -41,7 +45,7 @@ def check(
 
 
 def shrink_all(target: Target, findings: Sequence[Finding]) -> list[Finding]:
-    """Shrink each finding to the smallest trace that still reproduces it."""
+    """Reduce the trace of each difference to the smallest trace that still reproduces the difference."""
     results = list(findings)
 
     def task(index: int) -> Task[None]:

@@ -42,7 +42,7 @@ exit codes:
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add the ``hunt`` subcommand to the parser. ``run`` executes the parsed arguments."""
+    """Add the ``hunt`` subcommand to the argument parser."""
     parser = subparsers.add_parser(
         "hunt",
         help="search for bugs in a server for a given time",
@@ -88,7 +88,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
     """
     if args.url is None and args.start is None:
         raise TargetError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
-    baseline.read(args.baseline)  # Reject an invalid baseline before the time budget is spent.
+    baseline.read(args.baseline)  # Reject an invalid baseline file before the search starts.
     secrets = Secrets.of(args.url, args.start)
     minutes, seconds = divmod(int(args.budget), 60)
     activity = f"Hunting with a budget of {minutes}:{seconds:02}"

@@ -1,4 +1,9 @@
-"""Plays traces on a server in one of three modes: in lockstep, on schedule, or on schedule with restarts."""
+"""Plays traces on a server and compares the server's replies with the replies of refjs.
+
+In lockstep mode, each step is sent after the replies to the previous step arrive. In timed mode, each step is sent at
+its scheduled time. Restart mode also sends steps at scheduled times, and restarts the server when the trace requires
+it.
+"""
 
 from __future__ import annotations
 
@@ -26,29 +31,38 @@ from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
 STRETCHED: Final = (3, 5, 8)
-"""The factor by which a timed trace is slowed down at each speed."""
+"""The factors by which a trace's delays are multiplied at the playback speeds ``FAST``, ``SLOWER`` and ``SLOWEST``."""
 UNSTRETCHED: Final = (1, 1, 1)
 """Traces from files are not slowed down, because ``stretched`` cannot scale some durations, such as message TTLs."""
 _SILENCES: Final = (25 * MILLISECOND, 150 * MILLISECOND, 600 * MILLISECOND)
-"""The time to wait in lockstep mode, at each speed, after a step to which refjs sends no reply."""
+"""How long to wait for an unexpected reply after a step that refjs does not answer, for each playback speed."""
 _TIMEOUT: Final = (SECOND, 4 * SECOND, 15 * SECOND)
-"""The reply timeout in lockstep mode at each speed. The longest covers the 10 s source retry of nats-server."""
+"""How long to wait for an expected reply, for each playback speed.
+
+The longest timeout exceeds the 10 s that nats-server waits before it retries a stream source.
+"""
 _CLEANUP: Final = 10 * SECOND
 """How long the server may take to delete the streams of aborted traces."""
 _GREETING: Final = 10 * SECOND
 _LATENESS: Final = 40 * MILLISECOND
-"""If a step is sent later than this, the machine counts as busy and any difference is inconclusive."""
+"""If a step is sent more than this long after its scheduled time, the machine is considered overloaded.
+
+A difference that is found on an overloaded machine is inconclusive.
+"""
 _SHORTEST_LIFE: Final = 4 * SECOND
-"""The minimum lifetime of an idle ephemeral consumer, which the server deletes after five seconds."""
+"""How long an idle ephemeral consumer is certain to exist, given that the server deletes it after five seconds."""
 _SLOW: Final = SECOND
-"""A lockstep trace finishes within this time unless the server is busy or a reply is missing."""
+"""A trace that has no timed steps finishes within this time unless the server is busy or a reply is missing."""
 _FEWEST: Final = 8
 _AT_A_TURN: Final = 8
-"""The maximum number of traces to start per turn. Starting a trace takes time, because refjs plays it first."""
+"""The maximum number of traces to start in one iteration of the scheduler.
+
+Starting a trace takes time, because the trace is first played on refjs to get the expected replies.
+"""
 _TIMERS: Final = frozenset({"Nats-Schedule", "Nats-TTL"})
-"""Headers that start a timer of at least one second."""
+"""The message headers that make the server start a timer of at least one second."""
 _SHARING: Final = 100
-"""The maximum number of traces in a batch that shares the same server restarts."""
+"""The maximum number of traces that are played together, so that one server restart serves all of them."""
 _TRIES: Final = 3
 """The maximum number of attempts for a trace whose result is inconclusive because the machine is busy."""
 
@@ -60,14 +74,17 @@ class Target(NamedTuple):
 
     url: str
     profile: Profile = DEFAULT
-    """The nats-server release that refjs imitates."""
+    """The profile of the nats-server release that refjs imitates during the comparison."""
     restart: Restarter | None = None
     factors: Sequence[int] = STRETCHED
     at_first: int = 16
-    """The initial number of concurrent timed traces. The number is halved on a busy machine to keep steps on time."""
+    """The initial number of timed traces that run concurrently.
+
+    On a busy machine, the concurrency drops to as little as half, so that steps are still sent on time.
+    """
 
     def comparison(self, need: Need) -> Comparison:
-        """Return a new comparison for traces that have this ``need``."""
+        """Return a new ``Comparison`` for traces that need restarts, real time or neither, as ``need`` says."""
         if need is Need.RESTARTS:
             return Interrupted(self)
         if need is Need.TIME:
@@ -93,7 +110,10 @@ def check_alive(url: str) -> None:
 
 
 def _new_prefix() -> str:
-    """Return a unique name prefix with the same length and sort order as the prefix that refjs uses."""
+    """Return a unique prefix for the names of a trace's streams on the tested server.
+
+    The new prefix has the same length and sort order as the prefix that is used when the trace is played on refjs.
+    """
     return f"x0{secrets.token_hex(4)}"
 
 
@@ -102,7 +122,7 @@ def _clock_offset() -> Nanos:
 
 
 class _Try(NamedTuple):
-    """One attempt at playing a trace. ``name`` is the key of the trace's first attempt."""
+    """One attempt at playing a trace. ``name`` identifies the trace and stays the same across retries."""
 
     name: str
     trace: Trace
@@ -114,7 +134,8 @@ class _Try(NamedTuple):
 class _Concurrent(Comparison):
     """Plays traces concurrently, each on its own connection.
 
-    The concurrency starts at ``at_first`` and then adapts between ``fewest`` and ``at_once``.
+    The number of concurrent traces starts at ``at_first`` and then adapts to the load, between ``fewest`` and
+    ``at_once``.
     """
 
     at_once: int
@@ -130,17 +151,21 @@ class _Concurrent(Comparison):
 
     @abstractmethod
     def _prepare(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
-        """Return the object that plays ``trace`` and the function that evaluates its recording."""
+        """Return the object that plays ``trace`` and the function that compares the recorded replies with refjs."""
 
     @abstractmethod
     def _was_slow(self, recording: Recording) -> bool:
-        """Return whether the recording shows that the machine is overloaded."""
+        """Return whether the timing of a finished trace shows that the machine is overloaded."""
 
     def has_room(self) -> bool:
         return self._begun < _AT_A_TURN and len(self._stage) < self._room
 
     def _adapt(self, recording: Recording) -> None:
-        """Raise the concurrency quickly until a trace is slow. After that, lower and raise it gradually."""
+        """Adjust the number of concurrent traces to the load on the machine.
+
+        The concurrency rises quickly until the first trace runs slowly. After the first slow trace, the concurrency
+        rises and falls only gradually.
+        """
         if self._was_slow(recording):
             self._was_ever_slow = True
             self._room = max(self._fewest, self._room * (1 - 1 / (2 * self._room)))
@@ -161,7 +186,8 @@ class _Concurrent(Comparison):
         self._begun = 0
         ended = self._stage.turn()
         if any(recording.errors[-1:] == [LOST] for recording in ended.values()):
-            check_alive(self._target.url)  # Report a crash once, not as a difference in each trace.
+            # Report a server crash once, instead of as a difference in each running trace.
+            check_alive(self._target.url)
         findings: dict[str, Finding | None] = {}
         for name, recording in ended.items():
             self._adapt(recording)
@@ -180,7 +206,7 @@ class _Concurrent(Comparison):
 
 
 def is_outlived(trace: Trace, recording: Recording, lane: str) -> bool:
-    """Return whether the reply on ``lane`` came so late that one of the server's timers may have fired before it."""
+    """Return whether the reply to the request ``lane`` came so late that a server timer may have fired first."""
     heard = recording.lanes.get(lane, [])
     headers = {name for step in trace.steps if isinstance(step, Request) for name in step.headers}
     lasts = _SHORTEST_LIFE if _TIMERS.isdisjoint(headers) else SECOND
@@ -229,9 +255,9 @@ def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording, 
 
 @final
 class InTime(_Concurrent):
-    """Plays slowed-down traces on schedule, and then replays each trace on refjs at the recorded times."""
+    """Plays slowed-down traces on the server, and replays each on refjs with the send times that were recorded."""
 
-    at_once = 300  # Timed traces spend most of their time waiting.
+    at_once = 300  # Traces with scheduled steps spend most of their time waiting.
 
     def _was_slow(self, recording: Recording) -> bool:
         return recording.late > _LATENESS
@@ -241,7 +267,8 @@ class InTime(_Concurrent):
 
         def evaluate(recording: Recording) -> Finding | None:
             late = recording.late > factor * _LATENESS
-            # Jitter cannot explain a late run, and the extra replays would make the other traces late too.
+            # If the steps were sent late, do not replay the trace on refjs with small timing variations. Small
+            # variations cannot explain a late run, and the extra replays would delay the other running traces.
             finding = _find_timed(self._target, trace, speed, recording, jitter=not late)
             return finding and finding._replace(inconclusive=late)
 
@@ -250,7 +277,7 @@ class InTime(_Concurrent):
 
 @final
 class Interrupted(Comparison):
-    """Plays traces that restart the server. All traces in a batch share the same restarts."""
+    """Plays traces that restart the server. The traces run in batches, so that one restart serves many traces."""
 
     def __init__(self, target: Target) -> None:
         self._target = target
@@ -266,7 +293,8 @@ class Interrupted(Comparison):
 
     def turn(self) -> Mapping[str, Finding | None]:
         target = self._target
-        speed = max(speed for _, speed in self._next.values())  # Slow traces are rare, so run them first.
+        # Traces that must be played slowly are rare, so run the slowest batch first.
+        speed = max(speed for _, speed in self._next.values())
         batch = {prefix: trace for prefix, (trace, wanted) in self._next.items() if wanted == speed}
         self._next = {prefix: each for prefix, each in self._next.items() if prefix not in batch}
         slower = [stretched(trace, target.factors[speed]) for trace in batch.values()]

@@ -14,7 +14,10 @@ from refjs.conform.traces.trace import Trace
 
 
 def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Trace | None:
-    """Return the smallest trace that crashes or hangs ``server``, or None, and leave the server running."""
+    """Return the smallest trace that crashes or hangs ``server``, or None if no such trace is found.
+
+    The server is running again when this function returns.
+    """
     _revive(server)
     while len(suspects) > 1 and not is_over():
         half = len(suspects) // 2
@@ -25,7 +28,7 @@ def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable
 
 
 def _revive(server: OwnedServer) -> None:
-    """Restart ``server``, with an empty store if it fails to start with its existing store."""
+    """Restart ``server``. If the server fails to start with its existing store, start it with an empty store."""
     try:
         server.restart(kill=True)
     except TargetError:

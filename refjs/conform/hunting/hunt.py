@@ -1,10 +1,10 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
-A hunt runs the test vectors first, and then runs several searches in parallel. Each distinct bug is reported once, as
-soon as it is found.
+A hunt runs the test vectors first, and then runs generated and random tests in several parallel processes. Each
+distinct bug is reported once, as soon as it is found.
 
 A server restart can take as long as hundreds of test cases. Tests that restart the server therefore start only after
-the request-only cases have finished, or after 40 % of the time budget.
+the test cases that just send requests have finished, or after 40 % of the time budget.
 """
 
 from __future__ import annotations
@@ -36,22 +36,23 @@ from refjs.lazy_dataclass import dataclass
 
 _SPAWN: Final = get_context("spawn")
 _RULES: Final = 3
-"""The number of candidate rules to report for a difference in a random trace."""
+"""The number of possibly violated rules to list for a difference that a random trace revealed."""
 _LEAST: Final = 5.0
-"""The minimum search time in seconds, regardless of how long the vectors took."""
+"""The minimum time in seconds to search for bugs, even if the test vectors have used up the time budget."""
 _UNINTERRUPTED: Final = 0.4
-"""The fraction of the time budget during which request-only cases take priority over server restarts."""
+"""The fraction of the time budget for which tests that restart the server wait for the faster tests to finish."""
 _GRACE: Final = 20.0
-"""A search is terminated if it overruns its deadline by this number of seconds."""
+"""A search process is terminated if it overruns its deadline by this number of seconds."""
 
 
 @final
 @dataclass(slots=True, kw_only=True)
 class Hunt:
-    """The settings and results of one hunt. ``report`` is called with each deviation as soon as it is found.
+    """The settings and results of one time-limited search for bugs in a server.
 
-    The hunt tests the server at ``url``, or the servers that ``command`` starts. ``release`` names the release to check
-    against. If ``release`` is empty, the hunt uses the release that the server reports, or the newest release if that
+    ``report`` is called with each deviation as soon as it is found. The hunt tests the server at ``url``, or the
+    servers that ``command`` starts. ``release`` names the nats-server release whose behaviour is expected. If
+    ``release`` is empty, the hunt uses the release that the server reports, or the newest release if the reported
     version is unknown.
     """
 
@@ -67,13 +68,13 @@ class Hunt:
     _failed: list[FailedVector] = field(default_factory=list)
     _causes: Causes = field(default_factory=Causes)
     _reported: dict[int, int] = field(default_factory=dict)
-    """Maps the ``id()`` of each reported cause to its index in ``deviations``."""
+    """Maps the ``id()`` of each reported ``Cause`` object to the index of its entry in ``deviations``."""
     _caught: dict[Need, list[Cause]] = field(default_factory=dict)
-    """The cause of each finding that a search has sent, in the order in which the findings arrived."""
+    """The bug behind each difference that a search process has reported, in the order in which the reports arrived."""
     _location: str = ""
-    """The URL that the searches connect to. The URL is empty if each search starts its own server."""
+    """The URL that the search processes connect to, or an empty string if each process starts its own server."""
     _is_through: bool = False
-    """Whether all generated cases that need only requests have run."""
+    """Whether all generated test cases that need neither real time nor restarts have run."""
     _began: float = field(default_factory=time.monotonic)
 
     def run(self, seconds: float) -> None:
@@ -101,10 +102,10 @@ class Hunt:
     def _search_at_once(
         self, searches: dict[Connection, BaseProcess], operated: Operated, interrupted: float, end: float
     ) -> None:
-        """Run all searches in parallel, each on its own server if there is a start command.
+        """Run all search processes in parallel, each on its own server if there is a start command.
 
-        Tests that restart a server begin at the time ``interrupted``, or earlier if the request-only cases have
-        finished.
+        Tests that restart a server begin at the time ``interrupted``, or earlier if all generated cases that just send
+        requests have finished.
         """
         self._begin(searches, Need.NOTHING, end)
         self._begin(searches, Need.TIME, end)
@@ -115,7 +116,8 @@ class Hunt:
                 began = time.monotonic()
                 self._check_operated(operated)
                 now = time.monotonic()
-                self._listen(searches, now if self._is_through else now + (now - began))  # Give the cases equal time.
+                # Give the generated test cases as much time as the last batch of restart vectors took.
+                self._listen(searches, now if self._is_through else now + (now - began))
         self._listen(searches, end + _GRACE)
 
     def _search_in_turn(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
@@ -130,7 +132,7 @@ class Hunt:
             self._listen(searches, share + _GRACE)
 
     def _check_vectors(self, entries: Sequence[Entry], *, whole: bool) -> None:
-        """Run vectors that need only requests. ``whole`` is True for the last batch of these vectors."""
+        """Run test vectors that do not restart or reconfigure the server. ``whole`` is True for the last batch."""
         report = check_vectors(self.url or None, self.command or None, entries, self.release or None)
         self.release = report.profile.checked_as
         if self.verdicts is None:
@@ -139,7 +141,7 @@ class Hunt:
         known = {cause_of(each): each.seconds for each in self.deviations}
         self.deviations = []
         for deviation in deviations_of(self.verdicts, {}):
-            if whole or not deviation.missing:  # A missing feature is certain only after all vectors have run.
+            if whole or not deviation.missing:  # A feature can be reported as missing only after all vectors have run.
                 cause = cause_of(deviation)
                 found = self._found(deviation, known.get(cause))
                 self.deviations.append(found)
@@ -168,7 +170,7 @@ class Hunt:
                 self._failed.append(FailedVector(outcome.entry.vector, outcome.failure))
 
     def _found(self, deviation: Deviation, seconds: float | None = None) -> Deviation:
-        """Return a vector's deviation with its discovery time and its ``fatal`` flag set."""
+        """Return a copy of a deviation that records when it was found and whether the server crashed."""
         when = self._now() if seconds is None else seconds
         return msgspec.structs.replace(deviation, seconds=when, fatal=deviation.came == FATAL)
 
@@ -189,7 +191,11 @@ class Hunt:
     def _listen(
         self, searches: dict[Connection, BaseProcess], until: float, is_enough: Callable[[], bool] = lambda: False
     ) -> None:
-        """Process messages from the searches until all have exited, ``is_enough`` is True, or a wait times out."""
+        """Process the messages that the search processes send.
+
+        This method returns when all search processes have exited, when ``is_enough`` returns True, or when no message
+        arrives by the time ``until``.
+        """
         while searches and not is_enough():
             described = wait(list(searches), max(until - time.monotonic(), 0))
             if not described:

@@ -1,4 +1,4 @@
-"""Decides whether a failed vector already explains a difference that a search has found."""
+"""Decides whether a newly found difference from refjs is the same bug that made a test vector fail."""
 
 from __future__ import annotations
 

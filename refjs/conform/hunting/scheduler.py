@@ -1,7 +1,8 @@
 """Plays traces on a server and confirms differences, for both the ``hunt`` and the ``trace`` command.
 
-A task is a generator that yields a ``Batch`` of traces, receives the findings and decides what to play next. The
-``Scheduler`` plays the traces of all tasks concurrently, because a trace spends most of its time waiting.
+A task is a generator that yields a ``Batch`` of traces, receives the differences that those traces revealed, and
+decides which traces to play next. The ``Scheduler`` plays the traces of all tasks concurrently, because a trace spends
+most of its time waiting.
 """
 
 from __future__ import annotations
@@ -17,7 +18,10 @@ from refjs.conform.traces.trace import Trace
 FAST: Final = 0
 SLOWER: Final = 1
 SLOWEST: Final = 2
-"""The speeds at which a trace is played. A slower run depends less on the server's internal scheduling."""
+"""The speeds at which a trace is played.
+
+At a slower speed, the result depends less on the server's internal scheduling.
+"""
 
 
 class Batch(NamedTuple):
@@ -38,19 +42,20 @@ class Comparison(Protocol):
         """Return whether another trace may start."""
 
     def begin(self, trace: Trace, speed: int) -> str:
-        """Start a trace and return the key under which ``turn`` will report its result."""
+        """Start playing a trace, and return the key that identifies the trace in the results of ``turn()``."""
 
     def turn(self) -> Mapping[str, Finding | None]:
-        """Advance the running traces briefly, and return the result of each trace that has ended."""
+        """Let the running traces make progress for a short time, and return the result of each trace that ended."""
 
     def close(self) -> None:
         """Abort the running traces and delete their streams."""
 
 
 def confirm(trace: Trace, speeds: Sequence[int]) -> Task[Finding | None]:
-    """Play ``trace`` at each speed and return the last difference, or None as soon as a run has no difference.
+    """Play ``trace`` once at each of the given speeds to confirm that the server differs from refjs.
 
-    The difference is marked inconclusive unless the last two runs show the same symptom.
+    Returns None as soon as one run shows no difference. If every run differs from refjs, the difference from the last
+    run is returned. The difference is marked inconclusive unless the last two runs differ from refjs in the same way.
     """
     finding, symptoms = None, list[Symptom]()
     for speed in speeds:
@@ -64,7 +69,7 @@ def confirm(trace: Trace, speeds: Sequence[int]) -> Task[Finding | None]:
 
 @final
 class _Job:
-    """A batch that is being played, and the task that waits for it."""
+    """A batch of traces that is being played, and the task that waits for the results."""
 
     def __init__(self, task: Task[None], batch: Batch) -> None:
         self.task = task
@@ -74,7 +79,7 @@ class _Job:
 
 @final
 class Scheduler:
-    """Runs tasks on one ``Comparison``. ``played`` counts the traces that have ended."""
+    """Plays the traces that tasks request, using one ``Comparison``. ``played`` counts the finished traces."""
 
     def __init__(self, comparison: Comparison) -> None:
         self.played = 0
@@ -82,7 +87,10 @@ class Scheduler:
         self._waiting: deque[tuple[_Job, int]] = deque()
         self._playing: dict[str, tuple[_Job, int]] = {}
         self._fatal: list[frozenset[str]] = []
-        """The features of each trace that has crashed the server. Traces with the same features are skipped."""
+        """The requests, fields and headers used by each trace that has crashed the server.
+
+        A later trace is skipped if it uses everything that one of the crashing traces used.
+        """
 
     def run(self, tasks: Iterator[Task[None]], is_over: Callable[[], bool] = lambda: False) -> None:
         """Run ``tasks`` until all have finished or ``is_over`` returns True."""
@@ -101,7 +109,10 @@ class Scheduler:
                 self._record(*self._playing.pop(name), finding)
 
     def resume(self, task: Task[None], findings: Sequence[Finding | None] | None = None) -> None:
-        """Start ``task``, or send it the ``findings`` of its last batch, and queue its next batch."""
+        """Start or resume ``task``, and queue the next batch of traces that the task yields.
+
+        ``findings`` holds the results of the task's previous batch, and is None if the task has not started yet.
+        """
         try:
             job = _Job(task, next(task) if findings is None else task.send(findings))
         except StopIteration:
@@ -115,10 +126,10 @@ class Scheduler:
     def recover(self, comparison: Comparison, fatal: Trace | None) -> None:
         """Continue with a new ``comparison`` after a server failure.
 
-        If the trace that crashed the server is known, the other running traces are played again. Otherwise, all running
-        traces are dropped.
+        If the trace that crashed the server is known, the other running traces are played again. If the crashing trace
+        is unknown, all running traces are dropped.
         """
-        self.close()  # If the server was only busy, the streams of the running traces still exist.
+        self.close()  # Delete the streams of the running traces, which still exist if the server was only busy.
         self._comparison = comparison
         playing, self._playing = list(self._playing.values()), {}
         if fatal is None:

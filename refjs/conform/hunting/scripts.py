@@ -1,4 +1,4 @@
-"""Supplies the tests of a hunt, which are the shuffled generated cases followed by endless random traces."""
+"""Supplies the tests for ``refjs conform hunt``: first the generated cases in shuffled order, then random traces."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from refjs.conform.traces.trace import Trace, has_restarts
 from refjs.types.profile import Profile
 
 _GENERATED: Final = 3
-"""The number of random candidates from which each played trace is selected."""
+"""The number of random candidate traces that are generated for each trace that is actually played."""
 
 
 @unique
@@ -40,9 +40,9 @@ def need_of(trace: Trace) -> Need:
 
 
 def generated(need: Need, profile: Profile, seed: int) -> Iterator[Case]:
-    """Yield the generated cases that have this ``need`` and apply to the release, shuffled by ``seed``.
+    """Yield the generated test cases that require ``need`` and apply to the given release, shuffled by ``seed``.
 
-    The cases are interleaved by rule, so that a hunt covers every rule early.
+    Cases for different rules alternate, so that even a short search covers every rule.
     """
     chosen = [case for case in cases(profile) if need_of(case.trace) is need]
     Random(seed).shuffle(chosen)  # noqa: S311 - not a secret
@@ -60,9 +60,10 @@ def _in_turns(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]
 
 
 def at_random(need: Need, seed: int) -> Iterator[Case]:
-    """Yield an endless sequence of random traces that have this ``need``. The sequence depends only on ``seed``.
+    """Yield an endless sequence of random traces that require ``need``. The sequence depends only on ``seed``.
 
-    Each trace is selected from a few candidates because it covers the most new pairs of features.
+    For each trace, a few candidates are generated. The candidate that covers the most untested pairs of features, such
+    as request fields and headers, is selected.
     """
     met: set[frozenset[str]] = set()
     drawn = _random_traces(need, seed)

@@ -1,4 +1,4 @@
-"""Runs one search of a hunt in a child process. A search plays one kind of trace on one server."""
+"""Implements a search process of ``refjs conform hunt``, which plays one kind of trace on one server."""
 
 from __future__ import annotations
 
@@ -26,17 +26,23 @@ from refjs.conform.traces.trace import Trace
 from refjs.types.profile import Profile, profile
 
 _RESTARTING: Final = (1, 3, 5)
-"""The slow-down factor at each speed for traces with restarts, most of which do not depend on time."""
+"""The factors by which traces with server restarts are slowed down at each playback speed.
+
+The factors are small because most traces with restarts do not depend on timing.
+"""
 _NICE: Final = 5
 _FRESH: Final = 0.85
-"""The fraction of a search's time in which new traces start. The remaining time is for shrinking the findings."""
+"""The fraction of a search's time limit during which new traces start.
+
+The rest of the time limit is reserved for minimising the traces that revealed differences.
+"""
 
 
 class Search(NamedTuple):
-    """The parameters of a search, including the release to check against and the time limit.
+    """The parameters of a search process, including the expected nats-server release and the time limit.
 
-    If ``command`` is set, the search starts its own server with that command. Otherwise, the search connects to
-    ``url``.
+    If ``command`` is set, the search process starts its own server with that command. If ``command`` is empty, the
+    search process connects to ``url``.
     """
 
     need: Need
@@ -48,7 +54,7 @@ class Search(NamedTuple):
 
 
 class Caught(NamedTuple):
-    """A message that reports a new cause, with its smallest reproduction and the test case that revealed it."""
+    """A message that reports a new bug, with its smallest reproduction and the test case that revealed it."""
 
     need: Need
     finding: Finding
@@ -64,13 +70,13 @@ class Fatal(NamedTuple):
 
 
 class Through(NamedTuple):
-    """A message that reports that a search has run all generated cases and is starting on random traces."""
+    """A message that reports that a search process has finished the generated cases and is starting random traces."""
 
     need: Need
 
 
 class Done(NamedTuple):
-    """The final message of a search, with the number of traces played and the number of findings per cause."""
+    """The final message of a search process, with the number of traces played and of differences per bug."""
 
     need: Need
     played: int
@@ -78,7 +84,11 @@ class Done(NamedTuple):
 
 
 def search(task: Search, out: Connection) -> None:
-    """Run a search. Send ``Caught``, ``Fatal`` and ``Through`` messages as they occur, and ``Done`` at the end."""
+    """Search for bugs, and report the results to the parent process through the pipe ``out``.
+
+    ``Caught``, ``Fatal`` and ``Through`` messages are sent during the search, and a ``Done`` message is sent at the
+    end.
+    """
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent process handles Ctrl-C and stops the searches.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     parent, end = os.getppid(), time.monotonic() + task.seconds

@@ -1,6 +1,7 @@
-"""Shrinks a trace that shows a difference.  Many smaller candidates are played concurrently on the same server.
+"""Minimises a trace on which a server differs from refjs.
 
-An edit removes a step, a field of its JSON body, a header, or a pause.
+Many smaller versions of the trace are played concurrently on the same server. Each smaller version omits steps, fields
+of JSON bodies, headers or pauses.
 """
 
 from __future__ import annotations
@@ -36,9 +37,10 @@ class _Edit(NamedTuple):
 
 
 def shrink(finding: Finding) -> Task[Finding | None]:
-    """Shrink a finding to the smallest trace with the same symptom. Return None if the symptom does not recur.
+    """Return the finding with the smallest trace that still shows the same difference.
 
-    Whole steps are removed first, and then parts of the remaining steps.
+    Returns None if the difference cannot be reproduced. Whole steps are removed from the trace first, and then fields,
+    headers and pauses are removed from the remaining steps.
     """
     small, symptom = finding, symptom_of(finding)
     for choose in (_whole_steps, _parts):
@@ -54,7 +56,10 @@ def shrink(finding: Finding) -> Task[Finding | None]:
 
 
 def _reduced(finding: Finding, symptom: Symptom, edits: Sequence[_Edit]) -> Task[Finding]:
-    """Apply the edits that preserve the symptom. Try all edits together, then halves, down to single edits."""
+    """Apply to the trace those edits after which the server still shows the same difference.
+
+    The edits are first tried all together, then in halves, and so on down to one edit at a time.
+    """
     trace, done = finding.trace, list[_Edit]()
     size = len(edits)
     while edits:

@@ -1,4 +1,4 @@
-"""Extracts the symptom of a difference and the features of a trace, which are used to detect duplicate findings."""
+"""Classifies differences and lists the API features that a trace uses, so that duplicate bugs can be detected."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe, Trace
 
 _ANSWERED: Final = 300
-"""The time in ms within which an immediate response is assumed to arrive on any machine."""
+"""The time in milliseconds within which a server is assumed to answer a non-blocking request on any machine."""
 _NUMBER: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})")
 _NAMING: Final = frozenset({"name", "subjects", "stream_name", "durable_name", "storage", "ack_policy"})
@@ -39,18 +39,19 @@ class Symptom(NamedTuple):
 
 
 def symptom_of(finding: Finding) -> Symptom:
-    """Return the symptom of a finding, which does not depend on specific names or numbers."""
+    """Return the signature of a difference, which does not depend on specific names or numbers."""
     mismatch = finding.mismatch
     step = step_of(finding.trace, mismatch.lane)
     request = "-ERR" if step is None else name_of(step)
     location = _NUMBER.sub("", mismatch.place)
-    if ".config" in location:  # Many different responses include the same configuration.
+    # Ignore the exact endpoint, because many different responses include the same configuration object.
+    if ".config" in location:
         request, location = request.partition(".")[0], location[location.index(".config") :]
     return Symptom(request, location, _change(mismatch.ours, mismatch.theirs))
 
 
 def shows(finding: Finding | None, symptom: Symptom) -> TypeGuard[Finding]:
-    """Return whether ``finding`` is conclusive and has this ``symptom``."""
+    """Return whether ``finding`` is a conclusive difference with the signature ``symptom``."""
     return finding is not None and not finding.inconclusive and symptom_of(finding) == symptom
 
 
@@ -64,7 +65,10 @@ def cut(finding: Finding) -> Finding:
 
 
 def step_of(trace: Trace, lane: str) -> Step | None:
-    """Return the step whose responses arrive on ``lane``, or None for the lane of protocol errors."""
+    """Return the step whose ``lane`` attribute has the given name, or None if there is no such step.
+
+    Protocol errors are recorded under a name that belongs to no step.
+    """
     return next((step for step in trace.steps if getattr(step, "lane", None) == lane), None)
 
 
@@ -87,7 +91,10 @@ def features(steps: Sequence[Step]) -> frozenset[str]:
 
 
 def trigger(trace: Trace, lane: str) -> frozenset[str]:
-    """Return the features that trigger a difference on ``lane``, ignoring the step that reveals the difference."""
+    """Return the uncommon API features that ``trace`` uses, ignoring the step whose responses differ.
+
+    ``lane`` is the name of the request or subscription whose responses differ.
+    """
     shown = step_of(trace, lane)
     return features([step for step in trace.steps if step is not shown]) - PLAIN
 
@@ -103,7 +110,10 @@ def _parts(step: Step) -> Iterator[str]:
 
 
 def members(value: Json, path: str = "") -> Iterator[str]:
-    """Yield the field paths in a JSON body. Enum fields include their value, because it affects behaviour."""
+    """Yield the field paths in a JSON body.
+
+    The path of an enum field includes the field's value, because each value selects a different behaviour.
+    """
     if not isinstance(value, dict):
         return
     for name, given in value.items():

@@ -40,7 +40,10 @@ INTERRUPTED: Final = 4
 _MAX_TRACES: Final = 1_000_000
 _MAX_JOBS: Final = 64
 _SHRUNK: Final = 5
-"""The maximum number of distinct differences to shrink. Further differences are printed without shrinking."""
+"""The maximum number of distinct differences whose traces are minimised.
+
+Any further differences are printed with their full traces.
+"""
 _EXAMPLES: Final = f"""
 examples:
   refjs conform trace found.json --against nats://127.0.0.1:4222
@@ -67,7 +70,7 @@ _RESTARTS_HELP: Final = (
 
 
 def add_parser(subparsers: SubParsers) -> None:
-    """Add the ``trace`` subcommand to the parser. ``run`` executes the parsed arguments."""
+    """Add the ``trace`` subcommand to the argument parser."""
     parser = subparsers.add_parser(
         "trace",
         help="play the same traces on refjs and on a server, and compare the replies",
@@ -137,7 +140,7 @@ def _source(args: argparse.Namespace) -> tuple[Source, int]:
 
 
 def _distinct(findings: Sequence[Finding]) -> list[Finding]:
-    """Return the shortest finding of each kind, the most frequent kind first."""
+    """Return the finding with the shortest trace for each kind of difference, the most frequent kind first."""
     count = Counter(finding.mismatch.kind for finding in findings)
     smallest: dict[str, Finding] = {}
     for finding in sorted(findings, key=lambda found: len(found.trace.steps)):
@@ -155,7 +158,8 @@ def _report(
     if args.json is not None:
         summary = msgspec.structs.asdict(state)
         if args.streams is None and args.consumers is None:
-            summary["different"] = len(state.different)  # Only --streams and --consumers list the trace numbers.
+            # With --random or a file, the summary has only a count instead of the list of trace numbers.
+            summary["different"] = len(state.different)
         summary["seconds"] = round(seconds, 1)
         summary["kinds"] = [each.mismatch.kind for each in found]
         summary["differences"] = [
@@ -165,7 +169,7 @@ def _report(
 
 
 def describe(finding: Finding) -> str:
-    """Describe a finding with its first difference and its trace, as JSON that can be saved and replayed."""
+    """Describe the first difference in a finding, and include the trace as JSON that can be saved and replayed."""
     lane, location, ours, theirs = finding.mismatch
     return "\n".join(
         [

@@ -1,4 +1,4 @@
-"""Confirms and shrinks each difference that a hunt finds, and reports each distinct cause once."""
+"""Confirms each difference from refjs, minimises the trace that shows it, and reports each distinct bug once."""
 
 from __future__ import annotations
 
@@ -14,14 +14,23 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 
 _SHRINKING: Final = 4
-"""The number of findings to shrink at a time. It is small, because a known cause often explains other findings."""
+"""The maximum number of traces to minimise concurrently.
+
+The limit is low, because one minimised trace often explains other differences, which then need no minimising.
+"""
 _TURNS: Final = 4
-"""The maximum number of times that a trace is played. Each replay avoids the bugs that earlier plays revealed."""
+"""The maximum number of times that a test case is played.
+
+Before each replay, the trace is edited to avoid the bugs that it has already revealed.
+"""
 
 
 @final
 class Triage:
-    """Finds the causes of differences.  ``report`` is called with each new cause and the case that led to it."""
+    """Identifies the distinct bugs behind the differences between a server and refjs.
+
+    ``report`` is called with each new bug and the test case that revealed it.
+    """
 
     def __init__(self, scheduler: Scheduler, causes: Causes, report: Callable[[Cause, Case], None]) -> None:
         self._scheduler = scheduler
@@ -31,7 +40,11 @@ class Triage:
         self._parked: dict[Symptom, list[tuple[Case, Finding]]] = {}
 
     def investigate(self, case: Case) -> Task[None]:
-        """Play a test case. If the server differs, find the cause and replay the case without its trigger."""
+        """Play a test case and identify the bug behind any difference from refjs.
+
+        The test case is then replayed without the step or field that triggers the bug, because the case may reveal
+        further bugs.
+        """
         trace: Trace | None = case.trace
         for _ in range(_TURNS):
             if trace is None:
@@ -49,7 +62,10 @@ class Triage:
             trace = beyond(finding, cause)
 
     def _find_cause(self, case: Case, finding: Finding) -> Task[Cause | None]:
-        """Shrink a finding and return its cause. Return None if the finding is queued or does not recur."""
+        """Minimise the trace of a difference and return the bug that causes the difference.
+
+        Returns None if the difference cannot be reproduced, or if it is queued to be minimised later.
+        """
         finding, symptom = cut(finding), symptom_of(finding)
         if symptom in self._shrinking or len(self._shrinking) == _SHRINKING:
             self._parked.setdefault(symptom, []).append((case, finding))
@@ -68,7 +84,7 @@ class Triage:
             self._report(cause, case)
 
     def _take_up(self) -> Task[None]:
-        """Process the queued findings that have the most frequent symptom."""
+        """Investigate the queued differences that share the most frequent symptom."""
         free = [symptom for symptom in self._parked if symptom not in self._shrinking]
         if free:
             symptom = max(free, key=lambda each: len(self._parked[each]))
@@ -77,7 +93,7 @@ class Triage:
                     yield from self._find_cause(case, finding)
 
     def finish(self) -> None:
-        """Report the confirmed findings that were not shrunk before the time ran out."""
+        """Report the confirmed differences whose traces were not minimised before the time budget ran out."""
         for symptom, begun in self._shrinking.items():
             self._parked.setdefault(symptom, []).append(begun)
         for waiting in self._parked.values():

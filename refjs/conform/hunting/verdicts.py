@@ -1,4 +1,4 @@
-"""Runs the test vectors of a hunt.
+"""Runs the test vectors for ``refjs conform hunt``.
 
 If a vector crashes the server, the other vectors that failed are run again. Vectors that restart the server run last.
 """
@@ -26,16 +26,19 @@ _CLOSED: Final = "the server closed the connection"
 FATAL: Final = "the server ended"
 """The text that is recorded as the actual result if a vector crashes the server."""
 _SAMPLE: Final = 8
-"""The first batch is a sample that contains one vector out of this number."""
+"""The first batch of vectors is a sample of every n-th vector, where n is this number."""
 _AT_ONCE: Final = 6
-"""The batch size for vectors that restart or reconfigure a server. A hunt checks its searches between batches."""
+"""The batch size for vectors that restart or reconfigure a server.
+
+Between batches, the main process reads the results of the search processes.
+"""
 
 
 def portions(entries: Sequence[Entry], *, owned: bool) -> Sequence[Sequence[Entry]]:
     """Split the vectors into two batches, a small sample from all areas and then the remaining vectors.
 
-    If the oracle controls the server (``owned``), the vectors that restart or reconfigure it are omitted, because they
-    run later.
+    If ``owned`` is True, refjs started the server and can restart it. With ``owned``, both batches omit the vectors
+    that restart or reconfigure the server, because those vectors run later.
     """
     plain = [entry for entry in entries if entry.vector.need is None or not owned]
     return plain[::_SAMPLE], [entry for number, entry in enumerate(plain) if number % _SAMPLE]
@@ -43,16 +46,19 @@ def portions(entries: Sequence[Entry], *, owned: bool) -> Sequence[Sequence[Entr
 
 @final
 class Operated:
-    """The vectors that restart, reconfigure or stop the servers that ``command`` starts.
+    """The test vectors that restart, reconfigure or stop the servers that ``command`` starts.
 
-    These vectors spend most of their time waiting for a server to start, so they run in batches and reuse servers.
+    Vectors that restart a server spend most of their time waiting for it to start, so they run in batches and reuse
+    servers.
     """
 
     def __init__(self, url: str, command: str, release: str, entries: Sequence[Entry]) -> None:
         self._url = url
         self._command = command
         self._release = release
-        needs = list(Need)  # Sort by need, so that the simpler vectors run first and can reuse the servers.
+        # Sort the vectors by the server setup that they need, so that simpler vectors run first and servers can be
+        # reused.
+        needs = list(Need)
         operated = (entry for entry in entries if entry.vector.need is not None)
         self._left = sorted(operated, key=lambda entry: needs.index(entry.vector.need or Need.RESTART))
         self._bench: ServerPool | None = None
@@ -68,7 +74,9 @@ class Operated:
 
         Raises ``TargetError`` if the server cannot be started.
         """
-        count = _AT_ONCE if self.apart else len(self._left)  # A batch could leave the only server stopped.
+        # If only one server can run, run all vectors in one batch, because an earlier batch could leave that server
+        # stopped.
+        count = _AT_ONCE if self.apart else len(self._left)
         chosen, self._left = self._left[:count], self._left[count:]
         if self._bench is None:
             pool = ServerPool(self._command, None if self.apart else self._url)
@@ -93,9 +101,10 @@ class Operated:
 
 
 def check_vectors(url: str | None, command: str | None, entries: Sequence[Entry], release: str | None = None) -> Report:
-    """Run ``entries`` and return the verdicts. If ``command`` is given, identify vectors that crash the server.
+    """Run the vectors in ``entries`` and return the verdicts.
 
-    ``release`` overrides the release to check against.
+    If a start command is given, this function also identifies the vectors that crash the server. If ``release`` is
+    given, the server is checked against that release instead of the version that it reports.
     """
     report = check_server(url, list(entries), jobs=_JOBS, start=command, release=release)
     outcomes = {id(outcome.entry): outcome for outcome in report.outcomes}
@@ -103,7 +112,7 @@ def check_vectors(url: str | None, command: str | None, entries: Sequence[Entry]
         lost = [each for each in outcomes.values() if each.failure is not None and not _says(each, FATAL)]
         if not any(_says(each, CANNOT_CONNECT) for each in lost):
             break
-        # Vectors whose connection was closed were running during the crash, so they are the first suspects.
+        # A vector whose connection was closed was running when the server crashed, so such vectors are checked first.
         suspects = sorted(lost, key=lambda each: (not _says(each, _CLOSED), _says(each, CANNOT_CONNECT)))
         fatal = next((each for each in suspects if _ends(url, command, each.entry)), None)
         if fatal is not None:

@@ -1,6 +1,7 @@
-"""Servers that the oracle starts, stops, kills, restarts and configures itself.
+"""Server processes that the conformance runner itself starts, stops, kills, restarts and configures.
 
-``OwnedServer`` controls one server process. ``ServerPool`` manages all the servers that the vectors of a run need.
+``OwnedServer`` controls one server process. ``ServerPool`` manages all the servers that the test vectors of one run
+need.
 """
 
 from refjs.conform.owned.server import OwnedServer

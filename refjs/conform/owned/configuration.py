@@ -1,4 +1,4 @@
-"""Generates the configuration file for a server that the oracle starts."""
+"""Generates the configuration file for a server that the conformance runner starts."""
 
 from __future__ import annotations
 

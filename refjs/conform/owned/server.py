@@ -44,13 +44,13 @@ _LOG_SHOWN: Final = 500
 class OwnedServer:
     """A context manager that starts a server with ``command`` on entry and stops the server on exit.
 
-    The command must run the server in the foreground. In the command, ``{port}`` is replaced with the port to listen on
-    and ``{store}`` with a storage directory. ``{config}`` is replaced with a nats-server configuration file that sets
-    both the port and the directory.
+    The start command must run the server in the foreground. In the start command, ``{port}`` is replaced with the port
+    to listen on and ``{store}`` with a storage directory. ``{config}`` is replaced with the path of a nats-server
+    configuration file that sets both the port and the storage directory.
 
-    ``url`` is the address at which clients reach the server. Without ``url``, a free port on 127.0.0.1 is used, and the
-    command must contain ``{port}`` or ``{config}``. Every failure raises ``TargetError``, whose message includes the
-    end of the server's log.
+    ``url`` is the address at which clients reach the server. If ``url`` is omitted, the server gets a free port on
+    127.0.0.1, and the start command must contain ``{port}`` or ``{config}``. Every failure raises ``TargetError``,
+    whose message includes the end of the server's log.
     """
 
     def __init__(self, command: str, url: str | None = None, *, name: str = "oracle") -> None:
@@ -93,7 +93,7 @@ class OwnedServer:
         return self._process is not None
 
     def answers(self) -> bool:
-        """Return whether the server sends INFO to new clients. If it does not, kill any remaining processes."""
+        """Return whether the server sends INFO to new clients. If the server sends no INFO, kill its processes."""
         if self._process is not None and not _greets(self._address):
             self._end(signal.SIGKILL)
         return self._process is not None
@@ -105,7 +105,7 @@ class OwnedServer:
 
     @property
     def takes_address(self) -> bool:
-        """Whether the start command accepts a port and a store, so that several servers can run at once."""
+        """Whether the start command accepts a port and a storage directory, so that several servers can run."""
         return self.configurable or (self._takes(_PORT) and self._takes(_STORE))
 
     @property
@@ -244,7 +244,10 @@ class OwnedServer:
 
 
 def free_port() -> int:
-    """Return a free port on 127.0.0.1 that is below the ephemeral range, so that no client is assigned it."""
+    """Return a free port on 127.0.0.1.
+
+    The port is below the ephemeral range, so that the operating system cannot assign it to an outgoing connection.
+    """
     while True:
         port = _PORTS[secrets.randbelow(len(_PORTS))]
         try:
@@ -281,7 +284,7 @@ def _greets(address: tuple[str, int]) -> bool:
 
 
 def _is_gone(process: subprocess.Popen[bytes], seconds: float) -> bool:
-    """Return whether a process exits in time. If it does, also wait briefly for its child processes."""
+    """Return whether a process exits within ``seconds``. After the process exits, wait briefly for its children."""
     if all(process.poll() is None for _ in looks(seconds)):
         return False
     for _ in looks(_LEFT_SECONDS):
@@ -293,7 +296,8 @@ def _is_gone(process: subprocess.Popen[bytes], seconds: float) -> bool:
 def looks(seconds: float) -> Iterator[None]:
     """Yield at short intervals for the given number of seconds, for use in a polling loop.
 
-    Time lost by oversleeping does not count towards the limit, because a busy machine also delays the server.
+    If a sleep between polls lasts longer than requested, the extra time does not count towards the timeout. A machine
+    that is busy enough to delay the polling loop also delays the server that the loop is waiting for.
     """
     while seconds > 0:
         began = time.monotonic()

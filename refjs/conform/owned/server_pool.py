@@ -14,12 +14,12 @@ from refjs.conform.vector import Need, Operation, Reload, Restart, Start, Stop, 
 from refjs.types.units import Nanos
 
 _AT_A_TIME: Final = 2
-"""The number of restart vectors that run concurrently, each on its own server."""
+"""The number of vectors that may restart a server concurrently, each on its own server."""
 
 
 @final
 class ServerGroup:
-    """A standalone server or a cluster that starts on demand and serves one vector at a time."""
+    """A standalone server or a cluster, which starts on demand and is used by one test vector at a time."""
 
     def __init__(self, servers: Mapping[str, OwnedServer]) -> None:
         self._servers = servers
@@ -40,13 +40,17 @@ class ServerGroup:
         return found
 
     def prepare(self, settings: Mapping[str, Json] | None = None) -> None:
-        """Start all stopped servers. Reset the servers first if they are tainted or if ``settings`` is given."""
+        """Start all stopped servers in the group.
+
+        If ``tainted`` is set or ``settings`` is given, the servers are first killed and their stores are deleted.
+        """
         if self.tainted or settings is not None:
             for server in self._servers.values():
                 server.forget()
             if len(self._servers) > 1:
                 _connect(self._servers)
-        self.tainted = True  # The flag stays set if a server fails to start.
+        # If a server fails to start, ``tainted`` stays set, so the servers are reset before their next use.
+        self.tainted = True
         stopped = [server for server in self._servers.values() if not server.answers()]
         for server in stopped:
             server.launch(settings)
@@ -64,8 +68,9 @@ class ServerGroup:
 class ServerPool:
     """One shared server for ordinary vectors, plus dedicated servers for vectors that need to control a server.
 
-    ``command`` and ``url`` have the same meaning as for ``OwnedServer``. If the command does not accept a port and a
-    store, restart vectors use the shared server after all other vectors have finished.
+    ``command`` and ``url`` have the same meaning as for ``OwnedServer``. Only one server can run if the start command
+    does not accept a port and a storage directory. With only one server, the vectors that restart it run after all
+    other vectors have finished.
     """
 
     def __init__(self, command: str, url: str | None = None) -> None:
@@ -104,7 +109,7 @@ class ServerPool:
         return _AT_A_TIME if self.apart else 1
 
     def connect(self, vector: Vector) -> Link:
-        """Return a link to servers that are reserved for this vector. Block until such servers are free."""
+        """Reserve servers for the vector and return a ``Link`` to them. Block until servers are available."""
         if vector.servers and self.apart:
             free = self._clusters.setdefault(tuple(vector.servers), queue.SimpleQueue())
             return OwnedLink(self._cluster(vector.servers, free), free, login_of(self.url))
@@ -137,9 +142,9 @@ def _connect(servers: Mapping[str, OwnedServer]) -> None:
 
 @final
 class OwnedLink(Link):
-    """A link to the servers of a ``group`` that can also start, stop, restart and reload them.
+    """A ``Link`` that connects to the servers of a ``group`` and can also start, stop, restart and reload them.
 
-    ``close_all`` returns the group to the ``free`` queue.
+    ``close_all`` puts the server group back in the ``free`` queue, so that another vector can use it.
     """
 
     def __init__(self, group: ServerGroup, free: queue.SimpleQueue[ServerGroup], login: Mapping[str, str]) -> None:
@@ -158,11 +163,13 @@ class OwnedLink(Link):
 
     def operate(self, operation: Operation) -> None:
         if isinstance(operation, Restart) and operation.config is not None and not self._prepared:
-            self._prepare(operation.config)  # Start with this configuration to avoid an extra restart.
+            # Start the server with the requested configuration straight away, which avoids an extra restart.
+            self._prepare(operation.config)
             return
         self._prepare()
         server = self._rack.server(operation.server)
-        self._rack.tainted = True  # The flag stays set if the operation fails.
+        # If the operation fails, ``tainted`` stays set, so the servers are reset before their next use.
+        self._rack.tainted = True
         match operation:
             case Restart():
                 server.restart(kill=operation.kill, settings=operation.config)

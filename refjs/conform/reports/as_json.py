@@ -14,7 +14,11 @@ from refjs.conform.traces import trace
 
 
 def deviation_json(deviation: Deviation, excused: Mapping[str, str], scripts: Mapping[str, Scripts]) -> dict[str, Json]:
-    """Return a deviation as a JSON object. ``excused`` and ``scripts`` are keyed by deviation ID."""
+    """Return a deviation as a JSON object.
+
+    ``excused`` maps the IDs of accepted deviations to reasons, and ``scripts`` maps deviation IDs to reproduction
+    scripts.
+    """
     name = identity(deviation)
     written = scripts.get(name)
     return {

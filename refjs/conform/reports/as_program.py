@@ -87,7 +87,7 @@ asyncio.run(main())
 
 
 def program_of(script: Object) -> str:
-    """Return the Python source for a vector. Raise ``NoVectorError`` if nats-py cannot perform a step."""
+    """Return a Python program that performs a vector's steps. Raise ``NoVectorError`` if nats-py cannot perform one."""
     steps, cleanup = script["steps"], script.get("cleanup", [])
     assert isinstance(steps, list)
     assert isinstance(cleanup, list)
@@ -176,7 +176,11 @@ def _is_brief(expected: Object) -> bool:
 
 
 def _saved(pattern: Json, path: Sequence[str] = ()) -> Iterator[tuple[str, Sequence[str], str]]:
-    """Yield the message part, the field path and the variable name of each value that a pattern saves."""
+    """Yield the location and the variable name of each value that a pattern saves with ``$as``.
+
+    A location consists of the part of the message, such as the headers or the JSON body, and the field path within that
+    part.
+    """
     if not isinstance(pattern, dict):
         return
     if "$as" in pattern:
@@ -209,7 +213,7 @@ def _payload(step: Object) -> str:
 
 
 def _text(text: str) -> str:
-    """Return a Python expression for ``text`` that substitutes the saved variables."""
+    """Return a Python expression for ``text``, in which each ``{{name}}`` becomes a Python variable."""
     parts = _VARIABLE.split(text.replace("{{u}}", SAMPLE))
     if not any(parts[::2]) and len(parts) > 1:
         return parts[1]

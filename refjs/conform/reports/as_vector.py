@@ -1,8 +1,9 @@
 """Converts a trace to a test vector that has the same steps and expects the responses of refjs.
 
-A trace sends its steps at fixed times, whereas a vector waits for responses. If refjs responds to a step immediately,
-the vector waits for that response instead of a fixed delay. The vector sleeps only during the pauses in the trace, and
-expects the messages from a pause in the order in which refjs sent them.
+A trace sends its steps at fixed times, whereas a test vector waits for responses. If refjs responds to a step
+immediately, the generated vector waits for that response instead of sleeping for a fixed time. The generated vector
+sleeps only during the pauses in the trace. Messages that arrive during a pause are expected in the order in which refjs
+sent them.
 """
 
 from __future__ import annotations
@@ -35,19 +36,25 @@ _CREATE: Final = "$JS.API.STREAM.CREATE."
 _LOOKS: Final = ("$JS.API.CONSUMER.INFO.", "$JS.API.CONSUMER.MSG.NEXT.")
 _EVENTS: Final = "$JS.EVENT."
 _FAST: Final = "$FI"
-"""The suffix of a fast-batch reply subject, which encodes the message's role in the batch."""
+"""The suffix of the reply subject in a fast batch publish.
+
+The reply subject encodes the message's role in the batch.
+"""
 _NEXT: Final = "$JS.API.CONSUMER.MSG.NEXT."
 _MOMENT: Final = re.compile(r"\{@(\d+)\}")
 _VARIABLE: Final = re.compile(r"\{\{[A-Za-z][A-Za-z0-9_]*\}\}")
 _NO_WORD: Final = re.compile(r"[^A-Za-z0-9_]")
 _PACE: Final = 30
-"""A gap of up to this many ms between two steps is not treated as a pause, unless the trace depends on timers."""
+"""The longest gap in ms between two steps that is not treated as a pause.
+
+If the trace depends on timers, every gap is treated as a pause.
+"""
 _AT_ONCE: Final = 5
 """A message counts as an immediate response if it arrives within this many ms after a step."""
 _UNHEARD: Final = 60
 """The time in ms to wait after a step that gets no response."""
 _MARGIN: Final = 80
-"""The vector stops checking for silence this many ms before a message is due."""
+"""A generated vector stops checking that no messages arrive this many ms before the next message is due."""
 _TOGETHER: Final = 50
 _FAR: Final = 60_000
 """A timestamp that is more than this many ms after the end of the trace counts as the distant future."""
@@ -62,7 +69,7 @@ class NoVectorError(Exception):
 
 
 class _Due(NamedTuple):
-    """A message that refjs sent, with its arrival time in ms and its lane."""
+    """A message that refjs sent, with its arrival time in ms and the name of its request or subscription."""
 
     at: int
     lane: str
@@ -70,10 +77,11 @@ class _Due(NamedTuple):
 
 
 def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: Collection[str] | None = None) -> Object:
-    """Convert a trace or a test case to a JSON vector. Raise ``NoVectorError`` if that is not possible.
+    """Convert a trace or a test case to a JSON vector. Raise ``NoVectorError`` if the conversion is impossible.
 
-    ``profile`` selects the release whose responses are expected. If ``checked`` is given, only the responses on those
-    lanes are checked in full, and other responses are checked only for errors.
+    ``profile`` selects the nats-server release whose responses are expected. If ``checked`` is given, it names the
+    requests and subscriptions whose responses are checked in full. Responses that ``checked`` does not name are checked
+    only for errors.
     """
     trace = described.trace if isinstance(described, Case) else described
     if any(_takes_all(step) for step in trace.steps):
@@ -95,7 +103,7 @@ def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: C
 
 
 def id_of(described: Trace | Case) -> str:
-    """Return a stable vector ID, which consists of the main rule and a hash of the case name or the trace."""
+    """Return a stable vector ID, which consists of the main rule's ID and a hash of the case name or the trace."""
     name = described.name if isinstance(described, Case) else json.dumps([str(step) for step in described.steps])
     number = int.from_bytes(sha256(name.encode("utf-8", "surrogatepass")).digest()[:8]) % _NUMBERS + _NUMBERS
     return f"{described.rules[0] if isinstance(described, Case) else UNKNOWN_RULE}/{number}"
@@ -109,7 +117,7 @@ def _cleanup(trace: Trace) -> list[Json]:
 
 @final
 class _Writer:
-    """Builds the steps of one vector from a trace and its recording."""
+    """Builds the steps of one vector from a trace and the responses that refjs sent to that trace."""
 
     def __init__(self, trace: Trace, recording: Recording, checked: Collection[str] | None) -> None:
         self._trace = trace
@@ -120,7 +128,9 @@ class _Writer:
         self._open: dict[str, Object] = {}
         """The open subscriptions, which are recreated after a restart."""
         self._replies: dict[bytes, str] = {}
-        """Maps each reply subject that a later step uses to the variable that stores it."""
+        """Maps each reply subject that a later step publishes to, such as an ack subject, to the vector variable that
+        holds it.
+        """
         self._moments = self._named_moments()
         self._noted: dict[int, None] = {}
         heard = [_Due(each.at // MILLISECOND, lane, each) for lane, all_ in recording.lanes.items() for each in all_]
@@ -162,12 +172,13 @@ class _Writer:
     # -- steps --------------------------------------------------------------------------------------------------
 
     def _do(self, number: int, step: Step, due: list[_Due]) -> list[_Due]:
-        """Write the vector steps for one trace step, and return the messages that still need an expectation."""
+        """Write the vector steps for one trace step, and return the messages that the vector does not check yet."""
         match step:
             case Request():
                 return self._request(step, due)
             case Subscribe():
-                if step.subject.startswith(_EVENTS):  # Events from earlier steps may still be in flight.
+                # Wait before subscribing, because advisories from earlier steps may still be in flight.
+                if step.subject.startswith(_EVENTS):
                     self._add("wait", time=f"{_UNHEARD}ms")
                 queue: Object = {"queue": self._fill(step.queue)} if step.queue else {}
                 self._subscribe(step.lane, {"subject": self._fill(step.subject), **queue})
@@ -192,7 +203,8 @@ class _Writer:
 
     def _request(self, step: Request, due: list[_Due]) -> list[_Due]:
         if step.subject.startswith(_LOOKS) and self._written and not _is_wait(self._written[-1]):
-            self._add("wait", time=f"{_PACE}ms")  # A consumer sees a newly stored message after a short delay.
+            # Wait briefly, because a newly stored message becomes visible to consumers only after a short delay.
+            self._add("wait", time=f"{_PACE}ms")
         members: Object = {"subject": self._fill(step.subject)}
         if step.headers:
             members["headers"] = {name: self._fill(value) for name, value in step.headers.items()}
@@ -239,7 +251,10 @@ class _Writer:
         return _MOMENT.sub(self._moment, text).replace(MARK, "{{u}}")
 
     def _named_moments(self) -> Mapping[int, str]:
-        """Return a variable name for each timestamp placeholder between the first stream creation and the end."""
+        """Assign a variable name to each timestamp placeholder that refers to a time during the trace.
+
+        Only times between the first stream creation and the end of the trace get a variable.
+        """
         found = {int(each) for step in self._trace.steps for each in _MOMENT.findall(str(step))}
         created = [step.at for step in self._trace.steps if _is_creation(step)]
         inside = (moment for moment in sorted(found) if created and created[0] <= moment <= self._trace.end)
@@ -254,7 +269,7 @@ class _Writer:
         return f"{{{{{self._moments[moment]}}}}}"
 
     def _note_time(self, since: int, until: int) -> None:
-        """Add steps that save the server's current time in a variable, if a later step refers to this time."""
+        """Add steps that save the server's current time in a variable, if a later step uses that timestamp."""
         for moment, name in self._moments.items():
             if since <= moment < until:
                 created = [step for step in self._trace.steps if isinstance(step, Request) and _is_creation(step)]
@@ -278,7 +293,10 @@ class _Writer:
         return due
 
     def _find_targets(self) -> Mapping[int, bytes]:
-        """Map each step that replies to a message to that message's reply subject, and name a variable for it."""
+        """Map the index of each ack or flow-control step to the reply subject that the step publishes to.
+
+        Each reply subject is also assigned the name of the vector variable that will hold it.
+        """
         targets: dict[int, bytes] = {}
         for number, step in enumerate(self._trace.steps):
             if not isinstance(step, Ack | Confirm):
@@ -314,7 +332,7 @@ class _Writer:
     # -- expected messages ----------------------------------------------------------------------------------------
 
     def _listen(self, now: int, until: int, due: Sequence[_Due]) -> None:
-        """Add expectations for the messages that arrived between two steps, and waits for the trace's pauses."""
+        """Add vector steps that expect the messages that arrived between two trace steps, and that wait out pauses."""
         heard = bool(due) or _is_answered(self._written[-1])
         while due:
             together = [each for each in due if each.at <= due[0].at + _TOGETHER]
@@ -352,7 +370,7 @@ class _Writer:
 
 
 def in_brief(pattern: Object) -> Object:
-    """Reduce a pattern to the parts that later steps depend on, namely the error check and saved variables."""
+    """Reduce a response pattern to the parts that later steps depend on: the error check and the saved variables."""
     answer = pattern.get("json")
     kept: Object = {name: pattern[name] for name in ("status", "reply") if name in pattern}
     if not isinstance(answer, dict):
@@ -391,7 +409,7 @@ def _is_unicode(text: str) -> bool:
 
 
 def _named(lanes: Json) -> Json:
-    """Convert lane names to valid subscription names by replacing special characters with underscores."""
+    """Turn the names that a trace gives its subscriptions into valid names for a vector, using underscores."""
     return [_named(lane) for lane in lanes] if isinstance(lanes, list) else _NO_WORD.sub("_", str(lanes))
 
 

@@ -16,7 +16,7 @@ from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import Nanos
 
 SAMPLE: Final = "REFJS001"
-"""The value of ``{{u}}`` in the reproduction scripts that reports show."""
+"""The fixed name prefix that replaces the ``{{u}}`` variable in the reproduction scripts of a report."""
 
 _QUIET: Final = ("PING", "PONG", "+OK")
 _SENT: Final = "-> "
@@ -37,7 +37,7 @@ def wire_of(script: dict[str, Json], profile: Profile = DEFAULT) -> str:
 
 @final
 class _RecordingLink(Link):
-    """A link that records all traffic as transcript lines."""
+    """A ``Link`` wrapper that records all protocol traffic as transcript lines."""
 
     def __init__(self, link: Link) -> None:
         self._link = link

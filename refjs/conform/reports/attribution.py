@@ -1,12 +1,13 @@
-"""Ranks the catalogue's rules by how likely it is that a difference violates them.
+"""Ranks the specification rules by how likely it is that a server's wrong response violates them.
 
-The ranking is a TF-IDF search for the endpoints, JSON fields, headers and error codes in a trace.  Keywords from the
-difference itself weigh more than keywords from earlier steps.
+The ranking is a TF-IDF search of the rules for the endpoints, JSON fields, headers and error codes in a trace. Keywords
+from the wrong response weigh more than keywords from earlier steps of the trace.
 
-A deviation's ID starts with the top-ranked rule, and users store these IDs in baselines.  The search therefore does not
-read the current catalogue, whose wording may change.  It reads ``keywords.json``, which holds the weighted keywords of
-the rules and vectors of release 0.2.0.  Changing that file or the weights in this module invalidates stored baselines.
-A rule that is missing from the file is still reported if one of its vectors fails.
+A deviation's ID starts with the ID of the top-ranked rule, and users store deviation IDs in their baseline files. To
+keep deviation IDs stable, the search does not read the current specification, whose wording may change. The search
+reads ``keywords.json`` instead, which holds the weighted keywords of the rules and vectors of release 0.2.0. Changing
+``keywords.json`` or the weights in this module invalidates users' baseline files. A rule that is missing from
+``keywords.json`` is still reported if one of its vectors fails.
 """
 
 from __future__ import annotations
@@ -36,7 +37,9 @@ _DIFFERING: Final = 4.0
 _RULE_WORDS: Final = 2
 _OWN: Final = 1.0
 _ALSO: Final = 0.4
-"""A vector's score is multiplied by ``_OWN`` for its main rule and by ``_ALSO`` for its other rules."""
+"""The factors by which a matching vector's search score counts towards its rules: ``_OWN`` for the main rule and
+``_ALSO`` for the others.
+"""
 _NEAREST: Final = 3
 _UNSEEN: Final = 5.0
 _COMMON: Final = frozenset({"the", "a", "an", "is", "of", "and", "to", "in", "or", "not", "with", "for", "by"})
@@ -59,13 +62,17 @@ ORIGINAL_PHRASES: Final = {
     "text matching ": "text like ",
     "any ": "a ",
 }
-"""Maps the start of each reworded failure message to its wording in 0.2.0, so that rewording does not change IDs."""
+"""Maps the start of each reworded failure message to its wording in release 0.2.0.
+
+Deviation IDs are computed from the old wording, so that they stay the same across releases.
+"""
 
 
 def rules_for(trace: Trace, lane: str, location: str, expected: Json, actual: Json) -> Sequence[str]:
-    """Return the rules that a difference may violate, with the most likely rule first.
+    """Return the rules that a wrong response may violate, with the most likely rule first.
 
-    ``lane`` and ``location`` identify the value that differs.  ``expected`` is the value that a correct server sends.
+    ``lane`` names the request or subscription that got the wrong response, and ``location`` is the path of the wrong
+    value. ``expected`` is the value that a correct server sends.
     """
     return ranked(keywords_of(trace.steps, lane, location, expected, actual))
 
@@ -87,7 +94,7 @@ def ranked(keywords: Keywords) -> Sequence[str]:
 
 
 def keywords_of(steps: Iterable[Step], lane: str, location: str, expected: Json, actual: Json) -> Keywords:
-    """Return the weighted keywords of a trace's steps and of the difference that they produced."""
+    """Return weighted search keywords for the steps of a trace and for the wrong response that they produced."""
     keywords: defaultdict[str, float] = defaultdict(float)
     for step in steps:
         weight = _SHOWING if getattr(step, "lane", None) == lane else 1.0
@@ -106,7 +113,11 @@ def _original(text: str) -> str:
 
 
 def _differing(expected: Json, actual: Json) -> Iterator[str]:
-    """Yield the error codes and descriptions of two responses or, without errors, the fields and values that differ."""
+    """Yield the text that distinguishes two responses.
+
+    If either response is an error, this function yields the error codes and descriptions. If neither response is an
+    error, this function yields the names and values of the fields that differ.
+    """
     errors = error_of(expected), error_of(actual)
     if any(errors):
         yield from errors
@@ -164,7 +175,10 @@ def _words(text: str) -> Iterator[str]:
 
 @final
 class _Index:
-    """An inverted index of length-normalised texts.  ``rarity`` gives the inverse document frequency of each word."""
+    """An inverted index for keyword search, in which weights are normalised by the length of each text.
+
+    ``rarity`` gives the inverse document frequency of each word.
+    """
 
     def __init__(self, texts: Mapping[str, Keywords], rarity: Mapping[str, float]) -> None:
         self._rarity = defaultdict(lambda: max(rarity.values()), rarity)

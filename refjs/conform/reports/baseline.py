@@ -1,4 +1,7 @@
-"""Reads and writes baselines. A baseline is a JSON object that maps excused vector and deviation IDs to reasons."""
+"""Reads and writes baseline files, which list the failures that a user accepts.
+
+A baseline is a JSON object that maps the ID of each accepted vector failure or deviation to a reason.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,10 @@ class BaselineError(Exception):
 
 
 def read(path: Path | None) -> Mapping[str, str]:
-    """Return the excused IDs with their reasons. Raise ``BaselineError`` if the file is unreadable or invalid."""
+    """Return the IDs of the accepted failures in a baseline file, each with its reason.
+
+    Raises ``BaselineError`` if the file is unreadable or invalid.
+    """
     if path is None:
         return {}
     try:
@@ -37,11 +43,11 @@ def read(path: Path | None) -> Mapping[str, str]:
 
 
 def with_current_ids(excused: Mapping[str, str], deviations: Sequence[Deviation]) -> Mapping[str, str]:
-    """Return ``excused``, extended with the current ID of each deviation that it lists under an earlier ID.
+    """Return the baseline ``excused``, extended with the current ID of each deviation whose ID has changed.
 
-    A deviation's ID starts with the most likely rule, and that rule can change if a different set of vectors fails. An
-    unmatched baseline entry therefore excuses one deviation whose ID differs only in the rule, provided that the
-    entry's rule is still a candidate for that deviation.
+    A deviation's ID starts with the rule that was most likely violated, and that rule can change if a different set of
+    vectors fails. A baseline entry that matches no current ID is therefore applied to one deviation whose ID differs
+    only in the rule. The rule in the baseline entry must still be among the rules that the deviation may violate.
     """
     current = {identity(each) for each in deviations}
     unused = {name: reason for name, reason in excused.items() if name not in current}
@@ -57,11 +63,12 @@ def with_current_ids(excused: Mapping[str, str], deviations: Sequence[Deviation]
 
 
 def deviations_for(report: Report, cases: Mapping[str, Case], excused: Mapping[str, str]) -> Sequence[Deviation]:
-    """Return the deviations in ``report``, using the grouping of failures that best matches the baseline.
+    """Group the failed vectors in ``report`` into deviations, in the way that best matches the baseline.
 
-    A baseline from ``write`` lists the groups that result from all failures. Excluding its excused vectors before
-    grouping would split other groups and change their IDs. In contrast, a baseline that lists only vectors requires
-    those vectors to be excluded before grouping.
+    Failures can be grouped either before or after the vectors that the baseline accepts are excluded. A baseline file
+    that ``write`` generated lists deviations that were grouped from all failures. For a generated baseline, excluding
+    accepted vectors first would split some groups and change their IDs. For a baseline that lists only vector IDs, the
+    listed vectors must be excluded before the failures are grouped.
     """
     groupings = [deviations_of(report, cases)]
     if report.count(Verdict.EXPECTED):
@@ -76,7 +83,11 @@ def deviations_for(report: Report, cases: Mapping[str, Case], excused: Mapping[s
 
 
 def write(path: Path, deviations: Sequence[Deviation], excused: Mapping[str, str]) -> None:
-    """Write the deviations to ``path`` as a baseline. Existing reasons are kept, and new entries get a summary."""
+    """Write the deviations to ``path`` as a baseline file.
+
+    An entry that is already in the baseline keeps its reason. A new entry gets a summary of the deviation as its
+    reason.
+    """
     found = {identity(each): sentence(each) for each in deviations}
     described = {name: excused.get(name, reason) for name, reason in found.items()}
     path.write_text(json.dumps(described, indent=2, ensure_ascii=False) + "\n", "utf-8", errors="backslashreplace")

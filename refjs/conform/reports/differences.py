@@ -26,7 +26,10 @@ class FieldDifference(NamedTuple):
 
 
 def differences(wanted: Message, came: MsgReceived, scope: Scope) -> Iterator[FieldDifference]:
-    """Yield every difference between a message and its pattern. An unexpected error is the only one reported."""
+    """Yield every difference between a message and its pattern.
+
+    If the message is an unexpected error, only the error is reported and the other fields are not compared.
+    """
     received = Received(came, "")
     status = status_of(came.headers)
     if status is not None and wanted.status is ABSENT:

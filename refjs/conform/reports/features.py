@@ -27,14 +27,17 @@ _NO_RESPONDERS: Final = b"NATS/1.0 503"
 
 
 def feature_of(step: Step | None, failure: Failure) -> str:
-    """Return the feature that may be missing if a request timed out or had no responders, or else an empty string."""
+    """Return the name of the feature that the server may lack, if a request timed out or had no responders.
+
+    Returns an empty string for any other kind of failure.
+    """
     silent = failure.received_message is None and failure.actual == NOTHING_RECEIVED
     nobody = failure.received_message is not None and failure.received_message.headers.startswith(_NO_RESPONDERS)
     return feature_in(step) if silent or nobody else ""
 
 
 def feature_in(step: Step | None) -> str:
-    """Return the feature that a request depends on, or an empty string for a plain publish or another step."""
+    """Return the name of the feature that a request uses, or an empty string for plain publishes and non-requests."""
     if not isinstance(step, Request):
         return ""
     asked = endpoint(step)

@@ -29,7 +29,7 @@ _FEW: Final = 5
 _ENDED: Final = "the server "
 _ANSWER: Final = "[0].json."
 _DISTINCTIVE: Final = ".messages"
-"""If several fields differ in the same responses, the field with this suffix represents the group."""
+"""If several fields are wrong in the same responses, the report names the field with this suffix first."""
 
 
 class _Found(NamedTuple):
@@ -58,7 +58,10 @@ def deviations_of(report: Report, cases: Mapping[str, Case]) -> Sequence[Deviati
 
 
 def _folded(alike: Mapping[tuple[str, ...], Sequence[_Found]]) -> Mapping[tuple[str, ...], Sequence[_Found]]:
-    """Merge differences that occur in exactly the same responses, as one lost message changes several counters."""
+    """Merge the differences that occur in exactly the same set of responses.
+
+    One bug often affects several fields of a response. For example, one lost message changes several counters.
+    """
     together: defaultdict[Hashable, list[tuple[str, ...]]] = defaultdict(list)
     for cause, found in alike.items():
         answers = frozenset((each.outcome.entry.vector.id, each.deviation.lane) for each in found)
@@ -80,7 +83,11 @@ def _is_state(deviation: Deviation) -> bool:
 
 
 def _parted(found: Sequence[_Found]) -> Sequence[Sequence[_Found]]:
-    """Split a small group of non-generated vectors into one group per vector, as each checks a different rule."""
+    """Split a small group of failed built-in vectors into one group per vector.
+
+    Each built-in vector checks a different rule, so a few similar failures are reported separately. Groups that contain
+    generated vectors are not split.
+    """
     written = {each.outcome.entry.vector.id for each in found if each.deviation.trace is None}
     if len(written) > _FEW or any(each.deviation.trace is not None or each.deviation.missing for each in found):
         return [found]
@@ -158,7 +165,7 @@ def _absent(failure: Failure) -> tuple[Json, Json]:
 
 
 def _neutral(value: Json, token: str) -> Json:
-    """Replace the run's unique token in ``value`` with the ``%`` placeholder that traces use."""
+    """Replace the test run's unique name prefix in ``value`` with the ``%`` placeholder that traces use."""
     if isinstance(value, str):
         return value.replace(token, MARK) if token else value
     if isinstance(value, list):
@@ -210,7 +217,7 @@ def _distance(rule: str, failed: Mapping[str, int], tried: Mapping[str, int], po
 
 
 def _union(chosen: Deviation, others: Sequence[Deviation]) -> dict[str, Json]:
-    """Return the combined missing or unexpected fields of all responses in a group."""
+    """Return all fields that are missing from, or unexpected in, any of the responses in a group of failures."""
     if contrast_of(chosen).kind not in {Kind.MISSING, Kind.FURTHER}:
         return {}
     expected: dict[str, Json] = {}

@@ -28,13 +28,15 @@ from refjs.types.profile import DEFAULT, Profile, profile
 _CHUNK: Final = 50
 _NICE: Final = 10
 _FEW: Final = 300
-"""Up to this number of vectors are generated in the main process, which is faster than starting workers."""
+"""If no more than this number of vectors are needed, the main process generates them, which is faster than starting
+workers.
+"""
 _UNUSUAL: Final = re.compile(r"[^\w=.,+-]+")
 _LONGEST: Final = 80
 
 
 def profile_for(version: str) -> Profile:
-    """Return the profile to check a server of this version against. An unknown version gets the newest profile."""
+    """Return the release profile that a server of this version must match, or the newest one for unknown versions."""
     return profile(meant_by(version))
 
 
@@ -53,10 +55,11 @@ def choose(globs: Sequence[str], requirements: Sequence[str], wanted: Profile = 
 
 @contextmanager
 def writing(cases: Sequence[Case], wanted: Profile = DEFAULT) -> Iterator[tuple[Iterable[Entry], Mapping[str, Case]]]:
-    """Convert ``cases`` to vectors for the ``wanted`` profile in the background, while other vectors run.
+    """Convert ``cases`` to test vectors in the background, while other vectors run.
 
-    The context value is a lazy iterable of the vectors and a mapping from vector ID to case. Cases that cannot be
-    expressed as vectors are omitted.
+    The generated vectors expect the responses of the nats-server release ``wanted``. The context manager yields a lazy
+    iterable of the vectors and a mapping from vector ID to test case. Test cases that cannot be expressed as vectors
+    are omitted.
     """
     by_id: dict[str, Case] = {}
     with _written(cases, wanted.release) as written:

@@ -33,9 +33,9 @@ MET: Final = 0
 NOT_MET: Final = 1
 _LONGEST: Final = 300
 _WITH_SCRIPTS: Final = 100
-"""The maximum number of deviations that get reproduction scripts. The limit keeps the HTML report small."""
+"""The maximum number of deviations that get reproduction scripts, which keeps the HTML report small."""
 _IN_FULL: Final = 12
-"""The maximum number of deviations that are printed in full. Each further deviation gets one sentence."""
+"""The maximum number of deviations that are printed in full. Any additional deviation is summarised in one sentence."""
 
 
 def add_report_flags(parser: argparse.ArgumentParser) -> None:
@@ -57,7 +57,8 @@ def print_deviation(console: Console, deviation: Deviation) -> None:
 
 def redacted(deviation: Deviation, secrets: Secrets) -> Deviation:
     """Return ``deviation`` without any secrets that the server echoed in its responses."""
-    if deviation.came in ENDINGS:  # The oracle wrote this text, and the deviation's ID depends on it.
+    # The text comes from refjs, not from the server, and redacting it would change the deviation's ID.
+    if deviation.came in ENDINGS:
         return deviation
     answer = [secrets.redact_json(each) for each in deviation.answer]
     return msgspec.structs.replace(deviation, came=secrets.redact_json(deviation.came), answer=answer)
@@ -111,7 +112,7 @@ def write_reports(
 
 
 def excuse(verdicts: Report) -> Report:
-    """Mark every failed vector as expected, for use when the baseline excuses all deviations."""
+    """Mark every failed vector as an expected failure. Call this function only if the baseline lists all deviations."""
     expected = [
         replace(each, verdict=Verdict.EXPECTED, reason="the baseline lists its deviation")
         if each.verdict is Verdict.FAILED

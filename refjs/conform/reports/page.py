@@ -27,7 +27,11 @@ def as_page(
     target: str,
     verdicts: Report | None = None,
 ) -> str:
-    """Return an HTML page that lists ``deviations`` in order. ``excused`` and ``scripts`` are keyed by deviation ID."""
+    """Return an HTML page that lists ``deviations`` in order.
+
+    ``excused`` maps the IDs of accepted deviations to reasons, and ``scripts`` maps deviation IDs to reproduction
+    scripts.
+    """
     wrong = [each for each in deviations if not each.missing and identity(each) not in excused]
     missing = [each for each in deviations if each.missing]
     known = [each for each in deviations if not each.missing and identity(each) in excused]

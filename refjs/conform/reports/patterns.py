@@ -1,6 +1,7 @@
 """Converts the responses of refjs to vector patterns, with wildcards for random and time-dependent values.
 
-The trace is played with a prefix of the same length as ``{{u}}``, so that all byte counts are the same in every run.
+When a vector runs, its ``{{u}}`` variable becomes a unique name prefix. refjs computes the expected responses with a
+name prefix of the same length, so that the byte counts in responses are the same in every run.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ from refjs.wire.client import MsgReceived
 Object: TypeAlias = dict[str, Json]
 
 PREFIX: Final = "Q7ZV3KXW"
-"""The name prefix that replaces ``{{u}}`` while refjs plays a trace."""
+"""The fixed name prefix that refjs uses to compute expected responses.
+
+In the generated patterns, the prefix becomes the variable ``{{u}}``.
+"""
 
 _UTF8: Final = "utf-8"
 _VARIABLE: Final = re.compile(r"\{\{(?=[A-Za-z][A-Za-z0-9_]*\}\})")
@@ -29,19 +33,21 @@ _TIME: Final = r"\d{4}-\d\d-\d\dT(?!00:00:00Z)\d\d:\d\d:\d\d(?:\.\d{1,9})?Z"
 _ANY_TIME: Final = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z"
 _FLOW: Final = r"(?<=\$JS\.FC\.)[^.\s]+\.[^.\s]+\.\w+"
 _RESTORE: Final = r"(?<=\$JS\.SNAPSHOT\.RESTORE\.)\S+"
-"""Matches the end of a restore subject, whose last token is random."""
+"""Matches the end of a stream restore subject, whose last token is random."""
 _ACKED: Final = rf"(?<=\.){EPOCH // 10**13}\d{{13}}(?=\.)"
-"""Matches the message timestamp in an ack subject, assuming that the clock started at the virtual epoch."""
+"""Matches the message timestamp in an ack subject, assuming that the virtual clock started at ``EPOCH``."""
 _SPECIAL: Final = re.compile(r"[\\^$.|?*+()\[\]{}/]")
 _DECIMAL: Final = re.compile("0|[1-9][0-9]*")
 _ACK_TIME: Final = 7
 """The index of the timestamp token in an ack subject."""
 
 _SOURCE: Final = re.compile(r"(\r\nNats-Stream-Source: [^\r]* )[^ \r]+(?=\r\n)")
-"""Matches the header of a sourced message, which ends with an ID that is different for each source."""
+"""Matches the ``Nats-Stream-Source`` header, whose value ends with an ID that is different for each source."""
 
 _LEFT_OPEN: Final = ("invalid JSON: ", "Bad Request - json: ", "change to limits violates consumers: ")
-"""Prefixes of error messages that continue with text from the JSON library or with names in arbitrary order."""
+"""Prefixes of error messages whose remaining text is unpredictable, because it comes from the JSON library or lists
+names in arbitrary order.
+"""
 _API_EVENT: Final = ("$JS.EVENT.", "$SYS.")
 _OPEN: Final[Mapping[str, Json]] = {
     "pause_remaining": {"$type": "int"},
@@ -53,7 +59,7 @@ _OPEN: Final[Mapping[str, Json]] = {
 
 @final
 class Patterns:
-    """Converts the messages of one recording to vector patterns, and tracks the variables that the patterns save."""
+    """Converts the messages that refjs sent for one trace to vector patterns, and tracks the variables they save."""
 
     def __init__(self, recording: Recording) -> None:
         self._prefix = recording.prefix
@@ -71,7 +77,7 @@ class Patterns:
         self._open = re.compile(f"{known}|({_TIME})|({random})")
 
     def fill(self, text: str) -> str:
-        """Replace trace placeholders for server-assigned names with the vector variables saved so far."""
+        """Replace each placeholder for a server-assigned name with the vector variable that holds the name."""
         for lane, name in self._lanes.items():
             if name in self._saved:
                 text = text.replace(f"{{{lane}}}", self._known(name))
@@ -104,7 +110,10 @@ class Patterns:
         return list(self._open.finditer(text))
 
     def _name(self, name: str) -> Json:
-        """Return the pattern for a server-assigned name. The first occurrence saves the name in a variable."""
+        """Return the pattern for a name that the server assigns.
+
+        The first pattern for a name saves the name in a variable, and later patterns compare against that variable.
+        """
         if name in self._saved:
             return self._known(name)
         self._saved[name] = None
@@ -153,7 +162,7 @@ class Patterns:
     def _header(self, name: str, value: str) -> Json:
         if name == "Nats-Pin-Id" and value in self._variables:
             self._pin = value
-        if name == "Nats-Stream-Source":  # The value ends with an ID that is different for each source.
+        if name == "Nats-Stream-Source":  # The header value ends with an ID that is different for each source.
             return {"$regex": self._regex(value).rpartition(" ")[0] + r" \S+"} if " " in value else self.text(value)
         return self.text(value)
 
@@ -179,8 +188,9 @@ class Patterns:
     def _consumer_position(self, value: Object) -> Object:
         """Return a pattern that accepts any ``delivered.stream_seq`` if an existing consumer has delivered nothing.
 
-        That sequence shows how far the server has scanned without finding a message, which depends on the server's
-        internal scheduling (CON-POS-014).
+        Before a consumer's first delivery, ``delivered.stream_seq`` shows how far the server has scanned the stream
+        without finding a matching message. The progress of the stream scan depends on the server's internal scheduling
+        (CON-POS-014).
         """
         delivered, consumer = value.get("delivered"), (value.get("stream_name"), value.get("name"))
         known = consumer in self._consumers

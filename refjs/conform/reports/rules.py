@@ -1,4 +1,4 @@
-"""Looks up the text of catalogue rules for reports."""
+"""Looks up the text of specification rules for use in reports."""
 
 from __future__ import annotations
 

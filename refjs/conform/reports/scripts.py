@@ -16,7 +16,10 @@ from refjs.conform.reports.as_wire import wire_of
 
 
 class Scripts(NamedTuple):
-    """The three forms of a reproduction. A form is empty if the reproduction cannot be expressed in it."""
+    """The steps that reproduce a bug, as a test vector, a nats-py program and a protocol transcript.
+
+    A field is an empty string if the steps cannot be expressed in that format.
+    """
 
     vector: str
     program: str
@@ -48,7 +51,8 @@ def _script(deviation: Deviation) -> Object | None:
         if deviation.trace is None:
             written_by_hand = _by_hand().get(deviation.vector)
             return None if written_by_hand is None else _up_to(written_by_hand, deviation.lane)
-        if step_index(deviation.lane) is not None:  # The lane is a step location in a generated vector.
+        # The deviation came from a generated vector, so ``lane`` holds the location of the failed step.
+        if step_index(deviation.lane) is not None:
             return _up_to(as_vector(deviation.trace), deviation.lane)
         return as_vector(deviation.trace, checked={deviation.lane})
     except NoVectorError:

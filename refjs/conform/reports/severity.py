@@ -11,7 +11,7 @@ from refjs.conform.reports.summary import identity
 
 _RANKS: Final = {kind: rank for rank, kind in enumerate(Kind)}
 _SEVERE: Final = _RANKS[Kind.MISSING]
-"""The kinds of difference that rank before this one are severe, because they affect what a client does next."""
+"""Differences whose kind ranks before ``Kind.MISSING`` count as severe, because they affect what a client does next."""
 
 
 def by_urgency(deviations: Sequence[Deviation]) -> list[Deviation]:

@@ -24,7 +24,11 @@ _DOES: Final = {"publish": "a publish", "ack": "an ack", "subscription": "a subs
 
 
 def identity(deviation: Deviation) -> str:
-    """Return a deviation's stable ID, which is either a vector ID or a combination of rule, request and change."""
+    """Return the ID under which a deviation is listed in reports and baselines.
+
+    The ID is either the ID of the failed vector, or a combination of the violated rule, the request and the kind of
+    difference.
+    """
     if deviation.vector and deviation.trace is None and deviation.explains == 1 and not deviation.missing:
         return deviation.vector
     rule = deviation.rules[0] if deviation.rules else "NO-RULE"
@@ -51,7 +55,11 @@ def sentence(deviation: Deviation) -> str:
 
 
 def title_of(deviation: Deviation) -> str:
-    """Return a deviation's title for display. ``%`` is a placeholder only in the titles of generated cases."""
+    """Return a deviation's title for display.
+
+    The name prefix placeholder ``%`` is removed from the titles of generated cases. In the titles of built-in vectors,
+    ``%`` is ordinary text.
+    """
     return deviation.title if deviation.trace is None else plain(deviation.title)
 
 
@@ -122,7 +130,7 @@ def _members(body: Json) -> Iterator[str]:
 
 
 def _before(deviation: Deviation, step: Step | None) -> str:
-    """Describe the context of a step, namely the relevant configuration and the last request that changed state."""
+    """Describe what preceded a step: the stream or consumer settings, and the last request that changed state."""
     steps = deviation.earlier if deviation.trace is None else deviation.trace.steps
     earlier = [each for each in steps if step is None or each.at < step.at]
     setting = _setting(earlier)

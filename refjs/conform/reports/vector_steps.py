@@ -18,9 +18,9 @@ _ACKS: Final = ("+", "-")
 
 
 def steps_of(vector: Vector) -> Sequence[Step]:
-    """Return a vector's steps as trace steps, with each step's location as its lane.
+    """Convert a vector's steps to trace steps, each named after its location in the vector.
 
-    The result is sufficient for describing the vector, but it cannot be played.
+    The converted steps are sufficient for describing the vector in a report, but they cannot be played as a trace.
     """
     steps = list(_steps(vector.steps, "steps"))
     asked = {step.reply: step for step in vector.steps if isinstance(step, Pub) and step.reply}
@@ -34,7 +34,7 @@ def steps_of(vector: Vector) -> Sequence[Step]:
 
 
 def _on_lane(step: Step, renamed: Mapping[str, str]) -> Step:
-    """Return ``step`` with its lane renamed to the subscription that receives its responses."""
+    """Return ``step`` with its ``lane`` field set to the name of the subscription that receives its responses."""
     lane = renamed.get(str(getattr(step, "lane", "")))
     return msgspec.structs.replace(step, lane=lane) if lane and isinstance(step, Request | Ack) else step
 

@@ -1,11 +1,14 @@
 """A trace is a timed list of the operations that one client sends to a server.
 
-A trace contains no expected replies, because refjs computes them.
-- ``trace`` defines the JSON format, and ``moments`` and ``stretch`` adjust the times in a trace.
-- ``builder`` writes traces step by step, and ``draft`` adds random choices.
-- ``stream_traces``, ``source_traces``, ``consumer_traces``, ``mixed_traces`` and ``restart_traces`` generate random
-  traces.
-- ``play`` plays traces on schedule, ``lockstep`` plays them step by step, and ``stage`` plays many at once.
-- ``run`` plays traces on refjs.
-- ``compare``, ``normalize`` and ``replay`` compare the replies of two servers.
+A trace contains no expected replies, because the expected replies are computed by playing the trace on refjs.
+
+- The ``trace`` module defines the JSON format, and the ``moments`` and ``stretch`` modules adjust the times in a trace.
+- The ``builder`` module builds traces step by step, and the ``draft`` module extends the builder with random choices.
+- The modules ``stream_traces``, ``source_traces``, ``consumer_traces``, ``mixed_traces`` and ``restart_traces``
+  generate random traces.
+- The ``play`` module sends each step at its scheduled time.
+- The ``lockstep`` module sends each step after the replies to the previous step have arrived.
+- The ``stage`` module plays many traces concurrently.
+- The ``run`` module plays traces on refjs.
+- The modules ``compare``, ``normalize`` and ``replay`` compare the replies of two servers.
 """

@@ -1,8 +1,9 @@
 """Normalises the ack floor of a consumer that skips messages, by rounding it down to a delivered message.
 
-The ack floor and the reset position of such a consumer can lie anywhere between two matching messages. The exact value
-depends on how far nats-server has scanned, which depends on its internal scheduling (CON-POS-014). A consumer skips
-messages if it has a filter. A consumer also skips deleted messages, which becomes visible when the consumer is reset.
+If a consumer skips messages, its ack floor and its ``reset_seq`` can be any sequence between two delivered messages.
+The exact ack floor depends on how far nats-server has scanned the stream, which depends on the server's internal
+scheduling (CON-POS-014). A consumer skips messages if it has a subject filter. A consumer also skips deleted messages,
+which affects the reported sequences after the consumer is reset.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _SEQ_AT: Final = 5
 
 
 def without_gaps(observations: Observations) -> Observations:
-    """Round each ack floor and reset position in ``observations`` down to the nearest delivered message."""
+    """Round each ack floor and ``reset_seq`` in the recorded responses down to the nearest delivered message."""
     delivered: dict[str, list[int]] = {}
     for consumer, seq in _deliveries(observations):
         delivered.setdefault(consumer, []).append(seq)

@@ -21,10 +21,11 @@ _SETTLE: Final = 60
 
 
 class Case(NamedTuple):
-    """A test case, which is a trace with a name, a title and rules. These fields are empty for a random trace.
+    """A test case, which is a trace with a name, a title and the specification rules that it checks.
 
-    ``name`` is stable and looks like a path (``streams/config/max_msgs=0/update``). ``title`` is one sentence in the
-    present tense. ``rules`` lists IDs from the rule catalogue, with the most relevant rule first.
+    For a random trace, the name, the title and the rules are empty. ``name`` is a stable identifier that looks like a
+    path, such as ``streams/config/max_msgs=0/update``. ``title`` is one sentence in the present tense. ``rules`` lists
+    IDs from the rule catalogue, with the most relevant rule first.
     """
 
     name: str
@@ -40,8 +41,9 @@ Family: TypeAlias = Callable[[], Iterator[Case]]
 class TraceBuilder:
     """Builds a trace. ``%`` in a name or subject is a placeholder for a prefix that is unique to the trace.
 
-    Steps are ``pace`` ms apart, and the trace ends ``settle`` ms after the last step. A lane is a named list of the
-    messages that one request or subscription receives. Methods that open a lane return the lane's name.
+    Consecutive steps are ``pace`` ms apart, and the trace ends ``settle`` ms after the last step. The messages that one
+    request or subscription receives are recorded in a named list, which is called a lane. Each method that sends a
+    request or subscribes returns the name under which the received messages are recorded.
     """
 
     def __init__(self, pace: int = _PACE, settle: int = _SETTLE) -> None:
@@ -57,7 +59,10 @@ class TraceBuilder:
         self.now += self._pace
 
     def lane(self, kind: str) -> str:
-        """Return a lane name for the next step. An empty ``kind`` gives an empty name, which requests no reply."""
+        """Return a unique name, starting with ``kind``, under which the next step's replies are recorded.
+
+        If ``kind`` is empty, the name is empty, which means that the step is published without a reply subject.
+        """
         return kind and f"{kind}{len(self.steps)}"
 
     def ask(
@@ -69,19 +74,19 @@ class TraceBuilder:
         headers: Mapping[str, str] | None = None,
         text: str = "",
     ) -> str:
-        """Send a request to ``$JS.API.<endpoint>``.  The lane's name starts with ``kind``."""
+        """Send a request to ``$JS.API.<endpoint>``, and record the replies under a name that starts with ``kind``."""
         return self.request(self.lane(kind), f"$JS.API.{endpoint}", text, headers, body)
 
     def publish(
         self, subject: str, text: str = "", kind: str = "ask", *, headers: Mapping[str, str] | None = None
     ) -> str:
-        """Publish ``text``.  The acknowledgement arrives on a lane whose name starts with ``kind``."""
+        """Publish ``text``, and record the acknowledgement under a name that starts with ``kind``."""
         return self.request(self.lane(kind), subject, text, headers)
 
     def request(
         self, lane: str, subject: str, text: str = "", headers: Mapping[str, str] | None = None, body: Json = None
     ) -> str:
-        """Publish ``text`` or the JSON ``body``, and collect the replies on ``lane``."""
+        """Publish ``text`` or the JSON ``body``, and record the replies under the name ``lane``."""
         self.add(Request(at=self.now, lane=lane, subject=subject, headers=dict(headers or {}), json=body, text=text))
         return lane
 
@@ -90,7 +95,7 @@ class TraceBuilder:
         return self.ask(f"STREAM.CREATE.{name}", stream_config(name, config))
 
     def update(self, name: str = STREAM, /, **config: Json) -> str:
-        """Update a stream to the configuration that ``create`` would send."""
+        """Update a stream to the given configuration, using the same defaults as ``create``."""
         return self.ask(f"STREAM.UPDATE.{name}", stream_config(name, config))
 
     def look(self, name: str = STREAM, kind: str = "ask") -> str:
@@ -100,21 +105,25 @@ class TraceBuilder:
     def rest(self, name: str = STREAM, ms: int = 30) -> None:
         """Request the stream info once the stream is idle.
 
-        refjs waits for ``ms`` milliseconds of virtual time. A real server is polled until its response matches the
-        response of refjs.
+        When the trace is played on refjs, the request is sent after ``ms`` milliseconds of virtual time. When the trace
+        is played on a real server, the request is repeated until the response matches the response of refjs.
         """
         self.wait(ms)
         self.look(name, REST)
 
     def publish_fast(self, subject: str, text: str, location: str, *, headers: Mapping[str, str] | None = None) -> str:
-        """Publish a message of a fast batch.
+        """Publish one message of a fast batch publish.
 
-        ``location`` goes into the reply subject: ``<batch id>.<flow>.<gap mode>.<sequence>.<operation>`` (STR-FST-001).
+        ``location`` becomes part of the reply subject and has the form ``<batch id>.<flow>.<gap
+        mode>.<sequence>.<operation>`` (STR-FST-001).
         """
         return self.request(f"{self.lane('fast')}.{location}.$FI", subject, text, headers)
 
     def ack(self, consumer: str, nth: int, text: str = "+ACK", *, confirmed: bool = True) -> None:
-        """Acknowledge the ``nth`` delivery, in consumer sequence order, of ``consumer`` (``<stream>.<name>``)."""
+        """Acknowledge the ``nth`` message that a consumer has delivered, counted in consumer sequence order.
+
+        ``consumer`` has the form ``<stream>.<name>``.
+        """
         self.add(Ack(at=self.now, lane=self.lane("ack") if confirmed else "", consumer=consumer, nth=nth, text=text))
 
     def subscribe(self, subject: str, queue: str = "", *, lane: str = "") -> str:
@@ -124,19 +133,22 @@ class TraceBuilder:
         return lane
 
     def listen(self, stream: str = STREAM) -> str:
-        """Subscribe to all consumer events of ``stream``. The order of these events is not compared."""
+        """Subscribe to all consumer advisories and metrics of ``stream``, which may arrive in any order."""
         return self.subscribe(f"$JS.EVENT.*.CONSUMER.*.{stream}.*", lane=f"{UNORDERED} {self.lane('event')}")
 
     def confirm(self, lane: str, headers: Mapping[str, str] | None = None) -> None:
-        """Reply to the last flow-control request on ``lane``. ``Confirm`` lists the placeholders for ``headers``."""
+        """Reply to the last flow-control request that the subscription named ``lane`` received.
+
+        The docstring of ``Confirm`` lists the placeholders that ``headers`` may contain.
+        """
         self.add(Confirm(at=self.now, lane=lane, headers=dict(headers or {})))
 
     def unsubscribe(self, lane: str) -> None:
-        """Cancel the subscription that belongs to ``lane``."""
+        """Cancel the subscription named ``lane``."""
         self.add(Unsubscribe(at=self.now, lane=lane))
 
     def restart(self, *, kill: bool = False) -> None:
-        """Stop or kill the server and start it again.  Memory streams are empty afterwards."""
+        """Stop or kill the server and start it again. Streams with memory storage are empty after the restart."""
         self.add(Restart(at=self.now, kill=kill))
 
     def wait(self, ms: int) -> None:
@@ -162,7 +174,7 @@ def stream_config(name: str, config: Mapping[str, Json]) -> Object:
 
 
 def needs_time(trace: Trace) -> bool:
-    """Return whether ``trace`` contains a pause, in which case it must be played on schedule, not in lockstep."""
+    """Return whether ``trace`` contains a pause, which means that its steps must be sent at their scheduled times."""
     before = 0
     for step in trace.steps:
         rests = isinstance(step, Request) and step.lane.startswith(REST)

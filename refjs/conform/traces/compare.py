@@ -1,9 +1,9 @@
 """Normalises and compares the replies of two servers to the same trace.
 
-The comparison is done separately for each lane, that is, for each subscription or request. Message order matters within
-a lane but not between lanes. Arrival times must agree within a tolerance. Timestamps in payloads and headers are
-rewritten as ``@<ms since the trace began>`` and compared with the same tolerance. ``NOISE`` lists the other
-normalisations.
+The messages of each subscription or request are compared separately. Message order matters within one subscription, but
+not between different subscriptions. The arrival times of corresponding messages must agree within a tolerance.
+Timestamps in payloads and headers are rewritten as ``@<ms since the trace began>`` and compared with the same tolerance
+as arrival times. ``NOISE`` lists the functions that remove other unpredictable values from JSON responses.
 """
 
 from __future__ import annotations
@@ -32,9 +32,11 @@ _LAYOUT: Final = "2006-01-02T15:04:05Z"
 _ACK_TIME: Final = re.compile(r"(\$JS\.ACK\.\S+\.)(\d{19})(?=\.)")
 _IDENTITY: Final = re.compile(r"(Nats-Stream-Source: [^\r]*) \w{8}\r")
 _TOKEN: Final = re.compile(r"(\$JS\.(?:FC\.[^.]+|SNAPSHOT\.RESTORE)\.[^.]+)\.\w+")
-"""Matches the subjects of flow-control requests and restores, whose last token is random."""
+"""Matches the subjects of flow-control requests and stream restores, whose last token is random."""
 UNORDERED: Final = "any"
-"""The prefix of lanes whose message order is arbitrary, for example because several messages expire together."""
+"""The name prefix that marks a subscription whose messages may arrive in any order, for example because several timers
+expire together.
+"""
 
 ANY_TIME: Final = 1 << 62
 """A tolerance that is large enough to disable the comparison of times."""
@@ -46,7 +48,10 @@ _ERROR_TEXT: Final = re.compile(r"(?:json: cannot unmarshal|Time\.UnmarshalJSON:
 
 
 class Mismatch(NamedTuple):
-    """The first difference between two recordings of a trace. ``ours`` and ``theirs`` are the two values."""
+    """The first difference between two servers' replies to the same trace.
+
+    ``ours`` is the value that refjs sent, and ``theirs`` is the value that the tested server sent.
+    """
 
     lane: str
     place: str
@@ -55,7 +60,11 @@ class Mismatch(NamedTuple):
 
     @property
     def kind(self) -> str:
-        """A key for grouping similar mismatches, built from the location without numbers and the differing fields."""
+        """A key for grouping similar mismatches.
+
+        The key consists of the location of the mismatch, with all numbers removed, and the names of any missing or
+        extra fields.
+        """
         keys = ""
         if isinstance(self.ours, dict) and isinstance(self.theirs, dict):
             keys = f" -{sorted(self.theirs.keys() - self.ours.keys())} +{sorted(self.ours.keys() - self.theirs.keys())}"
@@ -63,7 +72,9 @@ class Mismatch(NamedTuple):
 
 
 Observations = Mapping[str, list[Json]]
-"""The messages received on each lane, normalised to be independent of the server and the time of day."""
+"""The messages that each request or subscription received, with server-specific names and absolute timestamps replaced
+by placeholders.
+"""
 
 
 def observe(recording: Recording) -> Observations:
@@ -78,24 +89,27 @@ def observe(recording: Recording) -> Observations:
 
 
 def agrees(recording: Recording, lane: str, expected: Sequence[Json]) -> bool:
-    """Return whether the messages received on ``lane`` match ``expected``, ignoring all times."""
+    """Return whether the request or subscription ``lane`` received the ``expected`` messages, ignoring all times."""
     heard = [_describe(each, recording) for each in recording.lanes.get(lane, ())]
     return _compare(list(expected), heard, "", ANY_TIME) is None
 
 
 def body_of(described: Json) -> dict[str, Json]:
-    """Return the JSON object in an observed message, or an empty one if the message has none."""
+    """Return the JSON body of a recorded message, or an empty dict if the message has no JSON body."""
     value = described.get("json") if isinstance(described, dict) else None
     return value if isinstance(value, dict) else {}
 
 
 def without_times(described: Json) -> str:
-    """Serialise an observed message without its timestamps."""
+    """Serialise a recorded message without its timestamps."""
     return _MOMENT.sub("@", json.dumps(described))
 
 
 def compare(ours: Observations, theirs: Observations, tolerance: int) -> Mismatch | None:
-    """Return the first difference between two sets of observations, or None. ``tolerance`` is in ms."""
+    """Return the first difference between two servers' recorded messages, or None if they match.
+
+    ``tolerance`` is the largest allowed difference between two times, in milliseconds.
+    """
     for lane in [*ours, *(lane for lane in theirs if lane not in ours)]:
         found = _compare(list(ours.get(lane, [])), list(theirs.get(lane, [])), "", tolerance)
         if found is not None:
@@ -105,7 +119,11 @@ def compare(ours: Observations, theirs: Observations, tolerance: int) -> Mismatc
 
 
 def compare_as(profile: Profile, ours: Observations, theirs: Observations, tolerance: int) -> Mismatch | None:
-    """Compare like ``compare``, but ignore error descriptions for older release lines, whose wording differs."""
+    """Return the first difference between two servers' recorded messages, or None if they match.
+
+    If ``profile`` belongs to an older nats-server release line, error descriptions are ignored, because older releases
+    word them differently.
+    """
     if profile.api_level == DEFAULT.api_level:
         return compare(ours, theirs, tolerance)
     return compare(_without_words(ours), _without_words(theirs), tolerance)
@@ -177,7 +195,11 @@ def _neutral(text: str, recording: Recording) -> str:
 
 
 def _nanos(match: re.Match[str]) -> Nanos | None:
-    """Parse a timestamp from the server. Return None for Go's time layout and for midnight, which traces supply."""
+    """Parse a timestamp that the server generated, and return it in nanoseconds.
+
+    Returns None for Go's time layout string and for timestamps at exactly midnight. Midnight timestamps come from the
+    trace's own requests, so they must not be normalised.
+    """
     if match[0].endswith(_MIDNIGHT) or match[0] == _LAYOUT:
         return None
     return _seconds(match[1]) * SECOND + int((match[2] or "").ljust(9, "0"))
@@ -206,7 +228,10 @@ def _advisory_id(value: dict[str, Json]) -> None:
 
 
 def _phantom(value: dict[str, Json]) -> None:
-    """Remove sequence 0 from the deleted list, where nats-server wrongly reports it for an empty file stream."""
+    """Remove sequence 0 from a stream's ``deleted`` list.
+
+    nats-server wrongly reports sequence 0 as deleted for an empty stream with file storage.
+    """
     state = value.get("state")
     if isinstance(state, dict) and state.get("deleted") == [0]:
         del state["deleted"], state["num_deleted"]
@@ -215,8 +240,9 @@ def _phantom(value: dict[str, Json]) -> None:
 def _sources(value: dict[str, Json]) -> None:
     """Normalise the timing-dependent fields in the status of sources and mirrors.
 
-    The ``active`` time is set to 0. For a source that has never been active, the fields that appear after a random
-    delay are removed. Sources are sorted by name, because the server lists them in arbitrary order.
+    The ``active`` time of each source or mirror is set to 0. If a source has never been active, its ``error`` and
+    ``filter_subject`` fields are removed, because they appear only after a random delay. Sources are sorted by name,
+    because the server lists them in arbitrary order.
     """
     streams = value.get("streams")
     for stream in streams if isinstance(streams, list) else []:
@@ -241,7 +267,7 @@ def _decoder_words(value: dict[str, Json]) -> None:
 
 
 def _pause_remaining(value: dict[str, Json]) -> None:
-    """Rewrite ``pause_remaining`` so that it is compared with a tolerance, because it depends on the request time."""
+    """Mark ``pause_remaining`` for comparison with a tolerance, because its value depends on the request time."""
     consumers = value.get("consumers")
     for each in [value, *(consumers if isinstance(consumers, list) else [])]:
         if isinstance(each, dict) and isinstance(each.get("pause_remaining"), int):
@@ -249,13 +275,15 @@ def _pause_remaining(value: dict[str, Json]) -> None:
 
 
 def _ack_time(value: dict[str, Json]) -> None:
-    """Rewrite ``ack_time`` (EVT-MET-001) so that it is compared with a tolerance."""
+    """Mark the ``ack_time`` field of an ack metric (EVT-MET-001) for comparison with a tolerance."""
     if isinstance(value.get("ack_time"), int):
         value["ack_time"] = f"@{int(str(value['ack_time'])) // MILLISECOND}"
 
 
 NOISE: Final = (_account_usage, _advisory_id, _phantom, _sources, _pause_remaining, _decoder_words, _ack_time)
-"""The functions that normalise JSON responses before comparison. docs/divergences.md gives the reasons."""
+"""The functions that normalise JSON responses before comparison. docs/divergences.md explains why each normalisation is
+needed.
+"""
 
 # -- comparing
 
