@@ -1,8 +1,9 @@
-"""Formatting of JSON values for use in the names of test cases."""
+"""Formatting of JSON values for use in the names and titles of test cases."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from typing import Final
 
 from refjs.conform.matching import Json
@@ -16,3 +17,8 @@ def label(value: Json) -> str:
         return "omitted"
     text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
     return text if len(text) <= _LONGEST else f"{text[:8]}...({len(text)})"
+
+
+def settings(config: Mapping[str, Json]) -> str:
+    """Describe the non-default settings of a stream for the title of a test case."""
+    return f"the settings {label(dict(config))}" if config else "default settings"

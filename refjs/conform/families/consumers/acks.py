@@ -136,6 +136,21 @@ _SETTINGS: Final[Sequence[Object]] = (
 _ONCE: Final[Object] = {"retention": "limits", "ack_policy": "explicit", "max_deliver": 1}
 """The settings of a consumer that delivers each message only once."""
 _OF_ONCE: Final = ("ack", "nak", "progress", "term")
+_WHEN: Final = {
+    "first": "for the first pending message",
+    "middle": "for the second of three pending messages",
+    "last": "for the last pending message",
+    "twice": "twice for the same message",
+    "backwards": "for three messages in reverse order",
+    "after-ack": "for a message that was already acked",
+    "behind-floor": "for a message below the ack floor",
+    "deleted": "for a deleted message",
+    "purged": "for a purged message and a remaining message",
+    "redelivered": "for the first delivery of a redelivered message",
+    "beside-redelivered": "for one message after another message was redelivered",
+    "second-delivery": "for the second delivery of a message",
+}
+"""The phrase that describes each scenario in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -168,8 +183,8 @@ def _case(
     trace.look()
     once = "/once" if "max_deliver" in setting else ""
     name = f"consumers/acks/{scene}/{kind}/{setting['retention']}/{setting['ack_policy']}{once}"
-    policy = f"With {'max_deliver 1' if once else 'ack policy ' + str(setting['ack_policy'])}"
-    title = f"{policy}, {kind} is answered and counted: {scene.replace('-', ' ')}."
+    policy = "max_deliver 1" if once else f"ack policy {setting['ack_policy']}"
+    title = f"A consumer with {policy} receives the ack payload {text!r} {_WHEN[scene]}."
     return trace.case(name, title, _RULES[kind], "CON-POS-011", "CON-POS-010")
 
 

@@ -160,7 +160,7 @@ def _created(name: str, config: Object, rules: tuple[str, ...]) -> Case:
     publish(trace, "abca")
     create_consumer(trace, config)
     _use(trace, config)
-    return trace.case(f"{name}/create", "A consumer is created with this value, and used.", *rules)
+    return trace.case(f"{name}/create", "A consumer is created with the tested field value and then used.", *rules)
 
 
 def _updated(name: str, base: Object, change: Object, rules: tuple[str, ...]) -> Case:
@@ -174,7 +174,11 @@ def _updated(name: str, base: Object, change: Object, rules: tuple[str, ...]) ->
     _use(trace, base, no_wait=True)  # A request that waits during a filter change is served late.
     create_consumer(trace, base)
     info(trace)
-    return trace.case(f"{name}/update", "An update sets this value, and another one takes it back.", *rules)
+    return trace.case(
+        f"{name}/update",
+        "An update sets the tested consumer field, and a second update restores the original value.",
+        *rules,
+    )
 
 
 def _refused_or_not(name: str, config: Object, rules: tuple[str, ...]) -> Case:
@@ -190,7 +194,9 @@ def _refused_or_not(name: str, config: Object, rules: tuple[str, ...]) -> Case:
     create_consumer(trace, config, action="update")
     create_consumer(trace, config, "E", pedantic=True)
     trace.ask("CONSUMER.LIST.%S")
-    return trace.case(f"{name}/forms", "Each form of the request takes this value or refuses it.", *rules)
+    return trace.case(
+        f"{name}/forms", "The tested consumer field value is sent in every form of create and update request.", *rules
+    )
 
 
 def _together(name: str, config: Object, words: str) -> Case:
@@ -199,7 +205,7 @@ def _together(name: str, config: Object, words: str) -> Case:
     publish(trace, "abca")
     create_consumer(trace, config)
     _use(trace, config)
-    return trace.case(name, f"A consumer has {words} at the same time, or is refused.", "CON-CFG-032", "CON-API-011")
+    return trace.case(name, f"A consumer create request combines the fields {words}.", "CON-CFG-032", "CON-API-011")
 
 
 def _use(trace: TraceBuilder, config: Object, **request: Json) -> None:

@@ -47,11 +47,14 @@ def _deleted(former: Object, filters: Object, seq: int, taken: tuple[int, bool],
     info(trace)
     wants = name_part(filters) or "unfiltered"
     if filters == former:
-        kind, title = wants, "A consumer counts a deleted message no more, if it wanted it, and goes on."
+        kind, title = (
+            wants,
+            "After a message is deleted, a consumer no longer counts that message and continues to deliver.",
+        )
     else:
         kind, title = (
             f"{wants},updated",
-            f"Message {seq} is deleted when a consumer has a new filter.",
+            f"Message {seq} is deleted after an update changes a consumer's filter.",
         )
     name = f"consumers/deletes/{seq}/{kind}/taken={count}{',acked' if acked else ''}"
     return trace.case(name, title, "CON-PRG-004", "CON-POS-009", "CON-POS-011")

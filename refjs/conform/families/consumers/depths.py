@@ -75,5 +75,7 @@ def cases() -> Iterator[Case]:
                 pull(trace, 9)
                 info(trace)
                 name = f"consumers/depths/{removal}/{name_part(policy) or 'all'}/{name_part(filters)}"
-                title = "A consumer finds and counts what it wants in each file of a stream."
+                title = (
+                    "A consumer finds and counts the messages that match its filter in every storage block of a stream."
+                )
                 yield trace.case(name, title, "CON-POS-009", "CON-CFG-011", "CON-DLV-003")

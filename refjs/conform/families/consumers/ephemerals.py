@@ -80,7 +80,7 @@ def _ordered(start: Object, *, pushes: bool) -> Case:
     again: Object = {"deliver_policy": "by_start_sequence", "opt_start_seq": 4}
     trace.ask("CONSUMER.CREATE.%S", {"stream_name": "%S", "config": {**_ORDERED, **push, **again}})
     kind = f"{'push' if pushes else 'pull'}/{name_part(start) or 'all'}"
-    title = "An ordered consumer numbers its messages from 1 on without a gap."
+    title = "An ordered consumer assigns consecutive consumer sequence numbers, starting at 1."
     return trace.case(f"consumers/ordered/{kind}", title, "CON-ORD-001", "CON-API-011")
 
 
@@ -92,7 +92,12 @@ def _created(subject: str, named: Object) -> Case:
     trace.ask("CONSUMER.INFO.%S.C")
     trace.ask("CONSUMER.INFO.%S.D")
     name = f"consumers/names/{subject.removeprefix('CONSUMER.')}/{name_part(named) or 'unnamed'}"
-    return trace.case(name, "The subject and the configuration name the same consumer.", "CON-API-005", "CON-API-006")
+    return trace.case(
+        name,
+        "The subject and the body of a consumer create request must specify the same consumer name.",
+        "CON-API-005",
+        "CON-API-006",
+    )
 
 
 def _acked_by_flow(most: int, consumer: str, stream: str) -> Case:
@@ -107,4 +112,8 @@ def _acked_by_flow(most: int, consumer: str, stream: str) -> Case:
     trace.wait(100)
     info(trace)
     name = f"consumers/flow/max_ack_pending={most}/{consumer.strip('{}') or 'nothing'}"
-    return trace.case(name, "The answer to a flow-control request acknowledges what it names.", "CON-PSH-007")
+    return trace.case(
+        name,
+        "The reply to a flow control request acknowledges messages up to the sequence in its headers.",
+        "CON-PSH-007",
+    )

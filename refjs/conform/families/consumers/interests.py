@@ -125,6 +125,19 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder], str]]] = {
     "purged-subject": _purged_subject,
     "next": _next,
 }
+_EVENTS: Final = {
+    "in-order": "messages are acked in order",
+    "backwards": "messages are acked in reverse order",
+    "terminated": "messages are terminated",
+    "given-up": "a message gets a NAK and a later ack",
+    "one-deleted": "one consumer is deleted",
+    "all-deleted": "both consumers are deleted",
+    "created-again": "one consumer is deleted and recreated",
+    "removed": "other messages are deleted",
+    "purged-subject": "a subject is purged",
+    "next": "messages are acked with +NXT",
+}
+"""The phrase that describes each scenario in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -145,7 +158,10 @@ def cases() -> Iterator[Case]:
                         trace.create(retention=retention, storage=storage)
                         rule = _play(trace, act, first, second)
                         kind = f"{retention}/{scene}/{name_part(first) or 'all'}/{name_part(second) or 'all'}/{storage}"
-                        title = f"What consumers of {retention} retention still need stays: {scene.replace('-', ' ')}."
+                        title = (
+                            f"A stream with {retention} retention and two consumers retains the correct messages when "
+                            f"{_EVENTS[scene]}."
+                        )
                         yield trace.case(f"consumers/retention/{kind}", title, rule, _KEEPS[retention], "CON-POS-011")
 
 
@@ -160,7 +176,7 @@ def _one_deleted_after_a_gap() -> Case:
     trace.ack(_C, 2)
     trace.ask("CONSUMER.DELETE.%S.D")
     trace.rest()
-    title = "With a consumer goes what the other one has acknowledged, also above its ack floor."
+    title = "Deleting a consumer removes the messages that the remaining consumer has acked, even above its ack floor."
     return trace.case("consumers/retention/one-goes-behind-a-gap", title, "STR-RET-006")
 
 
@@ -175,7 +191,7 @@ def _given_up_under_all(nth: int) -> Case:
     trace.wait(60)
     info(trace)
     trace.look()
-    title = "What a consumer has given up that takes one answer for all stays in an interest stream."
+    title = "An interest stream keeps messages that reached max_deliver on a consumer with ack policy all."
     return trace.case(f"consumers/retention/given-up-under-all/{nth}", title, "CON-ACK-016")
 
 
@@ -193,7 +209,7 @@ def _one_of_three_goes(acked: tuple[int, ...], storage: str) -> Case:
     trace.ask("CONSUMER.DELETE.%S.E")
     trace.rest()
     info(trace, "C", "D")
-    title = "A deleted consumer takes with it what no other one of an interest stream needs, and no more."
+    title = "Deleting a consumer of an interest stream removes exactly the messages that no other consumer needs."
     name = f"consumers/retention/interest/one-of-three-deleted/{''.join(map(str, acked))}/{storage}"
     return trace.case(name, title, "STR-RET-006", "STR-RET-005")
 

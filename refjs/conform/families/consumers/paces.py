@@ -31,5 +31,8 @@ def _replayed(kind: str) -> Case:
     trace.wait(3 * _GAP)
     publish(trace, "a")
     info(trace)
-    title = "A consumer replays what is stored as far apart as it came, and what is new at once."
+    title = (
+        "A consumer with replay policy original delivers stored messages at their original "
+        "intervals and new messages immediately."
+    )
     return trace.case(f"consumers/paces/original/{kind}", title, "CON-CFG-012")

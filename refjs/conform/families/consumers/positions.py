@@ -127,7 +127,7 @@ def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
     info(trace)
     return trace.case(
         f"consumers/positions/held-back/{name_part(policy)}/{most}/{'push' if pushed else 'pull'}",
-        f"A consumer with deliver policy {policy['deliver_policy']} has no more than {most} messages unanswered.",
+        f"A consumer with deliver policy {policy['deliver_policy']} observes a max_ack_pending limit of {most}.",
         "CON-DLV-007",
         _RULES[str(policy["deliver_policy"])],
     )
@@ -144,7 +144,7 @@ def _read(trace: TraceBuilder, filling: str, policy: Object, filters: Object) ->
     kind = str(policy["deliver_policy"])
     return trace.case(
         f"consumers/positions/{filling}/{name_part(policy)}/{name_part(filters) or 'unfiltered'}",
-        f"A consumer with deliver policy {kind} begins at the right message and counts those that are left.",
+        f"A consumer with deliver policy {kind} starts at the correct message and reports the correct num_pending.",
         _RULES[kind],
         "CON-POS-009",
         "CON-POS-008",

@@ -65,7 +65,12 @@ def _overflow(first: Object, second: Object) -> Case:
     publish(trace, "a")
     info(trace)
     name = f"consumers/priorities/overflow/{name_part(first) or 'any'}/{name_part(second) or 'any'}"
-    return trace.case(name, "A client is served once as much is pending as it says.", "CON-PRI-002", "CON-PRI-008")
+    return trace.case(
+        name,
+        "A waiting pull request is served after its min_pending or min_ack_pending threshold is reached.",
+        "CON-PRI-002",
+        "CON-PRI-008",
+    )
 
 
 def _overflow_only(condition: Object, kind: Object) -> Case:
@@ -77,7 +82,12 @@ def _overflow_only(condition: Object, kind: Object) -> Case:
     trace.ack("%S.C", 0, "-NAK")
     info(trace)
     name = f"consumers/priorities/overflow/{name_part(condition) or 'any'}/after-one/{name_part(kind) or 'waits'}"
-    return trace.case(name, "A client is served while as much is pending as it says.", "CON-PRI-002", "CON-PUL-007")
+    return trace.case(
+        name,
+        "A pull request is served only while its min_pending or min_ack_pending threshold is met.",
+        "CON-PRI-002",
+        "CON-PUL-007",
+    )
 
 
 def _overflow_again(condition: Object, kind: Object) -> Case:
@@ -91,7 +101,9 @@ def _overflow_again(condition: Object, kind: Object) -> Case:
     publish(trace, "a")
     info(trace)
     name = f"consumers/priorities/overflow/{name_part(condition) or 'any'}/again/{name_part(kind) or 'waits'}"
-    return trace.case(name, "What is due again counts as pending where a client asks for it.", "CON-PRI-002")
+    return trace.case(
+        name, "Messages that await redelivery count towards the overflow thresholds of a pull request.", "CON-PRI-002"
+    )
 
 
 def _prioritized(order: Sequence[int], batch: int) -> Case:
@@ -102,7 +114,7 @@ def _prioritized(order: Sequence[int], batch: int) -> Case:
     trace.ack("%S.C", 0, "-NAK")
     info(trace)
     name = f"consumers/priorities/prioritized/{'-'.join(map(str, order))}/batch={batch}"
-    return trace.case(name, "The client with the lowest priority number is served first.", "CON-PRI-007")
+    return trace.case(name, "The pull request with the lowest priority number is served first.", "CON-PRI-007")
 
 
 def _pinned(kind: Object, ids: tuple[str, str]) -> Case:
@@ -117,7 +129,12 @@ def _pinned(kind: Object, ids: tuple[str, str]) -> Case:
     publish(trace, "a")
     info(trace)
     name = f"consumers/priorities/pinned/{name_part(kind) or 'waits'}/{ids[0] or 'none'}-{ids[1] or 'none'}"
-    return trace.case(name, "One client is pinned, and served alone.", "CON-PRI-003", "CON-PRI-004")
+    return trace.case(
+        name,
+        "A consumer with priority policy pinned_client delivers messages only to the pinned client.",
+        "CON-PRI-003",
+        "CON-PRI-004",
+    )
 
 
 def _grouped(policy: str, request: Object) -> Case:
@@ -128,7 +145,9 @@ def _grouped(policy: str, request: Object) -> Case:
     trace.ask("CONSUMER.UNPIN.%S.C", request)
     info(trace)
     name = f"consumers/priorities/groups/{policy}/{name_part(request) or 'unnamed'}"
-    return trace.case(name, "A request names one of the consumer's groups.", "CON-PRI-001", "CON-PRI-005")
+    return trace.case(
+        name, "A pull or unpin request must name one of the consumer's priority groups.", "CON-PRI-001", "CON-PRI-005"
+    )
 
 
 def _unpinned(policy: str) -> Case:
@@ -139,7 +158,7 @@ def _unpinned(policy: str) -> Case:
     trace.ask("CONSUMER.UNPIN.%S.D", {"group": "g"})
     info(trace)
     name = f"consumers/priorities/unpin/{policy}"
-    return trace.case(name, "Unpinning needs a group that there is.", "CON-PRI-005", "CON-PRI-004")
+    return trace.case(name, "An unpin request must name an existing priority group.", "CON-PRI-005", "CON-PRI-004")
 
 
 def _changed(policy: str, other: str) -> Case:
@@ -152,4 +171,4 @@ def _changed(policy: str, other: str) -> Case:
     pull(trace, 1, no_wait=True)
     info(trace)
     name = f"consumers/priorities/changed/{policy}/{other}"
-    return trace.case(name, "An update gives a consumer another priority policy.", "CON-PRI-004", "CON-CFG-028")
+    return trace.case(name, "An update changes a consumer's priority policy.", "CON-PRI-004", "CON-CFG-028")

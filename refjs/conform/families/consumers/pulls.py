@@ -107,7 +107,7 @@ def _body(text: str) -> Case:
     info(trace)
     return trace.case(
         f"consumers/pulls/body/{text}",
-        "A pull request with this body is read or refused.",
+        "The server accepts or rejects the tested pull request body.",
         "CON-PUL-002",
         "CON-PUL-014",
     )
@@ -123,7 +123,9 @@ def _asked(fields: Object, *, filled: bool) -> Case:
     _pull(trace, {"no_wait": True, "batch": 5})
     info(trace)
     name = f"consumers/pulls/{name_part(fields)}/{'filled' if filled else 'empty'}"
-    return trace.case(name, f"A pull request with {' and '.join(fields)} gets what it asks for.", *_rules(fields))
+    return trace.case(
+        name, f"A client sends a pull request that sets the field {' and the field '.join(fields)}.", *_rules(fields)
+    )
 
 
 def _limited(limit: Object, fields: Object) -> Case:
@@ -136,7 +138,7 @@ def _limited(limit: Object, fields: Object) -> Case:
     publish(trace, "a")
     info(trace)
     name = f"consumers/pulls/limit/{name_part(limit)}/{name_part(fields)}"
-    title = f"A consumer with {next(iter(limit))} answers a request with {' and '.join(fields)}."
+    title = f"A consumer with the option {next(iter(limit))} receives a pull request that sets {' and '.join(fields)}."
     return trace.case(name, title, "CON-CFG-019", *_rules(fields))
 
 
@@ -149,7 +151,9 @@ def _sized(batch: int, *, headers_only: bool) -> Case:
         pull(trace, batch, max_bytes=batch * least + room, no_wait=True)
     info(trace)
     name = f"consumers/pulls/sizes/{batch}{'/headers' if headers_only else ''}"
-    return trace.case(name, "A request gets as many bytes as it asks for, to the byte.", "CON-PUL-009", "CON-PUL-004")
+    return trace.case(
+        name, "The max_bytes limit of a pull request is enforced to the exact byte.", "CON-PUL-009", "CON-PUL-004"
+    )
 
 
 def _pull(trace: TraceBuilder, fields: Object) -> str:
@@ -181,7 +185,7 @@ def _waited(name: str, wait: Callable[[TraceBuilder], tuple[str, ...]], filters:
     if name != "stream-deleted":
         info(trace)
     kind = name_part(filters) or "unfiltered"
-    return trace.case(f"consumers/waiting/{name}/{kind}", f"Requests wait: {name.replace('-', ' ')}.", *rules)
+    return trace.case(f"consumers/waiting/{name}/{kind}", _TITLES[name], *rules)
 
 
 def _served_in_turn(trace: TraceBuilder) -> tuple[str, ...]:
@@ -320,3 +324,19 @@ _WAITING: Final[Mapping[str, Callable[[TraceBuilder], tuple[str, ...]]]] = {
     "acks-make-room": _acks_make_room,
     "deleted-before": _deleted_before,
 }
+_TITLES: Final = {
+    "served-in-turn": "Two waiting pull requests are served in turn.",
+    "larger-first": "Three pull requests with different batch sizes wait, with the largest batch requested first.",
+    "beyond-max-waiting": "The number of waiting pull requests exceeds max_waiting.",
+    "no-wait-behind-others": "Pull requests with no_wait arrive while another pull request is waiting.",
+    "consumer-deleted": "A consumer is deleted while pull requests are waiting.",
+    "stream-deleted": "A stream is deleted while pull requests are waiting.",
+    "stream-purged": "A stream is purged while a pull request is waiting.",
+    "client-gone": "A client unsubscribes while its pull request is waiting.",
+    "client-gone-between": "A client unsubscribes after its pull request was partly served.",
+    "consumer-updated": "A consumer is updated while a pull request is waiting.",
+    "too-small": "A message is larger than the max_bytes limit of a waiting pull request.",
+    "acks-make-room": "Acks unblock pull requests that are waiting because max_ack_pending was reached.",
+    "deleted-before": "Messages are deleted both before and after they are pulled.",
+}
+"""The title of the test case for each scenario."""

@@ -57,7 +57,7 @@ def cases() -> Iterator[Case]:
         kind = (
             f"{name_part(purge) or 'all'}/{name_part(filters) or 'unfiltered'}/taken={taken}{',acked' if acked else ''}"
         )
-        title = "After a purge a consumer counts what is left, and goes on behind what is gone."
+        title = "After a purge, a consumer counts the remaining messages and skips the purged messages."
         yield trace.case(f"consumers/purges/{kind}", title, _rule(purge), "CON-POS-009", "CON-POS-011")
 
 

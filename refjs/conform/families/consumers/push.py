@@ -130,6 +130,18 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder, Object], str]]] = {
     "group": _group,
     "moved": _moved,
 }
+_EVENTS: Final = {
+    "subscribed-first": "a client subscribes before the consumer is created",
+    "subscribed-later": "a client subscribes after the consumer is created",
+    "refused": "a client sends NAKs",
+    "terminated": "a client terminates messages",
+    "left-and-back": "a client unsubscribes and subscribes again",
+    "removed-meanwhile": "undelivered and pending messages are deleted",
+    "two-subscribers": "its deliver subject has several subscribers",
+    "group": "it delivers to a queue group",
+    "moved": "an update changes its deliver subject",
+}
+"""The phrase that describes each scenario in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -143,7 +155,7 @@ def cases() -> Iterator[Case]:
                 publish(trace, "abca")
                 rule = act(trace, {"deliver_subject": _INBOX, **options})
                 info(trace)
-                title = f"A push consumer delivers as it should: {scene.replace('-', ' ')}."
+                title = f"A push consumer behaves correctly when {_EVENTS[scene]}."
                 yield trace.case(
                     f"consumers/push/{scene}/{name_part(options) or 'plain'}", title, rule, "CON-PSH-001", "CON-POS-010"
                 )

@@ -64,7 +64,9 @@ def _reset(start: Object, target: Json) -> Case:
     info(trace)
     where = name_part({"to": target})
     name = f"consumers/resets/{name_part(start) or 'all'}/{where}"
-    return trace.case(name, "A consumer that is reset begins again where it is told to.", "CON-RST-001", "CON-RST-002")
+    return trace.case(
+        name, "After a reset, a consumer resumes delivery at the requested sequence.", "CON-RST-001", "CON-RST-002"
+    )
 
 
 def _paused(created: str | None, until: Json) -> Case:
@@ -82,9 +84,7 @@ def _paused(created: str | None, until: Json) -> Case:
     trace.ask("CONSUMER.PAUSE.%S.C", {"pause_until": "{@0}"})
     info(trace)
     name = f"consumers/pauses/{name_part({'created': created})}/{name_part({'paused': until})}"
-    return trace.case(
-        name, "A consumer delivers nothing while it is paused.", "CON-PAU-001", "CON-PAU-002", "CON-CFG-027"
-    )
+    return trace.case(name, "A paused consumer delivers no messages.", "CON-PAU-001", "CON-PAU-002", "CON-CFG-027")
 
 
 def _listed(page: Json) -> Case:
@@ -101,7 +101,9 @@ def _listed(page: Json) -> Case:
     trace.ask("CONSUMER.NAMES.%S", page)
     trace.ask("CONSUMER.NAMES.%T", page)
     name = f"consumers/lists/{name_part({'asked': page})}"
-    return trace.case(name, "Lists are sorted, and begin where they are asked to.", "CON-API-014", "CON-API-015")
+    return trace.case(
+        name, "Consumer lists are sorted and start at the requested offset.", "CON-API-014", "CON-API-015"
+    )
 
 
 def _copied(kind: str, start: Object) -> Case:
@@ -118,7 +120,13 @@ def _copied(kind: str, start: Object) -> Case:
     trace.ack("%S.C", 0)
     info(trace)
     name = f"consumers/copies/{kind}/{name_part(start) or 'all'}"
-    return trace.case(name, f"A consumer reads a stream with {kind}.", "CON-POS-001", "CON-POS-009", "STR-MIR-001")
+    return trace.case(
+        name,
+        f"A consumer reads from {'a mirror' if kind == 'mirror' else 'a stream that has sources'}.",
+        "CON-POS-001",
+        "CON-POS-009",
+        "STR-MIR-001",
+    )
 
 
 def _reset_after_max_deliver() -> Case:
@@ -131,5 +139,7 @@ def _reset_after_max_deliver() -> Case:
     info(trace)
     trace.ask("CONSUMER.RESET.%S.C")
     pull(trace, 9, no_wait=True)
-    title = "A consumer that is reset begins behind what it has given up, with what is still pending."
+    title = (
+        "After a reset, a consumer skips a message that reached max_deliver and resumes at the first pending message."
+    )
     return trace.case("consumers/resets/behind-given-up", title, "CON-RST-001")

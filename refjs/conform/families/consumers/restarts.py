@@ -70,6 +70,15 @@ _HISTORIES: Final[Mapping[str, Callable[[TraceBuilder, Object], None]]] = {
     "all-acked": _all_acked,
     "removed": _removed,
 }
+_WHEN: Final = {
+    "nothing-taken": "before any message is pulled",
+    "three-taken": "after a pull without acks",
+    "first-acked": "after the first pulled message is acked",
+    "last-acked": "after the last pulled message is acked",
+    "all-acked": "after all pulled messages are acked",
+    "removed": "after a pull and two message deletions",
+}
+"""The phrase that describes each consumer history in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -108,7 +117,7 @@ def _restarted(retention: str, history: str, config: Object, *, kill: bool) -> C
     trace.look()
     how = "killed" if kill else "stopped"
     name = f"consumers/restarts/{how}/{retention}/{history}/{name_part(config) or 'plain'}"
-    title = f"A consumer goes on where it was when the server was {how}: {history.replace('-', ' ')}."
+    title = f"A consumer resumes at the same position if the server is {how} {_WHEN[history]}."
     return trace.case(name, title, "CON-POS-012", "CON-POS-013")
 
 

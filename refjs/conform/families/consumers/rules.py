@@ -78,7 +78,9 @@ def _side_by_side(first: Object, second: Object) -> Case:
     create_consumer(trace, second, "D")
     trace.ask("CONSUMER.NAMES.%S")
     name = f"consumers/rules/workqueue/{name_part(first) or 'all'}/{name_part(second) or 'all'}"
-    return trace.case(name, "No two consumers of a work queue want the same message.", "STR-RET-002", "CON-CFG-035")
+    return trace.case(
+        name, "The consumers of a work queue must not have overlapping filters.", "STR-RET-002", "CON-CFG-035"
+    )
 
 
 def _queued(retention: str, config: Object) -> Case:
@@ -91,7 +93,11 @@ def _queued(retention: str, config: Object) -> Case:
     create_consumer(trace, config)
     trace.look()
     name = f"consumers/rules/{retention}/{name_part(config)}"
-    return trace.case(name, f"A stream with {retention} retention takes this consumer or refuses it.", "STR-RET-002")
+    return trace.case(
+        name,
+        f"A stream with {retention} retention accepts or rejects the tested consumer configuration.",
+        "STR-RET-002",
+    )
 
 
 def _limited(limits: Object, asked: Object) -> Case:
@@ -107,7 +113,11 @@ def _limited(limits: Object, asked: Object) -> Case:
     trace.look()
     name = f"consumers/rules/limits/{name_part(limits)}/{name_part(asked) or 'plain'}"
     return trace.case(
-        name, "A consumer keeps to the limits of its stream.", "CON-CFG-016", "CON-CFG-022", "STR-CFG-028"
+        name,
+        "A consumer must stay within the consumer_limits of its stream.",
+        "CON-CFG-016",
+        "CON-CFG-022",
+        "STR-CFG-028",
     )
 
 
@@ -121,4 +131,4 @@ def _counted(most: int) -> Case:
     trace.update(max_consumers=1)
     trace.look()
     name = f"consumers/rules/max_consumers={most}"
-    return trace.case(name, "A stream has no more consumers than it may.", "CON-CFG-036", "STR-CFG-007")
+    return trace.case(name, "A stream enforces its max_consumers limit.", "CON-CFG-036", "STR-CFG-007")

@@ -22,7 +22,7 @@ _WAITS: Final[Sequence[tuple[int, Object]]] = (
 """Ack timeout settings, each paired with its number of backoff intervals, which is the minimum ``max_deliver``."""
 _MOST: Final = (-1, 1, 2, 3)
 _RETENTIONS: Final = ("limits", "workqueue", "interest")
-_WAYS: Final = ("asks-late", "waits", "push")
+_WAYS: Final = {"asks-late": "a later pull request", "waits": "a waiting pull request", "push": "a push subscriber"}
 _LATE: Final = {"ack": "+ACK", "nak": "-NAK", "delay": '-NAK {"delay":2000000000}', "term": "+TERM", "working": "+WPI"}
 
 
@@ -75,7 +75,7 @@ def cases() -> Iterator[Case]:
         trace.create()
         rules = scene(trace)
         info(trace)
-        yield trace.case(f"consumers/waits/{name}", f"Time passes: {name.replace('-', ' ')}.", *rules)
+        yield trace.case(f"consumers/waits/{name}", _TITLES[name], *rules)
 
 
 def _answered_when_due(name: str, nth: int) -> Case:
@@ -89,7 +89,7 @@ def _answered_when_due(name: str, nth: int) -> Case:
     trace.wait(60)
     pull(trace, 2, no_wait=True)
     info(trace)
-    title = "An answer counts that comes when its message is due again, and has not gone out."
+    title = "A late acknowledgement takes effect if the message is due for redelivery but has not been redelivered yet."
     return trace.case(f"consumers/waits/answered-when-due/{name}/{nth}", title, "CON-ACK-005", "CON-ACK-010")
 
 
@@ -115,7 +115,7 @@ def _redelivered(name: str, act: Callable[[TraceBuilder], None], config: Object,
     info(trace)
     trace.look()
     name = f"consumers/waits/redelivery/{name}/{name_part(config)}/{way}"
-    title = f"A message that is not acknowledged comes again, as often as it may: {way.replace('-', ' ')}."
+    title = f"An unacknowledged message is redelivered to {_WAYS[way]}, up to the max_deliver limit."
     return trace.case(name, title, "CON-ACK-010", "CON-ACK-011", "CON-ACK-012", "CON-POS-010")
 
 
@@ -312,3 +312,22 @@ _SCENES: Final[Mapping[str, Callable[[TraceBuilder], tuple[str, ...]]]] = {
     "unused-but-asked": _unused_but_asked,
     "message-ages": _message_ages,
 }
+_TITLES: Final = {
+    "request-expires": "A pull request expires before its batch is complete.",
+    "request-has-heartbeats": "A waiting pull request receives idle heartbeats until it expires.",
+    "request-waits-for-the-first": "A pull request with both no_wait and expires waits for its first message.",
+    "room-comes-late": "A message that reaches max_deliver no longer counts towards max_ack_pending.",
+    "late-ack": "Acknowledgements arrive for a message that has already reached max_deliver.",
+    "late-ack-of-all": "A consumer with ack policy all receives acks after ack_wait has elapsed.",
+    "new-ack-wait": "An update shortens ack_wait while a message is pending.",
+    "pause-ends": "A pull consumer resumes delivery when its pause ends.",
+    "pause-of-push-ends": "A push consumer resumes delivery when its pause ends.",
+    "pin-ends": "A pinned client loses its pin after priority_timeout elapses.",
+    "pin-is-kept": "A pinned client keeps its pin by pulling before priority_timeout elapses.",
+    "push-heartbeats": "An idle push consumer sends heartbeats.",
+    "start-time": "Consumers start at a time that lies between two publishes.",
+    "unused": "An unused consumer is deleted after its inactive_threshold elapses.",
+    "unused-but-asked": "A waiting pull request keeps a consumer alive beyond its inactive_threshold.",
+    "message-ages": "A consumer's pending and undelivered messages reach the stream's max_age.",
+}
+"""The title of the test case for each scenario."""

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import product, starmap
 from typing import Final
 
+from refjs.conform.families.labels import settings
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -106,7 +107,10 @@ def _atomic(steps: str, config: str, storage: str) -> Case:
     for step in steps.split():
         publish_atomic(trace, "b", step)
     _end(trace)
-    title = f"An atomic batch, {steps}, is published to a stream that is {config}, {storage}."
+    title = (
+        f"An atomic batch with the sequences {steps!r} is published to a {storage} stream with "
+        f"{settings(_CONFIGS[config])}."
+    )
     rules = ("STR-BAT-003", "STR-BAT-004", "STR-BAT-002", "STR-BAT-016")
     return trace.case(f"publish/batches/atomic/{steps}/{config}/{storage}", title, *rules)
 
@@ -117,7 +121,10 @@ def _fast(steps: str, gaps: str, flow: int, config: str, storage: str) -> Case:
         subject = "%.b" if step.startswith("2") else "%.a"
         trace.publish_fast(subject, f"m{step[0]}", f"b.{flow}.{gaps}.{step}")
     _end(trace)
-    title = f"A fast batch, {steps}, flow {flow}, gaps {gaps}, is published to a stream that is {config}, {storage}."
+    title = (
+        f"A fast batch with the messages {steps!r}, flow value {flow} and gap mode {gaps!r} is "
+        f"published to a {storage} stream with {settings(_CONFIGS[config])}."
+    )
     rules = ("STR-FST-004", "STR-FST-005", "STR-FST-006", "STR-FST-002", "STR-FST-003")
     return trace.case(f"publish/batches/fast/{steps}/{gaps}/{flow}/{config}/{storage}", title, *rules)
 
@@ -129,7 +136,10 @@ def _to_the_limit(config: str, size: int) -> Case:
     for sequence in range(1, size + 1):
         publish_atomic(trace, "b", f"{sequence}!" if sequence == size else str(sequence))
     _end(trace)
-    title = f"An atomic batch of {size} is published to a stream that discards new and has room for three."
+    title = (
+        f"An atomic batch of {size} messages is published to a stream with discard policy new and "
+        "room for three messages."
+    )
     return trace.case(f"publish/batches/atomic/brim/{config}/{size}", title, "STR-BAT-002", "STR-LIM-004")
 
 
@@ -147,7 +157,8 @@ def _refused(refusal: str, way: str) -> Case:
         else:
             trace.publish_fast("%.b", f"m{sequence}", f"b.10.{way}.{sequence}.{sequence - 1}", headers=headers)
     _end(trace)
-    title = f"The second message of a batch ({way}) is refused: {refusal}."
+    batch_kind = "an atomic batch" if way == "atomic" else f"a fast batch with gap mode {way!r}"
+    title = f"The second message of {batch_kind} is rejected because of its {next(iter(_REFUSALS[refusal]))} header."
     rule = "STR-BAT-015" if way == "atomic" else "STR-FST-006"
     return trace.case(f"publish/batches/refused/{refusal}/{way}", title, rule)
 
@@ -157,7 +168,9 @@ def _two_at_a_time() -> Case:
     for batch, step in (("b", "1"), ("c", "1"), ("c", "2"), ("b", "2!"), ("c", "3!"), ("b", "1!")):
         publish_atomic(trace, batch, step)
     _end(trace)
-    return trace.case("publish/batches/atomic/two", "Two atomic batches go on side by side.", "STR-BAT-002")
+    return trace.case(
+        "publish/batches/atomic/two", "The messages of two atomic batches are interleaved.", "STR-BAT-002"
+    )
 
 
 def _disabled() -> Case:
@@ -171,5 +184,5 @@ def _disabled() -> Case:
     publish_atomic(trace, "b", "2!")
     trace.publish_fast("%.a", "f", "b.10.fail.2.2")
     _end(trace)
-    title = "Batches are switched on, and off again while they are open."
+    title = "An update enables batch publishing, and a second update disables it while batches are open."
     return trace.case("publish/batches/disabled", title, "STR-BAT-004", "STR-FST-003", "STR-CFG-032", "STR-CFG-033")

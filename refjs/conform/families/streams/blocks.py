@@ -46,6 +46,26 @@ _UPDATES: Final[Sequence[Object]] = (
     {"max_bytes": 40_000},
     {"compression": "s2"},
 )
+_REMOVING: Final = {
+    "nothing": "the initial publishes",
+    "first": "a deletion of the first message",
+    "first-block": "a deletion of the first block",
+    "middle-block": "a deletion of a middle block",
+    "last": "a deletion of the last message",
+    "last-block": "a deletion of the last block",
+    "one-of-each-block": "a deletion of one message per block",
+    "all-but-last": "a deletion of all but the last message",
+    "all": "a full purge",
+    "subject": "a purge of one subject",
+    "newest-of-subject-left": "a purge of one subject that keeps its newest message",
+    "up-to-3": "a purge up to sequence 3",
+    "up-to-4": "a purge up to sequence 4",
+    "keep-1": "a purge that keeps one message",
+    "keep-3": "a purge that keeps three messages",
+    "subject-up-to-5": "a purge of one subject up to sequence 5",
+    "twice": "two purges",
+}
+"""The phrase that describes each removal in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -82,7 +102,7 @@ def _read(name: str) -> Case:
     for pattern in ("%.a", "%.b", "%.*", "%.x.*"):
         trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": pattern})
         trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": pattern, "seq": 3})
-    title = f"Messages in several blocks are read after these were removed: {name}."
+    title = f"Messages are read from a stream with several storage blocks after {_REMOVING[name]}."
     return trace.case(f"streams/blocks/read/{name}", title, "STR-MGET-004", "STR-MGET-005", "STR-INF-002")
 
 
@@ -96,7 +116,7 @@ def _batches(name: str) -> Case:
     ):
         trace.ask("DIRECT.GET.%S", dict(body))
     trace.look()
-    title = f"Many messages of several blocks are read at once after these were removed: {name}."
+    title = f"Batched direct gets read from a stream with several storage blocks after {_REMOVING[name]}."
     return trace.case(f"streams/blocks/batch/{name}", title, "STR-DIR-006", "STR-DIR-010")
 
 
@@ -108,7 +128,7 @@ def _removed_again(name: str, again: str) -> Case:
     trace.publish("%.b", "new", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
     trace.publish("%.b", _LARGE)
     trace.look()
-    title = f"Of several blocks these messages are removed: {name}, and then: {again}."
+    title = f"A stream with several storage blocks is checked after {_REMOVING[name]} and then {_REMOVING[again]}."
     rules = ("STR-PRG-006", "STR-PRG-004", "STR-MDEL-004", "STR-PRG-003")
     return trace.case(f"streams/blocks/remove/{name}+{again}", title, *rules)
 
@@ -125,7 +145,7 @@ def _restarted(name: str, *, kill: bool) -> Case:
     trace.ask("STREAM.PURGE.%S", {"filter": "%.b", "keep": 1})
     trace.look()
     end = "kill" if kill else "restart"
-    title = f"Several blocks are the same after a {end}, and these were removed before: {name}."
+    title = f"A stream with several storage blocks survives a server {end} after {_REMOVING[name]}."
     return trace.case(f"recovery/blocks/{name}/{end}", title, "STR-SEQ-004", "STR-MDEL-006", "STR-INF-002")
 
 
@@ -136,7 +156,7 @@ def _updated(update: Object) -> Case:
     trace.look()
     trace.publish("%.b", _LARGE)
     trace.look()
-    title = f"An update of a stream with several blocks sets {label(update)}."
+    title = f"An update applies the setting {label(update)} to a stream with several storage blocks."
     return trace.case(f"streams/blocks/update/{label(update)}", title, "STR-UPD-007")
 
 
@@ -147,5 +167,5 @@ def _overflowing() -> Case:
         trace.publish(subject, _LARGE)
     trace.look()
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.b"})
-    title = "A stream of several blocks reaches max_bytes, and its oldest messages go."
+    title = "A stream with several storage blocks reaches max_bytes and discards its oldest messages."
     return trace.case("streams/blocks/full", title, "STR-LIM-002", "STR-INF-002")

@@ -7,7 +7,7 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.labels import label
-from refjs.conform.families.streams.shapes import SHAPES, STORAGES
+from refjs.conform.families.streams.shapes import SHAPES, STORAGES, described
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
@@ -71,7 +71,14 @@ def _body(endpoint: str, text: str, rule: str) -> Case:
     trace.ask(endpoint, text=text)
     trace.look()
     path = f"requests/body/{endpoint}/{text or 'empty'}"
-    return trace.case(path, f"{endpoint} gets the body {text!r}.", rule, "STR-API-007", "STR-API-008", "STR-API-009")
+    return trace.case(
+        path,
+        f"A request to the endpoint {endpoint} has the body {text!r}.",
+        rule,
+        "STR-API-007",
+        "STR-API-008",
+        "STR-API-009",
+    )
 
 
 def _without_stream(endpoint: str, rule: str) -> Case:
@@ -81,7 +88,9 @@ def _without_stream(endpoint: str, rule: str) -> Case:
     trace.ask(endpoint, {"name": "%S"})
     trace.ask("STREAM.DELETE.%S")
     path = f"requests/missing/{endpoint}"
-    return trace.case(path, f"{endpoint} is asked where there is no stream.", "STR-INF-006", rule)
+    return trace.case(
+        path, f"A request to the endpoint {endpoint} names a stream that does not exist.", "STR-INF-006", rule
+    )
 
 
 def _name(name: str) -> Case:
@@ -95,7 +104,12 @@ def _name(name: str) -> Case:
     trace.ask(f"STREAM.INFO.{token}")
     trace.ask(f"STREAM.UPDATE.{token}", {**config, "max_msgs": 1})
     trace.ask(f"STREAM.DELETE.{token}")
-    return trace.case(f"requests/names/{label(shown)}", f"A stream is called {shown!r}.", "STR-CFG-001", "STR-CRT-001")
+    return trace.case(
+        f"requests/names/{label(shown)}",
+        f"A client tries to create a stream with the name {shown!r}.",
+        "STR-CFG-001",
+        "STR-CRT-001",
+    )
 
 
 def _not_clustered(endpoint: str) -> Case:
@@ -103,7 +117,7 @@ def _not_clustered(endpoint: str) -> Case:
     trace.ask(endpoint)
     trace.ask(endpoint, {"peer": "x"})
     trace.look()
-    title = f"{endpoint} is asked of a lone server."
+    title = f"A request to the endpoint {endpoint} is sent to a standalone server."
     return trace.case(f"requests/lone/{endpoint}", title, "STR-CLU-001", "ERR-GEN-006")
 
 
@@ -113,5 +127,5 @@ def _snapshot(shape: str, storage: str) -> Case:
     for body in SNAPSHOTS:
         trace.ask("STREAM.SNAPSHOT.%S", body)
     trace.look()
-    title = f"Snapshots are asked of a stream that is {shape}, {storage}."
+    title = f"A client requests snapshots of {described(shape, storage)}."
     return trace.case(f"requests/snapshot/{shape}/{storage}", title, "STR-SNAP-001", "STR-SNAP-003")

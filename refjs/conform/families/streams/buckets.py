@@ -121,6 +121,14 @@ SCENES: Final[Mapping[str, tuple[Scene, tuple[str, ...]]]] = {
     "keep": (_refuse_deletion, ("KV-CFG-002", "STR-MDEL-003")),
     "watch": (_watch, ("KV-WAT-001", "KV-WAT-002")),
 }
+_ACTIONS: Final = {
+    "put-and-get": "put and get keys",
+    "create-and-update": "create and update keys",
+    "delete-and-purge": "delete and purge keys",
+    "keep": "try to remove stored messages",
+    "watch": "watch keys",
+}
+"""The phrase that describes each scenario in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -130,7 +138,7 @@ def cases() -> Iterator[Case]:
         _bucket(trace, storage, history)
         scene(trace)
         trace.look(_BUCKET)
-        title = f"Clients use a bucket that keeps {history} values of a key, {storage}: {name}."
+        title = f"Clients {_ACTIONS[name]} in a key-value bucket with history {history} and {storage} storage."
         yield trace.case(f"buckets/kv/{name}/{history}/{storage}", title, *rules, "KV-STA-001")
     for storage in STORAGES:
         yield _full(storage)
@@ -147,7 +155,7 @@ def _full(storage: str) -> Case:
     _put(trace, "a", "", _PURGE)
     _put(trace, "b", "", _DELETE)
     trace.look(_BUCKET)
-    title = f"Keys of a full bucket, {storage}, get new values."
+    title = f"Clients write keys to a full key-value bucket with {storage} storage."
     return trace.case(f"buckets/kv/full/{storage}", title, "KV-CFG-004", "KV-DEL-003", "STR-LIM-006")
 
 
@@ -158,7 +166,7 @@ def _listed() -> Case:
     trace.ask("STREAM.NAMES", {"subject": f"{_KEYS}>"})
     trace.ask("STREAM.NAMES", {"subject": "$KV.%2.k"})
     trace.ask("STREAM.LIST", {"subject": f"{_KEYS}k"})
-    return trace.case("buckets/kv/listed", "Buckets are found by their subjects.", "KV-CFG-005", "STR-INF-012")
+    return trace.case("buckets/kv/listed", "Key-value buckets are listed by subject.", "KV-CFG-005", "STR-INF-012")
 
 
 def _meta(chunks: int, *, deleted: bool = False) -> str:
@@ -191,7 +199,7 @@ def _object(storage: str) -> Case:
     trace.publish("$O.%.M.bw==", _meta(0, deleted=True), headers={"Nats-Rollup": "sub"})
     trace.ask(f"STREAM.PURGE.{_OBJECTS}", {"filter": "$O.%.C.N1"})
     trace.look(_OBJECTS)
-    title = f"An object is stored, read and deleted, {storage}."
+    title = f"An object is written, read and deleted in an object store with {storage} storage."
     return trace.case(f"buckets/objects/whole/{storage}", title, "OBJ-PUT-001", "OBJ-GET-001", "OBJ-DEL-001")
 
 
@@ -205,5 +213,5 @@ def _sealed(storage: str) -> Case:
     trace.ask(f"STREAM.MSG.DELETE.{_OBJECTS}", {"seq": 1})
     trace.ask(f"STREAM.UPDATE.{_OBJECTS}", sealed)
     trace.look(_OBJECTS)
-    title = f"A store of objects is sealed, {storage}."
+    title = f"An object store with {storage} storage is sealed."
     return trace.case(f"buckets/objects/sealed/{storage}", title, "OBJ-SEAL-001", "STR-UPD-004", "STR-CFG-026")

@@ -108,7 +108,7 @@ def _created(field: str, value: Json, storage: str, rules: tuple[str, ...]) -> C
     trace.create(**{"storage": storage, "allow_direct": True, field: value})
     use(trace)
     name = f"streams/config/{field}={label(value)}/create/{storage}"
-    return trace.case(name, f"A stream is created with {field} {label(value)}, and used.", *rules)
+    return trace.case(name, f"A stream is created and used with the field setting {field}={label(value)}.", *rules)
 
 
 def _updated(field: str, value: Json, rules: tuple[str, ...]) -> Case:
@@ -127,7 +127,9 @@ def _updated(field: str, value: Json, rules: tuple[str, ...]) -> Case:
     trace.publish("%.b", "x")
     trace.look()
     name = f"streams/config/{field}={label(value)}/update"
-    return trace.case(name, f"An update sets {field} to {label(value)}, and another one takes it back.", *rules)
+    return trace.case(
+        name, f"An update applies the stream setting {field}={label(value)}, and a second update reverts it.", *rules
+    )
 
 
 def _refused(field: str, value: Json, rules: tuple[str, ...]) -> Case:
@@ -139,5 +141,7 @@ def _refused(field: str, value: Json, rules: tuple[str, ...]) -> Case:
     trace.update(**{field: value})
     trace.look()
     return trace.case(
-        f"streams/config/{field}={label(value)}/refused", f"No stream can have {field} {label(value)}.", *rules
+        f"streams/config/{field}={label(value)}/refused",
+        f"The server rejects the value {label(value)} for the stream field {field}.",
+        *rules,
     )

@@ -79,7 +79,9 @@ def _created(config: Object, name: str, rules: tuple[str, ...]) -> Case:
         trace.ask("STREAM.NAMES", {"subject": "%.>"})
     else:
         use(trace)
-    return trace.case(f"streams/pairs/{name}", f"A stream is created with {name}, and used.", *rules)
+    return trace.case(
+        f"streams/pairs/{name}", f"A client tries to create and use a stream with the settings {name}.", *rules
+    )
 
 
 def _updated(config: Object, more: Object, name: str, rules: tuple[str, ...]) -> Case:
@@ -94,5 +96,8 @@ def _updated(config: Object, more: Object, name: str, rules: tuple[str, ...]) ->
     trace.update(**more, storage=config["storage"])
     trace.publish("%.a", "z")
     trace.look()
-    title = f"A stream with {label(config)} is updated with {label(more)}, which then stands alone."
+    title = (
+        f"An update adds the setting {label(more)} to a stream with the settings {label(config)}, "
+        "and a second update keeps only the new setting."
+    )
     return trace.case(f"streams/pairs/{name}", title, *rules, "STR-UPD-003", "STR-UPD-002")

@@ -10,7 +10,7 @@ from itertools import product
 from typing import Final, TypeAlias
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.streams.shapes import SHAPES, STORAGES
+from refjs.conform.families.streams.shapes import SHAPES, STORAGES, described
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.types.units import SECOND
 
@@ -18,7 +18,7 @@ Action: TypeAlias = Callable[[TraceBuilder], object]
 
 _ORIGIN: Final = "%S"
 _COPY: Final = "%C"
-_KINDS: Final = ("mirror", "sources")
+_KINDS: Final = {"mirror": "mirror", "sources": "sourcing stream"}
 FORMS: Final[Mapping[str, Object]] = {
     "plain": {},
     "filter": {"filter_subject": "%.a"},
@@ -62,6 +62,18 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "purge-copy-up-to": lambda trace: trace.ask("STREAM.PURGE.%C", {"seq": 4}),
     "delete-origin": lambda trace: trace.ask("STREAM.DELETE.%S"),
 }
+_EVENTS: Final = {
+    "publish": "a publish to its origin",
+    "rollup": "a rollup in its origin",
+    "delete-at-origin": "a message is deleted from its origin",
+    "purge-origin": "its origin is purged",
+    "delete-copy": "one of its own messages is deleted",
+    "purge-copy": "it is purged",
+    "purge-part-of-copy": "one of its subjects is purged",
+    "purge-copy-up-to": "it is purged up to sequence 4",
+    "delete-origin": "its origin is deleted",
+}
+"""The phrase that describes each action in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -106,7 +118,7 @@ def _copy(kind: str, form: str, shape: str, storage: str) -> Case:
         trace.wait(_BEGUN)
     trace.publish("%.a", "next")
     _end(trace)
-    title = f"A {kind.removesuffix('s')}, {form}, copies a stream that is {shape}, {storage}."
+    title = f"A {_KINDS[kind]} with the origin options {form!r} copies from {described(shape, storage)}."
     rules = ("STR-MIR-004", "STR-MIR-014", "STR-MIR-001") if kind == "mirror" else ("STR-SRC-003", "STR-SRC-012")
     return trace.case(f"copies/{kind}/{form}/{shape}/{storage}", title, *rules)
 
@@ -118,7 +130,7 @@ def _configured(kind: str, name: str, storage: str) -> Case:
     trace.rest(_COPY)
     trace.publish("%.a", "next", headers={"Nats-Msg-Id": "1"})
     _end(trace)
-    title = f"A {kind.removesuffix('s')}, {storage}, has {label(CONFIGS[name])}."
+    title = f"A {_KINDS[kind]} uses {storage} storage and the settings {label(CONFIGS[name])}."
     rules = ("STR-MIR-008",) if kind == "mirror" else ("STR-SRC-013",)
     return trace.case(f"copies/{kind}/with-{name}/{storage}", title, *rules)
 
@@ -133,6 +145,6 @@ def _followed(kind: str, name: str, storage: str) -> Case:
     trace.rest(_COPY)
     trace.publish("%.b", "last")
     _end(trace)
-    title = f"A {kind.removesuffix('s')}, {storage}, goes on after this: {name}."
+    title = f"A {_KINDS[kind]} with {storage} storage is checked after {_EVENTS[name]}."
     rules = ("STR-MIR-005", "STR-MIR-008") if kind == "mirror" else ("STR-SRC-004", "STR-SRC-005")
     return trace.case(f"copies/{kind}/after-{name}/{storage}", title, *rules)

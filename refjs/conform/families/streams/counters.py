@@ -65,7 +65,12 @@ def _count(increments: Sequence[str], storage: str) -> Case:
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.look()
     name = f"streams/counters/{label(list(increments))}/{storage}"
-    return trace.case(name, f"A counter, {storage}, gets {', '.join(increments)}.", "STR-CTR-001", "STR-CTR-002")
+    return trace.case(
+        name,
+        f"A counter in a {storage} stream receives the increments {', '.join(map(repr, increments))}.",
+        "STR-CTR-001",
+        "STR-CTR-002",
+    )
 
 
 def _removed(storage: str) -> Case:
@@ -81,7 +86,9 @@ def _removed(storage: str) -> Case:
     trace.publish("%.a", headers=add)
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.look()
-    title = f"A counter, {storage}, goes on from the newest message that is left."
+    title = (
+        f"After messages are removed from a {storage} stream, a counter continues from its newest remaining message."
+    )
     return trace.case(f"streams/counters/removed/{storage}", title, "STR-CTR-001", "STR-CTR-002")
 
 
@@ -97,7 +104,7 @@ def _counted_in_a_batch(storage: str) -> Case:
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.ask("STREAM.MSG.GET.%S", {"seq": 2})
     trace.look()
-    title = f"An atomic batch adds to the same counter several times, {storage}."
+    title = f"An atomic batch increments the same counter several times in a {storage} stream."
     return trace.case(f"streams/counters/batch/{storage}", title, "STR-CTR-001", "STR-BAT-015")
 
 
@@ -115,7 +122,10 @@ def _summed_up(storage: str) -> Case:
     trace.rest("%C")
     for seq in range(1, 6):
         trace.ask("STREAM.MSG.GET.%C", {"seq": seq})
-    title = f"A counter, {storage}, adds up those of an origin, and what clients add."
+    title = (
+        f"A counter in a {storage} stream sums the counters of its source stream and the increments "
+        "that clients publish."
+    )
     return trace.case(f"streams/counters/summed-up/{storage}", title, "STR-CTR-004")
 
 
@@ -128,7 +138,7 @@ def _fire(name: str, storage: str) -> Case:
     trace.rest(ms=_FIRING)
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.s"})
-    title = f"A schedule that is due, {name}, {storage}, publishes to its target and is gone."
+    title = f"An overdue schedule (variant {name!r}) in a {storage} stream publishes to its target and is then removed."
     return trace.case(f"streams/schedules/fire/{name}/{storage}", title, "STR-SCH-005", "STR-SCH-006")
 
 
@@ -140,5 +150,5 @@ def _schedule(pattern: str) -> Case:
     trace.publish("%.s", "x", headers={**headers, "Nats-Schedule-Time-Zone": "UTC"})
     trace.publish("%.c", headers={"Nats-Schedule-Next": "purge", "Nats-Scheduler": "%.s"})
     trace.look()
-    title = f"A message has the schedule {pattern}, and is cancelled."
+    title = f"A client publishes a message with the schedule {pattern!r} and then cancels the schedule."
     return trace.case(f"streams/schedules/{pattern}", title, "STR-SCH-001", "STR-SCH-002", "STR-SCH-008")

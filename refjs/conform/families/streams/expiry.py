@@ -11,7 +11,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
-from refjs.conform.families.labels import label
+from refjs.conform.families.labels import label, settings
 from refjs.conform.families.streams.retention import fetch
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
@@ -47,6 +47,14 @@ _WITH_AGE: Final[Sequence[Object]] = (
     {"no_ack": True},
 )
 _TTLS: Final = ("1", "1s", "1999ms", "2", "never")
+_REMOVING: Final = {
+    "nothing": "a stream info request",
+    "delete-first": "a deletion of the first message",
+    "delete-last": "a deletion of the last message",
+    "purge": "a full purge",
+    "purge-subject": "a purge of one subject",
+}
+"""The phrase that describes each removal in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -89,7 +97,7 @@ def _aged(retention: str, name: str) -> Case:
     trace.publish("%.a", "new")
     fetch(trace, "C", 2)
     trace.look()
-    title = f"Messages of a stream with retention {retention} reach max_age after this: {name}."
+    title = f"Messages reach max_age in a stream with {retention} retention after {_REMOVING[name]}."
     return trace.case(f"expiry/age/{retention}/{name}", title, "STR-LIM-010", "STR-LIM-011", "STR-RET-008")
 
 
@@ -102,7 +110,7 @@ def _aged_with(config: Object) -> Case:
     trace.look()
     trace.publish("%.a", "new")
     trace.look()
-    title = f"Messages of a stream with {label(config)} reach max_age."
+    title = f"Messages reach max_age in a stream with the settings {label(config)}."
     return trace.case(f"expiry/age/{label(config)}", title, "STR-LIM-010", "STR-LIM-009", "STR-LIM-011")
 
 
@@ -118,7 +126,7 @@ def _age_changed(change: Object) -> Case:
     trace.update(max_age=_AGE)
     trace.wait(_OVER)
     trace.look()
-    title = f"An update sets {label(change)} while messages grow old."
+    title = f"An update applies the settings {label(change)} before the stream's messages reach max_age."
     return trace.case(f"expiry/age/update/{label(change)}", title, "STR-UPD-007", "STR-LIM-010")
 
 
@@ -134,7 +142,7 @@ def _with_ttl(ttl: str, storage: str, config: Object) -> Case:
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
     trace.publish("%.b", "new", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
     trace.look()
-    title = f"Messages have the TTL {ttl} in a stream with {label(config)}, {storage}."
+    title = f"Messages with the TTL {ttl!r} are published to a {storage} stream with {settings(config)}."
     rules = ("STR-TTL-004", "STR-SDM-001", "STR-SDM-004") if "subject_delete_marker_ttl" in config else ("STR-TTL-004",)
     return trace.case(f"expiry/ttl/{ttl}/{label(config)}/{storage}", title, *rules, "STR-TTL-001")
 
@@ -147,7 +155,7 @@ def _ttl_beside_age(ttl: str, location: int, storage: str) -> Case:
         trace.publish(subject, "x", headers={"Nats-TTL": ttl} if number == location else None)
     trace.wait(_TTL_OVER)
     trace.look()
-    title = f"One message of a stream with max_age has the TTL {ttl}, {storage}."
+    title = f"One message has the TTL {ttl!r} in a {storage} stream that also sets max_age."
     return trace.case(f"expiry/ttl-and-age/{ttl}/{location}/{storage}", title, "STR-LIM-010", "STR-TTL-004")
 
 
@@ -159,7 +167,7 @@ def _marked_by_age() -> Case:
     trace.wait(_OVER)
     trace.look()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
-    title = "The last message of each subject reaches max_age and leaves a marker."
+    title = "The last message of each subject reaches max_age and is replaced by a delete marker."
     return trace.case("expiry/markers", title, "STR-SDM-001", "STR-SDM-003")
 
 
@@ -176,7 +184,10 @@ def _window(name: str, storage: str) -> Case:
     trace.publish("%.a", "later", headers={"Nats-Msg-Id": "1"})
     trace.publish("%.a", "later", headers={"Nats-Msg-Id": "2"})
     trace.look()
-    title = f"IDs are repeated within duplicate_window and after it, {storage}, after this: {name}."
+    title = (
+        f"After {_REMOVING[name]}, a client repeats message IDs inside and outside the duplicate "
+        f"window of a {storage} stream."
+    )
     return trace.case(f"expiry/duplicates/{name}/{storage}", title, "STR-DUP-002", "STR-DUP-001", "STR-PRG-009")
 
 
@@ -188,7 +199,7 @@ def _window_changed(config: Object) -> Case:
     trace.wait(_OVER)
     trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
     trace.look()
-    title = f"An update sets {label(config)} while an ID is known."
+    title = f"An update applies the setting {label(config)} while a message ID is still in the duplicate window."
     return trace.case(f"expiry/duplicates/update/{label(config)}", title, "STR-DUP-006", "STR-DUP-002")
 
 
@@ -200,5 +211,5 @@ def _window_grows_too_late(storage: str) -> Case:
     trace.update(duplicate_window=100 * _SHORT_WINDOW, storage=storage)
     trace.publish("%.a", "again", headers={"Nats-Msg-Id": "1"})
     trace.look()
-    title = "An ID whose window has passed does not come back when the window grows."
+    title = "Enlarging the duplicate window does not restore a message ID that has already expired."
     return trace.case(f"expiry/duplicates/update-too-late/{storage}", title, "STR-DUP-006")

@@ -88,6 +88,6 @@ def _history(names: list[str], storage: str) -> Case:
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.*"})
     history = ",".join(names)
-    title = f"These changes follow one another, {storage}: {', '.join(names)}."
+    title = f"A {storage} stream undergoes this sequence of publishes and removals: {', '.join(names)}."
     rules = ("STR-INF-002", "STR-MDEL-004", "STR-PRG-003", "STR-PRG-007", "STR-ROL-001")
     return trace.case(f"streams/histories/{history}/{storage}", title, *rules)

@@ -19,6 +19,7 @@ _OVERHEAD: Final = {"memory": 16, "file": 30}
 """The bytes that each stored message counts in addition to its subject and payload (STR-INF-007)."""
 _BLOCK: Final = len("NATS/1.0\r\nX: y\r\n\r\n")
 _ROOMS: Final = (-1, 0, 1)
+_SIZES: Final = {-1: "one byte below", 0: "equal to", 1: "one byte above"}
 _LIMITS: Final[Mapping[str, Sequence[Json]]] = {
     "max_msgs": (1, 3),
     "max_msgs_per_subject": (1, 2),
@@ -79,7 +80,7 @@ def _count(field: str, limit: int, storage: str, discard: str) -> Case:
     trace.publish("%.a", "none")
     _bounds(trace)
     name = f"streams/limits/{field}={limit}/{discard}/{storage}"
-    title = f"A stream, {storage}, with {field} {limit} and discard {discard} gets one message too many."
+    title = f"A publish exceeds the limit {field}={limit} of a {storage} stream with discard policy {discard}."
     return trace.case(name, title, *_rules(field, discard), "STR-LIM-009")
 
 
@@ -104,7 +105,10 @@ def _bytes(room: int, storage: str, discard: str, *, block: bool) -> Case:
     trace.publish("%.b", "x" * (2 * size + room))
     _bounds(trace)
     name = f"streams/limits/max_bytes{room:+d}/{discard}/{storage}{'/headers' if block else ''}"
-    title = f"A limit of bytes leaves room for two messages and {room} bytes, {storage}, discard {discard}."
+    title = (
+        f"A {storage} stream with discard policy {discard} has a max_bytes limit {_SIZES[room]} the "
+        "size of two messages."
+    )
     rules = ("STR-LIM-002", "STR-SEQ-003") if discard == "old" else ("STR-LIM-005",)
     return trace.case(name, title, *rules, "STR-INF-007")
 
@@ -121,7 +125,10 @@ def _makes_room(room: int, storage: str, discard: str) -> Case:
     trace.publish("%.c", "")
     _bounds(trace)
     name = f"streams/limits/replace{room:+d}/{discard}/{storage}"
-    title = f"In a full stream, {storage}, a message replaces one that is {room} bytes smaller."
+    title = (
+        f"In a full {storage} stream, a message replaces another message, and the new size is "
+        f"{_SIZES[room]} the old size."
+    )
     return trace.case(name, title, "STR-LIM-006", "STR-LIM-003", "KV-CFG-004")
 
 
@@ -132,7 +139,7 @@ def _size(room: int, storage: str) -> Case:
     trace.publish("%.a", "x" * (_BLOCK + 5))
     trace.publish("%.a", "x" * (_BLOCK + 5 + room))
     _bounds(trace)
-    title = f"A message has {-room} bytes more than max_msg_size, headers included, {storage}."
+    title = f"A {storage} stream receives a message whose size, including headers, is {_SIZES[-room]} max_msg_size."
     return trace.case(f"streams/limits/max_msg_size{room:+d}/{storage}", title, "STR-CFG-011", "STR-PUB-007")
 
 
@@ -152,7 +159,12 @@ def _pair(config: Object) -> Case:
     trace.publish("%.b", "yyy")
     trace.publish("%.a", "z", headers={"Nats-Rollup": "sub"})
     _bounds(trace)
-    return trace.case(f"streams/limits/pairs/{name}", f"A stream has {name}.", "STR-LIM-008", *_pair_rules(config))
+    return trace.case(
+        f"streams/limits/pairs/{name}",
+        f"Messages are published to a stream that combines the settings {name}.",
+        "STR-LIM-008",
+        *_pair_rules(config),
+    )
 
 
 def _pair_rules(config: Object) -> tuple[str, ...]:
@@ -181,5 +193,5 @@ def _updates() -> Iterator[Case]:
         trace.publish("%.a", "newer")
         _bounds(trace)
         name = "+".join(f"{field}={value}" for field, value in limit.items())
-        title = f"An update gives {name} to a stream, {storage}, that has more and discards {discard}."
+        title = f"An update applies the limit {name} to a populated {storage} stream with discard policy {discard}."
         yield trace.case(f"streams/limits/update/{name}/{discard}/{storage}", title, "STR-UPD-007", "STR-LIM-008")

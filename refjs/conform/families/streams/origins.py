@@ -62,7 +62,7 @@ def _asked(name: str, config: Object) -> Case:
     trace = TraceBuilder()
     trace.create()
     _create(trace, config)
-    title = "A stream is refused whose origins are told wrongly."
+    title = "The server rejects a stream with an invalid mirror or source configuration."
     return trace.case(f"copies/refused/{name}", title, "STR-MIR-013", "STR-SRC-014")
 
 
@@ -71,7 +71,7 @@ def _circle(back: Object) -> Case:
     trace.create()
     _create(trace, {"subjects": ["c%.>"], **_copying("sources", {"filter_subject": "%.a"})})
     trace.update(sources=[{"name": _COPY, **back}], duplicate_window=MINUTE)
-    title = "Two streams are sources of each other only where no subject goes round."
+    title = "Two streams may source from each other only if their filters prevent a message loop."
     return trace.case(f"copies/circle/{label(back)}", title, "STR-SRC-009")
 
 
@@ -85,7 +85,7 @@ def _by_own_consumer(kind: str) -> Case:
     trace.rest(_COPY, _RETRIED)
     publish(trace, "ab")
     trace.rest(_COPY)
-    title = "A copy gets what the consumer delivers that somebody has made for it."
+    title = "A mirror or source receives the messages of a consumer that the user created for it."
     return trace.case(f"copies/{kind}/by-own-consumer", title, "STR-SRC-014")
 
 
@@ -98,5 +98,5 @@ def _without_room() -> Case:
     trace.ask(f"STREAM.PURGE.{_COPY}")
     trace.rest(_COPY, 4 * _RETRIED)
     trace.ask(f"STREAM.MSG.GET.{_COPY}", {"seq": 3})
-    title = "A stream with sources that has no room waits, and goes on with the same message."
+    title = "A full stream pauses sourcing, and resumes with the same message after space is freed."
     return trace.case("copies/sources/without-room", title, "STR-SRC-010")

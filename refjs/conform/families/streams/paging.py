@@ -34,5 +34,5 @@ def _page(endpoint: str, body: Object) -> Case:
     trace.ask(endpoint, body)
     trace.look()
     kind = endpoint.removesuffix(".%S")
-    title = f"{kind} is asked for its page from offset {body['offset']}."
+    title = f"A request to the endpoint {kind} specifies the page offset {body['offset']}."
     return trace.case(f"paging/{kind}/{body['offset']}", title, "STR-API-014", "STR-INF-005")

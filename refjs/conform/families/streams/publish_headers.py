@@ -73,6 +73,17 @@ _LAST_ID: Final = "Nats-Expected-Last-Msg-Id"
 """In a fast batch, nats-server forgets that this header caused a rejection (docs/divergences.md)."""
 _BATCHING: Final[Mapping[str, Json]] = {**ALLOWING, "allow_atomic": True}
 _FAST: Final[Mapping[str, Json]] = {**ALLOWING, "allow_batched": True}
+_FEATURES: Final = {
+    "plain": "with default settings",
+    "allowing": "that allows rollups and message TTLs",
+    "scheduling": "that allows message schedules",
+    "counting": "of counters",
+    "full": "that is full",
+    "marking": "with delete markers",
+    "marking-last": "with delete markers and one message per subject",
+    "unwanted": "with interest retention and no consumers",
+}
+"""The phrase that describes each stream configuration in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -120,7 +131,9 @@ def _alone(name: str, value: str, stream: str, rules: tuple[str, ...]) -> Case:
     trace.publish("%.a", headers={name: value})
     _check(trace)
     path = f"publish/headers/{name}={label(value)}/{stream}"
-    return trace.case(path, f"A {stream} stream gets messages with the header {name}: {value!r}.", *rules)
+    return trace.case(
+        path, f"Messages with the header {name} set to {value!r} are published to a stream {_FEATURES[stream]}.", *rules
+    )
 
 
 def _to_pattern(subject: str, name: str, value: str) -> Case:
@@ -129,7 +142,7 @@ def _to_pattern(subject: str, name: str, value: str) -> Case:
     trace.publish(subject, "five", headers={name: value})
     trace.publish(subject, "six")
     _check(trace)
-    title = f"A message with the header {name}: {value!r} is published to the pattern {subject}."
+    title = f"A message with the header {name} set to {value!r} is published to the wildcard subject {subject}."
     return trace.case(f"publish/patterns/{subject}/{name}={label(value)}", title, "STR-PUB-007", *HEADERS[name].rules)
 
 
@@ -145,7 +158,7 @@ def _in_pair(first: str, second: str) -> Case:
     trace.publish("%.a", headers={first: one.values[-1], second: other.values[0]})
     trace.publish("%.b", "seven", headers={first: one.values[0], second: other.values[-1]})
     _check(trace)
-    title = f"Messages have the headers {first} and {second}."
+    title = f"Published messages combine the headers {first} and {second}."
     return trace.case(f"publish/pairs/{first}+{second}", title, "STR-PUB-007", one.rules[0], other.rules[0])
 
 
@@ -161,7 +174,7 @@ def _in_atomic_batch(name: str, value: str, location: int, rules: tuple[str, ...
         trace.publish("%.b" if sequence == 3 else "%.a", f"b{sequence}", headers=headers)  # noqa: PLR2004
     _check(trace)
     path = f"publish/atomic/{name}={label(value)}/{location}"
-    title = f"Message {location} of an atomic batch has the header {name}: {value!r}."
+    title = f"Message {location} of an atomic batch has the header {name} set to {value!r}."
     return trace.case(path, title, "STR-BAT-015", *rules, "STR-BAT-006")
 
 
@@ -173,5 +186,5 @@ def _in_fast_batch(name: str, value: str, rules: tuple[str, ...]) -> Case:
     trace.publish_fast("%.a", "f3", "b.10.fail.3.2")
     _check(trace)
     path = f"publish/fast/{name}={label(value)}"
-    title = f"A message of a fast batch has the header {name}: {value!r}."
+    title = f"A message in a fast batch has the header {name} set to {value!r}."
     return trace.case(path, title, "STR-FST-005", "STR-FST-007", *rules)

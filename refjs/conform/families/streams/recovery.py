@@ -11,7 +11,7 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import create_consumer
 from refjs.conform.families.streams.retention import fetch
-from refjs.conform.families.streams.shapes import SHAPES
+from refjs.conform.families.streams.shapes import SHAPES, described
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _QUIET: Final = 240
@@ -25,6 +25,15 @@ _STREAMS: Final[Mapping[str, Object]] = {
     "counting": {"allow_msg_counter": True},
     "sealed": {},
 }
+_NOUNS: Final = {
+    "interest": "An interest stream",
+    "workqueue": "A work-queue stream",
+    "replacing": "A stream that keeps one message per subject",
+    "ttl": "A stream with message TTLs",
+    "counting": "A counter stream",
+    "sealed": "A sealed stream",
+}
+"""The phrase that describes each stream configuration in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -54,7 +63,7 @@ def _shaped(shape: str, end: str) -> Case:
     trace.publish("%.b", "new", headers={"Nats-Expected-Last-Msg-Id": "1"})
     trace.ask("STREAM.PURGE.%S", {"filter": "%.b", "keep": 1})
     trace.look()
-    title = f"A stream that is {shape} is the same after a {end}."
+    title = f"A server {end} preserves the state of {described(shape, 'file')}."
     return trace.case(f"recovery/{shape}/{end}", title, "STR-SEQ-004", "STR-DUP-004", "STR-MDEL-006", "STR-EXP-006")
 
 
@@ -77,7 +86,12 @@ def _used(name: str, end: str) -> Case:
     trace.publish("%.a", "" if name == "counting" else "y", headers=headers)
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.look()
-    return trace.case(f"recovery/{name}/{end}", f"A {name} stream goes on after a {end}.", "STR-SEQ-004", "STR-TTL-006")
+    return trace.case(
+        f"recovery/{name}/{end}",
+        f"{_NOUNS[name]} behaves correctly after a server {end}.",
+        "STR-SEQ-004",
+        "STR-TTL-006",
+    )
 
 
 def _in_memory() -> Case:
@@ -89,4 +103,6 @@ def _in_memory() -> Case:
     trace.create()
     trace.publish("%.a", "y")
     trace.look()
-    return trace.case("recovery/memory", "A stream in memory is gone after a restart.", "STR-SEQ-004")
+    return trace.case(
+        "recovery/memory", "A stream with memory storage no longer exists after a server restart.", "STR-SEQ-004"
+    )

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from refjs.conform.families.labels import label
-from refjs.conform.families.streams.shapes import SHAPES, STORAGES
+from refjs.conform.families.streams.shapes import SHAPES, STORAGES, described
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder
 
@@ -212,7 +212,7 @@ def _expect(shape: str, storage: str, header: str) -> Case:
         trace.publish("%.b", guess, headers={header: guess})
     trace.look()
     path = f"streams/requests/{header}/{shape}/{storage}"
-    title = f"Publishers of a stream that is {shape}, {storage}, guess {header}."
+    title = f"Messages with right and wrong values of the header {header} are published to {described(shape, storage)}."
     return trace.case(path, title, "STR-EXP-003" if header == _SUBJECT_SEQUENCE else "STR-EXP-002")
 
 
@@ -227,7 +227,7 @@ def _unchanged(shape: str, storage: str) -> Case:
     trace.publish("%.b", "next")
     trace.update(storage=storage, allow_direct=True)
     trace.look()
-    title = f"A stream that is {shape}, {storage}, is created again, and updated to what it is."
+    title = f"Create and update requests repeat the current configuration of {described(shape, storage)}."
     return trace.case(f"streams/requests/again/{shape}/{storage}", title, "STR-CRT-003", "STR-UPD-010", "STR-INF-002")
 
 
@@ -237,7 +237,12 @@ def _read(shape: str, storage: str, name: str, reading: Reading) -> Case:
     for body in reading.bodies:
         trace.ask(reading.endpoint, body)
     path = f"streams/requests/{name}/{shape}/{storage}"
-    return trace.case(path, f"{name.capitalize()} requests read a stream that is {shape}, {storage}.", *reading.rules)
+    return trace.case(
+        path,
+        f"Requests to the endpoint {reading.endpoint.removesuffix('.%S')} (request set {name!r}) "
+        f"read from {described(shape, storage)}.",
+        *reading.rules,
+    )
 
 
 def _delete(shape: str, storage: str, seq: int) -> Case:
@@ -250,7 +255,7 @@ def _delete(shape: str, storage: str, seq: int) -> Case:
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.b"})
     trace.look()
     path = f"streams/requests/delete-{seq}/{shape}/{storage}"
-    title = f"Sequence {seq} is deleted twice from a stream that is {shape}, {storage}."
+    title = f"A client sends two delete requests for sequence {seq} to {described(shape, storage)}."
     return trace.case(path, title, "STR-MDEL-004", "STR-MDEL-002", "STR-INF-002")
 
 
@@ -263,7 +268,10 @@ def _purge(shape: str, storage: str, body: Json) -> Case:
     trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": "%.b"})
     trace.look()
     path = f"streams/requests/purge={label(body)}/{shape}/{storage}"
-    title = f"A stream that is {shape}, {storage}, is purged with {label(body)}."
+    title = (
+        f"A purge request with {'no body' if body is None else 'the body ' + label(body)} is sent "
+        f"to {described(shape, storage)}."
+    )
     return trace.case(path, title, *_purge_rules(body), "STR-INF-002")
 
 

@@ -86,6 +86,13 @@ LEAVING: Final[Mapping[str, Leaving]] = {
 }
 CONSUMERS: Final = {"one": (), "filtered": ("%.a",), "two": ("%.a", "%.b"), "none": None}
 """The filters of each set of consumers. An empty tuple means one unfiltered consumer, and None means no consumer."""
+_CONSUMER_SETS: Final = {
+    "one": "one unfiltered consumer",
+    "filtered": "one filtered consumer",
+    "two": "two filtered consumers",
+    "none": "no consumers",
+}
+"""The phrase that describes each set of consumers in the title of a test case."""
 
 
 def cases() -> Iterator[Case]:
@@ -128,7 +135,7 @@ def _leave(name: str, leaving: Leaving, retention: str, consumers: str, storage:
     if consumers != "none" and name != "purge-pending":  # After that purge, the scan position is nondeterministic.
         trace.ask("CONSUMER.INFO.%S.C")
     path = f"streams/retention/{retention}/{name}/{consumers}/{storage}"
-    title = f"{name.capitalize()} takes messages from a stream with retention {retention} and consumers: {consumers}."
+    title = f"The operation {name!r} is applied to a stream with {retention} retention and {_CONSUMER_SETS[consumers]}."
     return trace.case(path, title, *_RULES[retention], "STR-INF-002")
 
 
@@ -157,7 +164,11 @@ def _acked_by_both(retention: str, storage: str) -> Case:
     trace.ask("CONSUMER.DELETE.%S.D")
     trace.look()
     path = f"streams/retention/{retention}/two-acks/{storage}"
-    return trace.case(path, f"Two consumers acknowledge the same messages, retention {retention}.", *_RULES[retention])
+    return trace.case(
+        path,
+        f"Two consumers try to acknowledge the same messages in a stream with {retention} retention.",
+        *_RULES[retention],
+    )
 
 
 def _late_consumer(retention: str, storage: str) -> Case:
@@ -175,7 +186,11 @@ def _late_consumer(retention: str, storage: str) -> Case:
     fetch(trace, "D", 3)
     trace.look()
     path = f"streams/retention/{retention}/late-consumer/{storage}"
-    return trace.case(path, f"A consumer comes after messages, retention {retention}.", *_RULES[retention])
+    return trace.case(
+        path,
+        f"A consumer is created after messages were published to a stream with {retention} retention.",
+        *_RULES[retention],
+    )
 
 
 def _sampled(retention: str, storage: str, policy: str) -> Case:
@@ -190,5 +205,5 @@ def _sampled(retention: str, storage: str, policy: str) -> Case:
     trace.look()
     trace.ask("CONSUMER.INFO.%S.C")
     path = f"streams/retention/{retention}/ack-policy-{policy}/{storage}"
-    title = f"A consumer with ack policy {policy} reads a stream with retention {retention}."
+    title = f"A consumer with ack policy {policy} reads from a stream with {retention} retention."
     return trace.case(path, title, *_RULES[retention], "STR-RET-007")

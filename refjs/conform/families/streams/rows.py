@@ -72,7 +72,7 @@ def _changed(change: str, gaps: str, storage: str, start: str) -> Case:
     pull(trace, 6, no_wait=True)
     info(trace)
     trace.ask("DIRECT.GET.%S", {"seq": 3, "batch": 8, "next_by_subj": "%.a"})
-    title = "A stream with many messages loses some at once, and a consumer begins inside of it."
+    title = "A consumer starts in the middle of a stream from which many messages may have been removed at once."
     return trace.case(f"streams/rows/{change}/{gaps}/{storage}/{start}", title, "STR-PRG-002", "CON-POS-009")
 
 
@@ -85,7 +85,7 @@ def _left_by_a_consumer(storage: str) -> Case:
     trace.ask("CONSUMER.DELETE.%S.C")
     trace.rest()
     info(trace, "D")
-    title = "An interest stream lets the many messages go that only a deleted consumer wanted."
+    title = "An interest stream removes all messages that only a deleted consumer needed."
     return trace.case(f"streams/rows/consumer-deleted/{storage}", title, "STR-RET-006")
 
 
@@ -99,5 +99,5 @@ def _turned_to_interest(storage: str) -> Case:
     trace.update(storage=storage, retention="interest")
     trace.rest()
     info(trace)
-    title = "A stream that turns to interest retention lets the many messages go that were acknowledged."
+    title = "A stream that is updated to interest retention removes all messages that were already acknowledged."
     return trace.case(f"streams/rows/turned-to-interest/{storage}", title, "STR-UPD-008")

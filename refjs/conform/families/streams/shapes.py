@@ -79,3 +79,26 @@ SHAPES: Final[Mapping[str, Shape]] = {
     "limited": _configured(max_msgs=3),
     "last-of-each": _configured(max_msgs_per_subject=1),
 }
+_DESCRIPTIONS: Final = {
+    "empty": "that is empty",
+    "one": "with one message",
+    "full": "with six messages",
+    "gapped": "with gaps in its sequence numbers",
+    "without-first": "whose first message was deleted",
+    "without-last": "whose last message was deleted",
+    "ends-only": "in which only the first and last messages remain",
+    "deleted-one-by-one": "whose messages were all deleted individually",
+    "purged": "that was purged",
+    "purged-subject": "in which one subject was purged",
+    "moved-on": "that was purged beyond its last sequence",
+    "went-on": "that received new messages after a purge",
+    "starting-at-10": "that starts at sequence 10",
+    "limited": "that has reached max_msgs",
+    "last-of-each": "that keeps one message per subject",
+}
+"""The phrase that describes each stream shape in the title of a test case."""
+
+
+def described(shape: str, storage: str) -> str:
+    """Return a noun phrase for the title of a test case, such as ``a file stream that was purged``."""
+    return f"a {storage} stream {_DESCRIPTIONS[shape]}"

@@ -90,7 +90,7 @@ def _overlap(first: str, second: str) -> Case:
     trace.ask("STREAM.NAMES", {"subject": first, "offset": 1})
     trace.look("%T")
     trace.look()
-    title = f"A stream takes {first}, and another one wants {second}."
+    title = f"One stream has the subject {first}, and a second stream requests the subject {second}."
     return trace.case(f"streams/subjects/{first}+{second}", title, "STR-CRT-005", "STR-INF-012", "STR-CFG-003")
 
 
@@ -105,7 +105,7 @@ def _transform(source: str, destination: str, storage: str) -> Case:
         trace.publish(subject, "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
     trace.look()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.z.>"})
-    title = f"A stream renames {source or 'nothing'} to {destination or 'nothing'}."
+    title = f"A stream has a subject transform from the source {source!r} to the destination {destination!r}."
     name = f"streams/transforms/{source}->{destination}"
     return trace.case(name, title, "STR-TRF-002", "STR-TRF-001", "STR-TRF-005", "STR-CFG-023")
 
@@ -124,6 +124,6 @@ def _republish(republish: Object, storage: str) -> Case:
     trace.update(storage=storage, allow_rollup_hdrs=True)
     trace.publish("%.a", "silent")
     trace.look()
-    title = f"A stream republishes: {label(republish)}."
+    title = f"A stream has the republish configuration {label(republish)}."
     name = f"streams/republish/{label(republish)}"
     return trace.case(name, title, "STR-RPB-001", "STR-RPB-002", "STR-RPB-003", "STR-CFG-024")
