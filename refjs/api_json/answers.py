@@ -67,13 +67,13 @@ def refusal(kind: str, error: ApiError) -> bytes:
 
 
 def rescue_refusal(error: ApiError, server: str, server_id: str) -> bytes:
-    """Encode the error response of a server that rejects a request to lower the metadata quorum (CLU-MET-010)."""
+    """Encode the error response to a request to lower the quorum size of the meta group (CLU-MET-010)."""
     named = f',"server":{quote(server)},"server_id":{quote(server_id)}'
     return _answer("meta_rescue_response", f',"error":{error.to_json()}{named}')
 
 
 def rescued(server: str, server_id: str, before: int, quorum: int) -> bytes:
-    """Encode the response of a server that has lowered the metadata quorum (CLU-MET-010)."""
+    """Encode the response which confirms that the meta group's quorum size was lowered (CLU-MET-010)."""
     members = f',"server":{quote(server)},"server_id":{quote(server_id)},"prev_quorum":{before},"new_quorum":{quorum}'
     return _answer("meta_rescue_response", members)
 
@@ -145,7 +145,7 @@ def stream_names(page: Page, names: list[str]) -> bytes:
 
 
 def stream_list_item(info: StreamInfo, profile: Profile) -> bytes:
-    """Encode one stream for a STREAM.LIST response, with only its stored metadata (STR-CFG-037)."""
+    """Encode one stream for a STREAM.LIST response, without the server version in its metadata (STR-CFG-037)."""
     return f"{{{_stream(info, None if profile.versioned_assets else profile)}}}".encode()
 
 
@@ -202,7 +202,7 @@ def consumer_names(page: Page, names: list[str]) -> bytes:
 
 
 def consumer_list(page: Page, infos: list[ConsumerInfo]) -> bytes:
-    """Encode one page of a CONSUMER.LIST response, with only the stored metadata of each consumer (CON-API-015)."""
+    """Encode one page of a CONSUMER.LIST response, without the server version in the metadata (CON-API-015)."""
     shown = ",".join([f"{{{consumer_members(info)}}}" for info in infos])
     return _answer("consumer_list_response", f'{_page(page)},"consumers":[{shown}]')
 
@@ -256,7 +256,7 @@ def _domain(domain: str) -> str:
 
 
 def _alternates(info: StreamInfo, domain: str) -> str:
-    """Encode the ``alternates`` field, which lists the streams that offer the same messages (STR-INF-014)."""
+    """Encode the ``alternates`` field, which lists a stream and its mirrors (STR-INF-014)."""
     if info.cluster is None or not info.alternates:
         return ""
     where = f'{_domain(domain)},"cluster":{quote(info.cluster.cluster)}'

@@ -52,7 +52,10 @@ class _Counts(Kind):
 
 @final
 class _ByName(Kind):
-    """A JSON object whose values are structs, decoded to a list of records that each store their name in ``key``."""
+    """A JSON object whose values are structs.
+
+    The JSON object is decoded to a list of records, and each record stores its JSON key in the field ``key``.
+    """
 
     def __init__(self, element: Struct) -> None:
         super().__init__(f"map[uint64]*{element.go_type}")

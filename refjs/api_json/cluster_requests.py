@@ -26,14 +26,20 @@ _RESCUE: Final = Struct("server.JSApiMetaRescueRequest", {"quorum_needed": INT})
 @final
 @dataclass(frozen=True, slots=True)
 class MoveRequest:
-    """A request to move a stream replica from ``server`` (any server if empty) to a server that has ``tags``."""
+    """A request to move a stream replica to a server that has the given ``tags``.
+
+    ``server`` names the server that currently holds the replica. If ``server`` is empty, any replica may be moved.
+    """
 
     server: str
     tags: list[str]
 
 
 def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
-    """Decode the new leader's placement from a step-down request; an empty body allows any server (CLU-CHG-006)."""
+    """Decode the requested placement of the new leader from a step-down request (CLU-CHG-006).
+
+    If the step-down request has an empty body, any server may become the new leader.
+    """
     record = decode_optional(body, _STEP_DOWN, profile)
     if isinstance(record, ApiError):
         return record

@@ -1,8 +1,9 @@
 """JSON encoding of stream and consumer configurations for API responses (STR-CFG-040).
 
-The field names, the field order and the omitted fields match nats-server. If the caller passes a version profile, the
-server version and API level are added to the metadata. List responses pass no profile, so they contain only the stored
-metadata (STR-CFG-037, CON-CFG-025).
+The field names, the field order and the omitted fields match nats-server. If the caller passes the profile of an
+emulated nats-server release, the server version and API level are added to the configuration's metadata. Stream and
+consumer list responses contain only the stored metadata, without the server version and API level (STR-CFG-037,
+CON-CFG-025).
 """
 
 from __future__ import annotations
@@ -136,7 +137,7 @@ def _add_newer_settings(members: Members, config: ConsumerConfig) -> None:
 
 
 def _metadata(stored: dict[str, str], profile: Profile | None) -> dict[str, str]:
-    """Return the metadata for a response, adding the server version and API level if ``profile`` reports them."""
+    """Return the stored metadata, plus the server version and API level if the emulated release reports them."""
     if profile is None or not profile.versioned_assets:
         return stored
     return {**stored, "_nats.ver": profile.release, "_nats.level": str(profile.api_level)}

@@ -137,7 +137,8 @@ def decode_consumer_page(body: bytes, profile: Profile) -> int | ApiError:
 def decode_consumer_pause(body: bytes, profile: Profile) -> Nanos | ApiError | None:
     """Decode the pause deadline from a CONSUMER.PAUSE request (CON-PAU-001, STR-API-010).
 
-    A result of None means that the consumer should resume. A request body that is not JSON also resumes the consumer.
+    Return None if the request asks to resume the consumer. A pause request whose body is not JSON also resumes the
+    consumer.
     """
     record = decode_optional(body, _PAUSE, profile)
     return record if isinstance(record, ApiError) else _time_or_none(record.time("pause_until"))
@@ -152,7 +153,10 @@ def decode_consumer_unpin(body: bytes) -> str | ApiError:
 
 
 def decode_consumer_reset(body: bytes) -> Seq | ApiError:
-    """Decode the start sequence from a CONSUMER.RESET request; 0 resets to the ack floor (CON-RST-001)."""
+    """Decode the start sequence from a CONSUMER.RESET request (CON-RST-001).
+
+    A start sequence of 0 resets the consumer to its ack floor.
+    """
     record = decode_leniently(body, _RESET) if body else Record()
     return INVALID_JSON.filled(record) if isinstance(record, str) else record.integer("seq")
 
@@ -165,7 +169,7 @@ def apply_create_subject(
     Return an error if the request subject contradicts the request body (CON-API-004 to CON-API-006).
 
     ``tokens`` are the subject tokens after ``CONSUMER.CREATE``, or after ``CONSUMER.DURABLE.CREATE`` if ``durable`` is
-    true. These tokens are the stream name, the consumer name and the filter subject, in that order.
+    true. The subject tokens give the stream name, the consumer name and the filter subject, in that order.
     """
     stream, config = tokens[0], request.config
     if request.stream_name != stream:

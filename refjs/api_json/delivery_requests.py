@@ -1,8 +1,8 @@
 """Decoders for pull requests, delayed naks and direct get requests.
 
-These request bodies are decoded leniently, regardless of the emulated nats-server version. Unknown fields are ignored,
-the body must contain a single JSON value, and error messages do not include byte offsets (CON-PUL-002, CON-PUL-014,
-STR-DIR-003).
+Pull requests, naks and direct get requests are decoded in the same way for every emulated nats-server version. Unknown
+fields are ignored, the body must contain a single JSON value, and error messages do not include byte offsets
+(CON-PUL-002, CON-PUL-014, STR-DIR-003).
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class DirectGetRequest:
 def decode_pull_request(body: bytes) -> PullDemand:
     """Decode a pull request, whose body is empty, a batch size or a JSON object.
 
-    Any other body is treated as a request for one message.
+    A pull request body that is neither an integer nor a JSON object is treated as a request for one message.
     """
     text = body.strip(_BLANKS)
     if not text.startswith(b"{"):
@@ -111,8 +111,8 @@ def decode_pull_request(body: bytes) -> PullDemand:
 def decode_nak_delay(text: bytes) -> Nanos:
     """Return the redelivery delay that follows ``-NAK``, given as JSON or as a duration string (CON-ACK-005).
 
-    Return 0 (no delay) if the text cannot be parsed. A zero or negative delay is rounded up to 1 ns, so the message
-    still counts as a delayed nak.
+    Return 0 (no delay) if the text cannot be parsed. A zero or negative delay is rounded up to 1 ns, so that the
+    consumer still treats the nak as a delayed nak.
     """
     text = text.strip(_BLANKS)
     if not text.startswith(b"{"):
@@ -144,7 +144,10 @@ def decode_direct_last(body: bytes, subject: str) -> DirectGetRequest:
 
 
 def _pull_contradiction(record: Record) -> str:
-    """Return an error message if a pull request is invalid for every consumer, or an empty string (CON-PUL-010)."""
+    """Return an error message if a pull request's heartbeat interval exceeds half of its expiry (CON-PUL-010).
+
+    Return an empty string if the heartbeat interval is valid.
+    """
     too_large = record.integer("idle_heartbeat") * 2 > max(record.integer("expires"), 0)
     return "heartbeat value too large" if too_large else ""
 

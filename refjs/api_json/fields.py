@@ -90,7 +90,10 @@ class FieldError(ValueError):
 
 
 class Kind(ABC):
-    """The type of a request field; ``go_type`` is the Go type name that nats-server uses in error messages."""
+    """The type of a request field.
+
+    ``go_type`` is the name of the Go type that nats-server uses for the field in its error messages.
+    """
 
     def __init__(self, go_type: str) -> None:
         self.go_type = go_type
@@ -182,8 +185,9 @@ class Time(Kind):
 class Word(Kind):
     """An enum field, whose value must be one of ``words``, written without JSON escapes.
 
-    Any other value is rejected with the error message ``refusal``. The placeholders ``{quoted}`` and ``{raw}`` in the
-    error message are replaced with the rejected JSON text. ``synonyms`` maps alternative spellings to enum values.
+    A value that is not in ``words`` is rejected with the error message ``refusal``. The placeholders ``{quoted}`` and
+    ``{raw}`` in the error message are replaced with the rejected JSON text. ``synonyms`` maps alternative spellings to
+    enum values.
     """
 
     def __init__(
@@ -419,7 +423,7 @@ def _folded(name: str) -> str:
 
 
 def _location_text(path: str) -> str:
-    """Return the phrase that nats-server's error messages use for a top-level value, a field or a list element."""
+    """Return the phrase that identifies the location of an invalid JSON value in nats-server's error messages."""
     if not path:
         return "Go value"
     return path if path.rpartition(".")[2].isdigit() else f"Go struct field {path}"

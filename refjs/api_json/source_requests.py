@@ -90,14 +90,17 @@ class CopyRequest:
 @final
 @dataclass(slots=True)
 class CopyAnswer:
-    """The origin server's response to a consumer create request: an error, or the consumer's position and backlog."""
+    """The response to the request with which a mirror or source creates a consumer on its origin stream.
+
+    The response contains either an error, or the consumer's position and number of pending messages.
+    """
 
     error: ApiError | None
     name: str = ""
     """The name of the consumer on the origin stream."""
     consumer_seq: Seq = 0
     stream_seq: Seq = 0
-    """The origin stream's sequence up to which there are no messages left to copy."""
+    """The sequence in the origin stream after which the consumer starts to deliver messages."""
     num_pending: int = 0
     flow_control: bool = False
     """Whether the consumer uses flow control replies to acknowledge delivered messages."""

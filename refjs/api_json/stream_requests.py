@@ -165,7 +165,8 @@ def _stream_page(body: bytes, request: Struct, profile: Profile) -> StreamPageRe
 def _selects_one(request: MessageGetRequest) -> bool:
     """Return whether a STREAM.MSG.GET request has a valid combination of message selectors.
 
-    ``last_by_subj`` must be used alone, and ``seq`` can be combined only with ``next_by_subj``.
+    The selector ``last_by_subj`` must be used alone, and the selector ``seq`` can be combined only with
+    ``next_by_subj``.
     """
     by_time = request.start_time is not None
     if request.last_by_subj:

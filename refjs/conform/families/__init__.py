@@ -1,6 +1,7 @@
 """Systematically generated conformance test cases, grouped into families.
 
-A case contains only the client's requests. The expected responses come from running the same requests against refjs.
+A generated test case contains only the client's requests. The expected responses are obtained by running the test case
+against refjs.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from refjs.conform.traces.builder import Case, Family
 from refjs.types.profile import DEFAULT, Profile
 
 FAMILIES: Final[tuple[Family, ...]] = (*streams.FAMILIES, *consumers.FAMILIES, paging.cases)
-"""All families in execution order. The paging cases run last, because some of them crash released servers."""
+"""All families of test cases in execution order.
+
+The test cases for paged responses run last, because some of them crash released versions of nats-server.
+"""
 
 
 def cases(profile: Profile = DEFAULT) -> Iterator[Case]:

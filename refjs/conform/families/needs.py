@@ -41,7 +41,7 @@ _LEVELS: Final[Mapping[str, int]] = {
     "Nats-Schedule-Next": 4,
     "Nats-Scheduler": 4,
 }
-"""The API level that introduced each field or header. Any unlisted name already existed in nats-server 2.10."""
+"""The API level that introduced each field or header. Unlisted fields and headers exist in nats-server 2.10."""
 
 _SUBJECTS: Final[Mapping[str, int]] = {
     "$JS.API.CONSUMER.PAUSE.": 1,

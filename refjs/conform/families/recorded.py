@@ -1,8 +1,8 @@
 """A digest of each test case's responses, recorded when refjs and nats-server last agreed on all cases.
 
-A case contains no expected responses, so a regression in refjs would silently change what the checks expect. Comparing
-the responses of refjs with the recorded digests detects such regressions. ``python -m tests.tools.recorded_answers``
-regenerates the digests.
+A generated test case takes its expected responses from refjs, so a regression in refjs would silently change the
+expected responses. The tests detect a regression by comparing the current responses of refjs with the recorded digests.
+``python -m tests.tools.recorded_answers`` regenerates the digests.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _ELECTED: Final = ".LEADER_ELECTED."
 
 
 def anywhere(lanes: Observations, *, restarts: bool = False) -> Observations:
-    """Return the observed responses without cluster-specific details. ``restarts`` is passed on to ``said``."""
+    """Return the observed responses without the details that differ between a cluster and a standalone server.
+
+    The argument ``restarts`` is passed unchanged to the function ``said``.
+    """
     kept = {lane: [_alone(each) for each in heard if not _is_election(each)] for lane, heard in lanes.items()}
     return {
         lane: sorted(heard, key=without_times) if lane.startswith(UNORDERED) else heard
@@ -52,7 +55,8 @@ def _alone(value: Json) -> Json:
 def _before_copying(value: Json) -> Json:
     """Reduce the status of a mirror or source to the name of its origin stream.
 
-    A cluster may contact the origin stream before it responds to the create request, so the other status fields vary.
+    A cluster may or may not contact the origin stream before it responds to a stream create request. In the create
+    response, only the origin stream's name is therefore deterministic.
     """
     if isinstance(value, list):
         return [_before_copying(each) for each in value]
@@ -65,7 +69,7 @@ def key_of(trace: Trace) -> str:
 
 
 def digest_of(lanes: Observations) -> str:
-    """Return a digest of the responses that ``anywhere`` returned, ignoring their arrival times."""
+    """Return a digest of a test case's normalised responses, ignoring their arrival times."""
     return blake2b(without_times(dict(lanes)).encode(), digest_size=3).hexdigest()
 
 

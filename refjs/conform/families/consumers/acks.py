@@ -1,7 +1,7 @@
 """Test cases that send every kind of acknowledgement and then check the consumer's counters.
 
-The acknowledgements arrive in order, out of order, twice, late, or for removed messages. Each scenario runs with each
-ack policy, under each retention policy that the cases pair with that ack policy.
+The acknowledgements arrive in order, out of order, twice, late, or for removed messages. Each scenario runs with
+several combinations of ack policy and retention policy.
 """
 
 from __future__ import annotations
@@ -189,7 +189,7 @@ def _case(
 
 
 def _is_left_out(scene: str, setting: Object) -> bool:
-    """Return whether to skip a scenario because it is redundant or hits a known nats-server bug (CON-PRG-007)."""
+    """Return whether to skip a scenario that is redundant or triggers a known nats-server bug (CON-PRG-007)."""
     if setting["ack_policy"] == "none":
         return scene not in {"first", "last"}
     return setting["ack_policy"] == "all" and scene in {"deleted", "purged"}

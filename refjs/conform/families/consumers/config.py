@@ -1,6 +1,6 @@
 """Test cases for the boundary values of each consumer configuration field, and for options that interact.
 
-All durations are long enough that no case depends on the timing of its steps.
+The configured durations are so long that the timing of a test case's steps cannot affect its result.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _PUSH: Final[Object] = {"deliver_subject": "%d.C"}
 
 
 class Field(NamedTuple):
-    """The values to test for one field on pull consumers, and also on push consumers if ``pushes`` is true."""
+    """The values to test for one consumer field. If ``pushes`` is true, push consumers are tested as well."""
 
     rules: tuple[str, ...]
     values: Sequence[Json]
@@ -125,7 +125,7 @@ OPTIONS: Final[tuple[Object, ...]] = (
 )
 """Consumer options that are tested in every pairwise combination."""
 _STARTS_LATE: Final = {"opt_start_time", "filter_subjects"}
-"""nats-server 2.15.3 has a bug if a consumer sets both of these fields (docs/divergences.md)."""
+"""The two consumer fields whose combination triggers a bug in nats-server 2.15.3 (docs/divergences.md)."""
 
 
 def cases() -> Iterator[Case]:
@@ -171,7 +171,7 @@ def _updated(name: str, base: Object, change: Object, rules: tuple[str, ...]) ->
     if not base:
         pull(trace)
     create_consumer(trace, {**base, **change})
-    _use(trace, base, no_wait=True)  # A request that waits during a filter change is served late.
+    _use(trace, base, no_wait=True)  # A waiting pull would be served late after a filter change.
     create_consumer(trace, base)
     info(trace)
     return trace.case(
@@ -209,9 +209,9 @@ def _together(name: str, config: Object, words: str) -> Case:
 
 
 def _use(trace: TraceBuilder, config: Object, **request: Json) -> None:
-    """Pull and ack messages if possible, and then request the consumer info.
+    """Pull and ack messages if the consumer allows pulls, and then request the consumer info.
 
-    A consumer with the replay policy ``original`` is not pulled from, because its deliveries depend on timing.
+    No pull request is sent to a consumer with the replay policy ``original``, because its deliveries depend on timing.
     """
     if "priority_groups" in config:
         request["group"] = "g"

@@ -11,11 +11,15 @@ from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _FILTERS: Final[Sequence[Object]] = ({}, {"filter_subject": "%.b"}, {"filter_subjects": ["%.b", "%.c"]})
 _FORMER: Final[Object] = {"filter_subject": "%.a"}
-"""The consumer's filter before an update."""
+"""The filter that a consumer has initially in the test cases that later update its filter."""
 _TAKEN: Final = ((0, False), (1, False), (1, True), (2, False), (2, True), (9, False))
-"""The number of messages pulled before the deletion, and whether the first message was acknowledged."""
+"""Each pair gives the number of messages to pull before a deletion, and whether to ack the first message."""
 _STAYS: Final = (1, (1, False))
-"""nats-server 2.15.3 keeps a deleted message pending if the updated filter excludes it (docs/divergences.md)."""
+"""The combination of deleted sequence and pulled messages that is skipped because of a nats-server bug.
+
+nats-server 2.15.3 keeps a deleted message pending if the consumer's updated filter excludes that message
+(docs/divergences.md).
+"""
 
 
 def cases() -> Iterator[Case]:

@@ -1,10 +1,12 @@
 """Test cases for consumers with multi-token filters on streams that span several storage blocks.
 
-The messages are large and the stream limit is small, so two or three messages fill one block file of nats-server.
-Removing messages then leaves gaps in a block, removes the start of a block, or removes the whole block.
+The messages are large and the stream's size limit is small, so two or three messages fill one block file of
+nats-server. Removing messages can therefore leave gaps in a block, remove the start of a block, or remove a whole
+block.
 
-The cases skip the deliver policy ``last`` if the last block was removed. In that situation, nats-server 2.15.3 wrongly
-starts at the first message (docs/divergences.md).
+The deliver policy ``last`` is not tested on a stream whose last block was removed. On a stream without its last block,
+nats-server 2.15.3 wrongly starts a consumer with the deliver policy ``last`` at the first message
+(docs/divergences.md).
 """
 
 from __future__ import annotations

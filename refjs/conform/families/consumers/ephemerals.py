@@ -1,4 +1,4 @@
-"""Test cases for ephemeral and ordered consumers, filters in create subjects, and flow control acks."""
+"""Test cases for ephemeral and ordered consumers, the subjects of create requests, and flow control acks."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _NAMED: Final[Sequence[Object]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield cases for ordered consumers, for each create subject with each naming style, and for flow control."""
+    """Yield the test cases for ordered consumers, consumer naming and flow control acks."""
     for start in _STARTS:
         for pushes in (False, True):
             yield _ordered(start, pushes=pushes)
@@ -63,7 +63,7 @@ def cases() -> Iterator[Case]:
 
 
 def _ordered(start: Object, *, pushes: bool) -> Case:
-    """Read through an ordered consumer as client libraries do, and recreate the consumer as if after a gap."""
+    """Build a case that reads from an ordered consumer and recreates it, as clients do after a missed message."""
     trace = TraceBuilder()
     trace.create()
     publish(trace, "abca")
@@ -101,7 +101,10 @@ def _created(subject: str, named: Object) -> Case:
 
 
 def _acked_by_flow(most: int, consumer: str, stream: str) -> Case:
-    """Reply to one flow control request. Heartbeats arrive every second, so the timing of the steps matters."""
+    """Build a case in which the client replies to one flow control request.
+
+    The consumer sends a heartbeat every second, so the result of the test case depends on the timing of its steps.
+    """
     trace = TraceBuilder()
     trace.create()
     lane = trace.subscribe("%d.C")

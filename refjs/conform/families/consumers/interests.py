@@ -33,7 +33,10 @@ _QUEUES: Final[Sequence[tuple[Object, Object]]] = (
 )
 
 _WIDE: Final[Sequence[Object]] = ({}, {"filter_subject": "%.*"}, {"filter_subjects": ["%.a", "%.c"]})
-"""Filters for which a purge of ``%.a`` makes nats-server raise the ack floor above messages that are still pending."""
+"""The consumer filters that trigger a nats-server bug when the subject ``%.a`` is purged.
+
+After the purge, nats-server raises the consumer's ack floor above messages that are still pending.
+"""
 _KEEPS: Final = {"interest": "STR-RET-005", "workqueue": "STR-RET-001"}
 
 
@@ -227,7 +230,7 @@ def _play(trace: TraceBuilder, act: Callable[[TraceBuilder], str], first: Object
 
 
 def _is_wrong(scene: str, first: Object, second: Object) -> bool:
-    """Return whether the combination hits a known nats-server bug (docs/divergences.md)."""
+    """Return whether a scenario triggers a known nats-server bug with these consumers (docs/divergences.md)."""
     if scene == "purged-subject" and any(wide in (first, second) for wide in _WIDE):
         return True
     removes = scene in {"removed", "purged-subject"}

@@ -1,8 +1,9 @@
-"""Test cases for a consumer's start position and ``num_pending``, with each deliver policy and stream shape.
+"""Test cases for a consumer's start position and ``num_pending``, with each deliver policy and stream content.
 
-Two combinations are skipped because nats-server 2.15.3 has bugs in them (docs/divergences.md). The first combination is
-a start time with several filters. The second combination is ``last_per_subject`` when one of the initial messages is
-removed before its delivery.
+Two kinds of consumer are not tested, because they trigger bugs in nats-server 2.15.3 (docs/divergences.md):
+
+- A consumer that has both a start time and several filters.
+- A consumer with the deliver policy ``last_per_subject``, if one of its initial messages is removed before delivery.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ _RULES: Final = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield a case for each deliver policy, stream shape and filter, alternating memory and file storage."""
+    """Yield a case for each deliver policy, stream content and filter, alternating memory and file storage."""
     for number, (filling, (config, fill)) in enumerate(_FILLINGS.items()):
         for position, policy in enumerate(_POLICIES):
             for index, filters in enumerate(_FILTERS):
@@ -110,7 +111,7 @@ def cases() -> Iterator[Case]:
 
 
 def _held_back(policy: Object, most: int, *, pushed: bool) -> Case:
-    """Build a case in which the initial messages reach ``max_ack_pending`` and are then acked one at a time."""
+    """Build a case in which a consumer reaches ``max_ack_pending`` and the client then acks one message at a time."""
     trace, config = TraceBuilder(), {**policy, "filter_subject": "%.*", "max_ack_pending": most}
     trace.create()
     publish(trace, "abcabca")
@@ -152,7 +153,7 @@ def _read(trace: TraceBuilder, filling: str, policy: Object, filters: Object) ->
 
 
 def _is_wrong(filling: str, policy: Object, filters: Object) -> bool:
-    """Return whether the combination hits a known nats-server bug."""
+    """Return whether this stream content, deliver policy and filter trigger a known nats-server bug."""
     kind = policy["deliver_policy"]
     return (kind == "by_start_time" and "filter_subjects" in filters) or (
         kind == "last_per_subject" and filling == "latest"

@@ -91,7 +91,7 @@ def _overflow_only(condition: Object, kind: Object) -> Case:
 
 
 def _overflow_again(condition: Object, kind: Object) -> Case:
-    """Build a case that pulls redeliveries, first without and then with a new message in the stream."""
+    """Build a case in which an overflow consumer redelivers messages before and after a new publish."""
     trace = _begin("overflow", "aa")
     pull(trace, 2, **_GROUP)
     trace.ack("%S.C", 0, "-NAK")

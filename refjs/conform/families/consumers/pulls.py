@@ -1,7 +1,7 @@
-"""Test cases for pull requests, covering boundary values, pairs of fields, waiting requests and their termination.
+"""Test cases for the fields of pull requests, and for the ways in which a waiting pull request can end.
 
-No case depends on the timing of its steps. A waiting request is either served by a later step or does not expire for at
-least an hour.
+The results of the pull request cases do not depend on timing. Every waiting pull request is either served by a later
+step of the test case or does not expire for at least an hour.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _SIZE: Final = 44
-"""The approximate number of bytes that one test message counts towards ``max_bytes``."""
+"""The approximate size of one test message in bytes, as counted against a pull request's ``max_bytes``."""
 _LEAST: Final = 56
-"""A byte count just below the size that any test message counts towards ``max_bytes``."""
+"""A ``max_bytes`` value that is slightly too small for a pull request to receive any test message."""
 _HEADER: Final = 30
 _ROOM: Final = 16
 

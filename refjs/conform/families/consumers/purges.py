@@ -1,11 +1,11 @@
 """Test cases that purge a stream and then check the consumer's position, ack floor and counters.
 
-Before the purge, the consumer has pulled none, some or all of the messages. If the consumer has pulled messages and its
-filter also matches other subjects, a purge by subject is skipped. nats-server 2.15.3 has a bug in that situation
-(docs/divergences.md).
+Before the purge, the consumer has pulled none, some or all of the messages. A purge by subject is not tested on a
+consumer that has pulled messages, unless the consumer filters on the single subject ``%.b``. nats-server 2.15.3
+mishandles a purge by subject if a consumer has pulled messages and also reads other subjects (docs/divergences.md).
 
-The last message matches every consumer's filter. Without such a message, the distance that a server scans ahead would
-be nondeterministic.
+The last message in the stream matches every consumer's filter. If the last message did not match, the server could skip
+a nondeterministic number of non-matching messages before the purge.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Test cases for the recipients, redeliveries and pending acks of push consumers, with each consumer option.
 
-The heartbeat interval is so long that no heartbeat is sent during these cases. The ``waits`` family tests heartbeats.
+The push consumers in this module have such a long heartbeat interval that they never send a heartbeat. Heartbeats are
+tested in the module ``waits``.
 """
 
 from __future__ import annotations

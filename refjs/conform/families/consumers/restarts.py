@@ -1,7 +1,8 @@
 """Test cases which check that a consumer resumes at the same position after the server is stopped or killed.
 
-No redelivery is due for an hour, and no pull request is waiting at the restart. The cases avoid such deadlines because
-nats-server forgets them after a restart (docs/divergences.md).
+When a test case restarts the server, no pull request is waiting and no redelivery is due within the next hour. The test
+cases avoid redelivery and pull request deadlines because nats-server loses those deadlines in a restart
+(docs/divergences.md).
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _OWNER: Final = "%S.C"
 _QUIET: Final = 240
-"""The idle time before and after a restart, in milliseconds."""
+"""The time in milliseconds that a test case waits before and after it restarts the server."""
 _CONFIGS: Final[Sequence[Object]] = (
     {},
     {"ack_policy": "all"},
@@ -82,7 +83,7 @@ _WHEN: Final = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield cases for each consumer configuration with three histories, and for each history with other retentions."""
+    """Yield restart cases that vary the consumer configuration, the earlier pulls and acks, and the retention."""
     names = list(_HISTORIES)
     for number, config in enumerate(_CONFIGS):
         for turn in range(3):
@@ -122,5 +123,5 @@ def _restarted(retention: str, history: str, config: Object, *, kill: bool) -> C
 
 
 def _is_wrong(history: str, config: Object) -> bool:
-    """Return whether the combination hits a known nats-server bug (CON-PRG-007)."""
+    """Return whether a restart case would trigger a known nats-server bug (CON-PRG-007)."""
     return history == "removed" and config.get("ack_policy") == "all"

@@ -54,7 +54,7 @@ _ASKED: Final[Sequence[Object]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield cases for filter pairs on a work queue, other retention rules, consumer limits and ``max_consumers``."""
+    """Yield the test cases for work-queue filters, retention rules, ``consumer_limits`` and ``max_consumers``."""
     for first, second in product(_FILTERS, repeat=2):
         yield _side_by_side(first, second)
     for retention in ("workqueue", "interest"):
@@ -107,7 +107,7 @@ def _limited(limits: Object, asked: Object) -> Case:
     create_consumer(trace, asked, pedantic=True)
     create_consumer(trace, {}, "D")
     create_consumer(trace, asked, "D")
-    trace.ask("CONSUMER.DELETE.%S.C")  # The error would list several consumers in arbitrary order.
+    trace.ask("CONSUMER.DELETE.%S.C")  # An update error would list two consumers in arbitrary order.
     trace.update(consumer_limits={"max_ack_pending": 5})
     trace.update()
     trace.look()

@@ -1,7 +1,7 @@
 """Test cases for consumer timers, including redeliveries and the expiry of pull requests, pauses and pins.
 
-Every deadline is at least 150 ms away from any step and any other deadline, so a busy machine does not change the
-results.
+Every consumer timer fires at least 150 ms before or after any test step and any other timer. The 150 ms margin keeps
+the test results stable on a busy machine.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ _WAITS: Final[Sequence[tuple[int, Object]]] = (
     (1, {"backoff": [ms(300)]}),
     (2, {"backoff": [ms(300), ms(700)]}),
 )
-"""Ack timeout settings, each paired with its number of backoff intervals, which is the minimum ``max_deliver``."""
+"""The ack timeout settings to test, each paired with its number of backoff intervals.
+
+A consumer's ``max_deliver`` must be at least its number of backoff intervals.
+"""
 _MOST: Final = (-1, 1, 2, 3)
 _RETENTIONS: Final = ("limits", "workqueue", "interest")
 _WAYS: Final = {"asks-late": "a later pull request", "waits": "a waiting pull request", "push": "a push subscriber"}
@@ -94,7 +97,7 @@ def _answered_when_due(name: str, nth: int) -> Case:
 
 
 def _redelivered(name: str, act: Callable[[TraceBuilder], None], config: Object, way: str) -> Case:
-    """Build a case that checks that redelivered and exhausted messages stay stored. The retention policy varies."""
+    """Build a case which checks that a message stays stored after it is redelivered or reaches ``max_deliver``."""
     retention = _RETENTIONS[len(name_part(config) + way + name) % len(_RETENTIONS)]
     trace = TraceBuilder()
     trace.create(retention=retention)

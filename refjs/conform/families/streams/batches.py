@@ -1,4 +1,4 @@
-"""Test cases for atomic and fast batches, including gaps, repeats, every kind of ending, and concurrent batches."""
+"""Test cases for atomic and fast batches, including missing or repeated sequences and concurrent batches."""
 
 from __future__ import annotations
 
@@ -17,8 +17,9 @@ ATOMIC: Final[Sequence[str]] = (
 )
 """The batch sequence numbers of each atomic batch under test.
 
-The suffix ``!`` commits the batch, and the suffix ``#`` commits it without storing the final message. The suffix ``x``
-sends an invalid value in the commit header.
+A sequence number with the suffix ``!`` commits the batch. A sequence number with the suffix ``#`` commits the batch
+without storing the final message. A sequence number with the suffix ``x`` is sent with an invalid value in the commit
+header.
 """
 FAST: Final[Sequence[str]] = (
     *("1.2", "1.0 2.2", "1.0 2.1 3.2", "1.0 2.1 3.3", "1.0 2.3", "1.3", "1.1", "2.1", "2.2", "0.0", "1.4", "1.0 1.4"),
@@ -27,7 +28,7 @@ FAST: Final[Sequence[str]] = (
 )
 """The messages of each fast batch under test, written as ``sequence.operation`` (STR-FST-001).
 
-The operation codes are 0 for start, 1 for append, 2 for commit, 3 for end of batch, and 4 for ping.
+The operation codes of a fast batch are 0 for start, 1 for append, 2 for commit, 3 for end of batch, and 4 for ping.
 """
 _CONFIGS: Final[Mapping[str, Object]] = {
     "plain": {},
@@ -69,7 +70,7 @@ def cases() -> Iterator[Case]:
                 yield _fast("1.0 2.1 3.2", "fail", 10, config, storage)
                 yield _fast("1.0 2.1 3.2", "ok", 1, config, storage)
     for config, size in product(_FULL_LIMITS, (2, 3, 4)):
-        if (config, size) != ("subject", 4):  # nats-server stores only part of this batch (STR-BAT-017).
+        if (config, size) != ("subject", 4):  # nats-server would store only part of the batch (STR-BAT-017).
             yield _to_the_limit(config, size)
     yield from starmap(_refused, product(_REFUSALS, ("atomic", "fail", "ok")))
     yield _two_at_a_time()

@@ -1,7 +1,7 @@
 """Test cases for file streams whose messages span several storage blocks.
 
-If a stream has a small size limit, nats-server starts a new block every 32 KiB. Many releases of nats-server had bugs
-in removing, finding or counting messages across blocks.
+If a stream has a small size limit, nats-server starts a new storage block every 32 KiB. Many releases of nats-server
+had bugs in removing, finding or counting messages across storage blocks.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _CONFIG: Final[Object] = {"storage": "file", "max_bytes": 124_000, "allow_direct
 _SUBJECTS: Final = ("%.a", "%.b", "%.x.a", "%.a", "%.b", "%.x.b", "%.b", "%.c")
 _QUIET: Final = 240
 _UNDATED: Final = ("one-of-each-block", "up-to-4")
-"""After these two removals, nats-server reports no timestamp for the first message (docs/divergences.md)."""
+"""The pair of removals after which nats-server omits the first message's timestamp (docs/divergences.md)."""
 
 REMOVALS: Final[Mapping[str, Sequence[tuple[str, Json]]]] = {
     "nothing": (),
@@ -69,7 +69,7 @@ _REMOVING: Final = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield cases in which each removal is followed by reads, a second removal, a restart or a kill."""
+    """Yield cases that remove messages and then read, remove more messages, or restart or kill the server."""
     for name in REMOVALS:
         yield _read(name)
         yield _batches(name)

@@ -45,7 +45,7 @@ SNAPSHOTS: Final[Sequence[Json]] = (
 
 
 def cases() -> Iterator[Case]:
-    """Yield cases for every endpoint with every body, for every stream name, and for snapshots of every shape."""
+    """Yield the test cases for unusual request bodies, unusual stream names and stream snapshots."""
     for endpoint, rule in ENDPOINTS.items():
         for text in TEXTS:
             yield _body(endpoint, text, rule)

@@ -46,11 +46,15 @@ OPTIONS: Final[Sequence[tuple[str, Json]]] = (
 )
 _COPYING: Final = ("sources", "mirror")
 _LOSES_MESSAGE_IDS: Final = ({"retention": "interest"}, {"duplicate_window": 7200 * SECOND})
-"""With this update, nats-server forgets the IDs of messages that had no consumer interest (docs/divergences.md)."""
+"""The stream configuration and update that are skipped because they trigger a nats-server bug.
+
+If an update changes the duplicate window of an interest stream, nats-server discards the IDs of messages that no
+consumer was interested in (docs/divergences.md).
+"""
 
 
 def cases() -> Iterator[Case]:
-    """Yield cases that create a stream with each pair of options, and that add either option by an update."""
+    """Yield cases that combine each pair of stream options, either at creation or through an update."""
     for number, ((first, one), (second, other)) in enumerate(combinations(OPTIONS, 2)):
         if first == second:
             continue

@@ -37,9 +37,10 @@ FORMS: Final[Mapping[str, Object]] = {
     "filter-and-transform": {"filter_subject": "%.a", "subject_transforms": [{"src": "%.a", "dest": "c%.a"}]},
 }
 _BEGUN: Final = 400
-"""The time in milliseconds after which a server has certainly started to copy from the origin.
+"""The maximum time in milliseconds that a mirror or source needs to start copying from its origin stream.
 
-Without this wait, a copy with a future start time might not treat the next publish as a new message.
+A test case waits for copying to start before it publishes. A mirror or source with a future start time might skip a
+message that is published before copying starts.
 """
 _SHAPES: Final = ("empty", "full", "gapped", "without-first", "without-last", "purged", "went-on", "starting-at-10")
 CONFIGS: Final[Mapping[str, Object]] = {
@@ -77,7 +78,7 @@ _EVENTS: Final = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield mirror and source cases for each origin setting, origin shape, stream limit and later action."""
+    """Yield mirror and source cases that vary the origin's options and content, the limits and later changes."""
     for number, (kind, form) in enumerate(product(_KINDS, FORMS)):
         for index, shape in enumerate(("full", "gapped", "starting-at-10")):
             yield _copy(kind, form, shape, STORAGES[(number + index) % 2])

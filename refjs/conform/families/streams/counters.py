@@ -21,7 +21,7 @@ INCREMENTS: Final[Sequence[Sequence[str]]] = (
     ("1.5", "1e3", "0x1", " 1", "1 ", "", "--1", "1_0"),
 )
 _FIRING: Final = 700
-"""The time in milliseconds within which an overdue schedule fires."""
+"""The maximum time in milliseconds that a server needs to publish the message of an overdue schedule."""
 _PAST: Final = "@at 2020-01-01T00:00:00Z"
 SCHEDULES: Final[Mapping[str, Mapping[str, str]]] = {
     "once": {},

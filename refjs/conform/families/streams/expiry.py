@@ -1,7 +1,7 @@
 """Test cases for ``max_age``, message TTLs, delete markers and duplicate windows.
 
-Each case runs for about a second. Most ``max_age`` cases use memory storage, because nats-server expires messages in
-file storage up to 300 ms late (STR-LIM-010).
+Each expiry test case runs for about a second. Most ``max_age`` cases use memory storage, because nats-server expires
+messages in file storage up to 300 ms late (STR-LIM-010).
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ _AGE: Final = 400 * MILLISECOND
 _WINDOW: Final = 1000 * MILLISECOND
 _SHORT_WINDOW: Final = 300 * MILLISECOND
 _IN_WINDOW: Final = 500
-"""A wait in milliseconds that passes the middle of the duplicate window but leaves a margin for a busy machine."""
+"""The time in milliseconds that a test case waits before it repeats a message ID within the duplicate window.
+
+The wait lasts about half of the duplicate window, which leaves a margin for a busy machine.
+"""
 _SOON: Final = 150
 _OVER: Final = 900
 _TTL_OVER: Final = 1_500

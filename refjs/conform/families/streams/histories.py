@@ -15,7 +15,10 @@ _STEPS: Final = 7
 """The number of operations in each case."""
 _ORDER: Final = 3
 _MISCOUNTED: Final = "purge-a,purge-a,delete-4,purge-a,purge-to-4,delete-4,purge-a"
-"""This history empties a file stream, yet nats-server reports a first sequence of 2 (docs/divergences.md)."""
+"""The sequence of operations that is skipped on file streams because it triggers a nats-server bug.
+
+The operations leave the stream empty, but nats-server reports a first sequence of 2 (docs/divergences.md).
+"""
 _CONFIG: Final[Object] = {"allow_rollup_hdrs": True, "allow_direct": True}
 
 
@@ -62,7 +65,7 @@ def cases() -> Iterator[Case]:
 def every_row(symbols: int, length: int) -> Iterator[int]:
     """Yield a de Bruijn sequence over the integers below ``symbols``.
 
-    Read as a cycle, the result contains every possible run of ``length`` integers exactly once.
+    When read cyclically, the de Bruijn sequence contains every possible run of ``length`` integers exactly once.
     """
     word = [-1]
     while word:

@@ -16,7 +16,7 @@ _DISCARDS: Final = ("old", "new")
 _SUBJECT: Final = 12
 """The length in bytes of a subject such as ``%.a``, in which ``%`` expands to a ten-byte prefix."""
 _OVERHEAD: Final = {"memory": 16, "file": 30}
-"""The bytes that each stored message counts in addition to its subject and payload (STR-INF-007)."""
+"""The storage overhead of each message in bytes, in addition to its subject and payload (STR-INF-007)."""
 _BLOCK: Final = len("NATS/1.0\r\nX: y\r\n\r\n")
 _ROOMS: Final = (-1, 0, 1)
 _SIZES: Final = {-1: "one byte below", 0: "equal to", 1: "one byte above"}

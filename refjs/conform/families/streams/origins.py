@@ -39,7 +39,7 @@ _RETRIED: Final = 2_500
 
 
 def cases() -> Iterator[Case]:
-    """Yield the cases for rejected configurations, followed by the cases that copy messages."""
+    """Yield the test cases for invalid mirror and source settings, and then the cases that copy messages."""
     for kind, origin in product(_KINDS, _REFUSED):
         yield _asked(f"{kind}/{_REFUSED.index(origin) + 1}-{label(origin)}", _copying(kind, origin))
     for name, origins in _SEVERAL.items():

@@ -13,7 +13,7 @@ from refjs.types.units import SECOND
 
 
 class Header(NamedTuple):
-    """The values to test for one header. The first value is a valid one, which is also used in header pairs."""
+    """The values to test for one header. The first value is valid, and is also used to test pairs of headers."""
 
     rules: tuple[str, ...]
     values: Sequence[str]
@@ -66,11 +66,15 @@ STREAMS: Final[Mapping[str, Mapping[str, Json]]] = {
     "marking-last": {**MARKING, "max_msgs_per_subject": 1},
     "unwanted": UNWANTED,
 }
-"""The streams to which the header values are published. A counter stream contains only counter messages."""
+"""The stream configurations on which each header value is tested. A counter stream holds only counter messages."""
 
 _ABOUT_SUBJECTS: Final = ("Nats-Rollup", "Nats-Expected-Last-Subject-Sequence", "Nats-Msg-Id")
 _LAST_ID: Final = "Nats-Expected-Last-Msg-Id"
-"""In a fast batch, nats-server forgets that this header caused a rejection (docs/divergences.md)."""
+"""The header that is not tested in fast batches, because of a nats-server bug.
+
+If ``Nats-Expected-Last-Msg-Id`` causes a message of a fast batch to be rejected, nats-server does not record the
+rejection (docs/divergences.md).
+"""
 _BATCHING: Final[Mapping[str, Json]] = {**ALLOWING, "allow_atomic": True}
 _FAST: Final[Mapping[str, Json]] = {**ALLOWING, "allow_batched": True}
 _FEATURES: Final = {

@@ -1,6 +1,6 @@
-"""Test cases that check streams of every shape after the server is restarted or killed.
+"""Test cases that check streams with various contents after the server is restarted or killed.
 
-These cases run only if ``refjs conform`` controls the server process.
+The restart test cases run only if ``refjs conform`` controls the server process.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from refjs.conform.families.streams.shapes import SHAPES, described
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _QUIET: Final = 240
-"""The idle time before and after a restart, in milliseconds."""
+"""The time in milliseconds that a test case waits before and after it restarts the server."""
 _ENDS: Final = {"restart": False, "kill": True}
 _STREAMS: Final[Mapping[str, Object]] = {
     "interest": {"retention": "interest"},
@@ -37,7 +37,7 @@ _NOUNS: Final = {
 
 
 def cases() -> Iterator[Case]:
-    """Yield a restart case and a kill case for each stream shape and each special stream configuration."""
+    """Yield a restart case and a kill case for each initial stream content and each special configuration."""
     for shape, end in product(SHAPES, _ENDS):
         yield _shaped(shape, end)
     for name, end in product(_STREAMS, _ENDS):

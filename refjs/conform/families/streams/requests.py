@@ -1,4 +1,4 @@
-"""Test cases for each request that reads or removes messages, on memory and file streams of every shape."""
+"""Test cases for each request that reads or removes messages, on memory and file streams with various contents."""
 
 from __future__ import annotations
 
@@ -188,7 +188,7 @@ _DELETED: Final = (0, 1, 2, 3, 6, 7, 99)
 
 
 def cases() -> Iterator[Case]:
-    """Yield the cases for every request on every stream shape."""
+    """Yield the test cases that apply every read and removal request to every initial stream content."""
     for shape in SHAPES:
         for storage in STORAGES:
             for name, reading in READINGS.items():

@@ -21,14 +21,15 @@ _MESSAGES: Final = ("%.a", "%.b", "%.a", "%.x.c")
 def fetch(trace: TraceBuilder, name: str, count: int) -> None:
     """Fetch ``count`` messages with one pull request each.
 
-    Larger batches are avoided because their final status differs between nats-server releases (CON-PUL-007).
+    Each pull request asks for a single message, because the status that ends a larger batch differs between nats-server
+    releases (CON-PUL-007).
     """
     for _ in range(count):
         trace.ask(f"CONSUMER.MSG.NEXT.%S.{name}", {"batch": 1, "no_wait": True})
 
 
 def _fetched(*steps: tuple[int, str]) -> Leaving:
-    """Return an action that fetches three messages and then sends the responses in ``steps``."""
+    """Return an action that fetches three messages and then sends the acknowledgements listed in ``steps``."""
 
     def write(trace: TraceBuilder, _: Object) -> None:
         fetch(trace, "C", 3)
@@ -132,7 +133,7 @@ def _leave(name: str, leaving: Leaving, retention: str, consumers: str, storage:
     trace.look()
     trace.publish("%.a", "next")
     trace.look()
-    if consumers != "none" and name != "purge-pending":  # After that purge, the scan position is nondeterministic.
+    if consumers != "none" and name != "purge-pending":  # purge-pending leaves a nondeterministic position.
         trace.ask("CONSUMER.INFO.%S.C")
     path = f"streams/retention/{retention}/{name}/{consumers}/{storage}"
     title = f"The operation {name!r} is applied to a stream with {retention} retention and {_CONSUMER_SETS[consumers]}."

@@ -1,7 +1,7 @@
 """Test cases that remove or count many messages at once, in streams of 24 messages.
 
-A large store performs these operations incrementally. The simulator scenario ``traces_small`` runs the same cases with
-thresholds of a few messages, so that the incremental code is exercised.
+In a large stream, refjs removes and counts messages incrementally. The simulator scenario ``traces_small`` lowers the
+thresholds for incremental work to a few messages, so that these small test cases exercise the incremental code.
 """
 
 from __future__ import annotations

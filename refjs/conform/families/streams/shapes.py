@@ -1,4 +1,4 @@
-"""The stream shapes that test cases start from, such as empty, purged, or with gaps in the sequence numbers."""
+"""The initial stream contents ("shapes") for test cases, such as empty, purged, or with deleted messages."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 
 Shape: TypeAlias = Callable[[TraceBuilder, str], None]
-"""A function that adds the steps that give the stream ``%S`` a shape. The string argument is the storage type."""
+"""A function that adds the steps to create and fill the stream ``%S``. The string argument is the storage type."""
 
 STORAGES: Final = ("memory", "file")
 MESSAGES: Final = (("%.a", "x"), ("%.b", "hello"), ("%.x.a", ""), ("%.a", "yy"), ("%.b", "x"), ("%.x.b", "z"))
-"""The subjects and payloads of sequences 1 to 6. Some subjects occur once and others twice."""
+"""The subjects and payloads of the six messages that fill a test stream. Each subject occurs once or twice."""
 
 
 def fill(trace: TraceBuilder, storage: str, /, **config: Json) -> None:
