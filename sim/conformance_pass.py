@@ -1,7 +1,7 @@
 """The full conformance pass, which runs every vector and every recorded script once on fault-free servers.
 
-A wrong response often appears in only one of thousands of cases. Random sampling would repeat many cases before it
-reached the failing case.
+A wrong response often appears in only one of thousands of conformance cases. Choosing conformance cases at random would
+repeat many cases before reaching the one that fails.
 """
 
 from __future__ import annotations
@@ -21,13 +21,17 @@ from sim.world.setup import Setup, Weather
 _TALKING: Final = "vectors"
 _PLAYING: Final = ("traces", "traces_small")
 _TOGETHER: Final = 40
-"""The number of scripts per plan.
+"""The number of conformance scripts in one plan.
 
-More scripts would slow down shrinking, and with fewer, startup time would dominate.
+More scripts per plan would make a failing plan slower to shrink. With fewer scripts per plan, most of the time would be
+spent starting servers.
 """
 _BETWEEN_MS: Final = 500
 _ALONE: Final = Setup(1, 50_000, Weather(10_000), quicker=8)
-"""A single server with shortened timeouts, because responses are not checked until the election deadline has passed."""
+"""A single server with shortened timeouts.
+
+The checkers ignore responses until the election deadline has passed, and shortened timeouts make that deadline earlier.
+"""
 
 
 def the_round(rng: Rng, scenarios: Sequence[str] = (_TALKING, *_PLAYING)) -> list[Plan]:

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 
 class NewHome(NamedTuple):
-    """The current name of a moved module, and the public module to import from if that is different."""
+    """The current name of a moved module, and the public module that users should import instead, if any."""
 
     module: str
     offered: str = ""

@@ -9,7 +9,10 @@ from msgspec import Meta
 INT64_MAX: Final = 2**63 - 1
 YEAR_MS: Final = 365 * 24 * 3_600_000
 REPEATS_MAX: Final = 100_000
-"""The limit for work that is queued or done at a single instant, which the length of the run does not bound."""
+"""The maximum number of operations that a plan may queue or perform at a single instant.
+
+Operations at a single instant take no simulated time, so the length of the run does not limit them.
+"""
 PAYLOAD_MAX: Final = 1_000_000
 """The maximum payload size, which leaves room for headers within the default ``max_payload`` of 1 MiB."""
 
@@ -22,7 +25,7 @@ Repeats: TypeAlias = Annotated[int, Meta(ge=1, le=REPEATS_MAX)]
 Padding: TypeAlias = Annotated[int, Meta(ge=0, le=PAYLOAD_MAX)]
 
 Text: TypeAlias = Annotated[str, Meta(max_length=PAYLOAD_MAX // 4)]
-"""A message body, limited on the assumption that a character takes up to four bytes."""
+"""A message body whose length is limited so that it fits the maximum payload at four bytes per character."""
 NAME: Final = r"^[A-Za-z0-9_-]+\Z"
 TOKEN: Final = r"^[^\x00-\x20\x7f]*\Z"  # noqa: S105 - a pattern, not a password
 LINE: Final = r"^[^\r\n]*\Z"

@@ -1,11 +1,12 @@
 """Shrinks a failing plan to a shorter run with fewer faults and publishes that still fails in the same way.
 
-A smaller plan is accepted if its run has the same verdict and violates the same property. The shrinker first ends the
-run just after the violation, which makes later attempts cheap, and removes whole faults and actions.
+A smaller plan is accepted if its run has the same verdict and violates the same property as the original run. The
+shrinker first ends the run just after the violation, which makes later attempts cheap. The shrinker then removes whole
+faults and client actions.
 
-Removing a step changes the network's later random choices, so a removal that makes the failure disappear is retried
-with a few other seeds. Counts and durations are reduced last, because a plan that only just fails rarely fails with
-another seed.
+Removing a fault or action changes the simulated network's later random choices. If a removal makes the failure
+disappear, the shrinker retries the smaller plan with a few other seeds. Message counts and durations are reduced last,
+because a plan with minimal counts and durations rarely still fails when the seed changes.
 """
 
 from __future__ import annotations
@@ -42,9 +43,9 @@ SEEDS_TRIED: Final = 3
 SHORTEST_MS: Final = 100
 """The minimum to which the shrinker reduces a duration."""
 QUIET_MS: Final = 25_000
-"""The recovery time to keep after healing.
+"""The recovery time that a shrunk plan keeps after its faults are healed.
 
-Data cannot be declared lost until the servers have restarted and converged.
+The checkers cannot declare data lost until the servers have restarted and converged.
 """
 AT_ONCE: Final = frozenset(
     {"core", "P1", "P2", "P5", "P6", "P7", "P8", "P9", "P10", "P13", "P14", "P15", "C1", "C2", "C3", "C5"}
@@ -52,13 +53,13 @@ AT_ONCE: Final = frozenset(
 )
 """The properties whose violations are detectable as soon as they occur, so that a run can end at the violation."""
 _CUTS: Final = (1 / 16, 1 / 8, 1 / 4, 1 / 2, 3 / 4, 7 / 8)
-"""The fractions of the run's length to try, shortest first because short runs are cheap."""
+"""The fractions of a run's length at which the shrinker tries to end the run, starting with the cheapest."""
 
 Runner: TypeAlias = Callable[[Plan], Run]
 Steps: TypeAlias = Generator[Plan, Run | None, None]
 """A generator of smaller plans.
 
-After each plan, the generator is sent the run if it failed in the same way, or None.
+After yielding a plan, the generator receives the plan's run if the run reproduced the failure, and None otherwise.
 """
 Writing: TypeAlias = Publish | Contend | KeyValue | Burst
 
@@ -78,7 +79,7 @@ class Failure:
 
     @property
     def quiet_ms(self) -> int:
-        """How long a run must continue after healing for this failure to be detectable."""
+        """How long a run must continue after faults are healed for the checkers to detect the failure."""
         return 1 if self.property_id in AT_ONCE else QUIET_MS
 
 
@@ -98,8 +99,8 @@ class NothingToShrinkError(BadInputError):
 def failure_of(result: CheckResult, prefer: str = "P3") -> Failure:
     """Return the failure to preserve while shrinking.
 
-    If several properties are violated, ``prefer`` takes priority. The default is P3, because data loss matters most to
-    users.
+    If several properties are violated, the property named by ``prefer`` is chosen. The preferred property defaults to
+    P3 (no lost messages), because data loss matters most to users.
     """
     kind = result.kind
     if kind is Kind.OK:
@@ -121,7 +122,7 @@ def size(plan: Plan) -> tuple[int, int, int, int]:
 
 
 def _details(plan: Plan) -> int:
-    """Return a secondary measure of a plan's size, which counts configuration settings and ambush triggers."""
+    """Return a tie-breaker for plan size: the number of configuration settings and event-triggered faults."""
     configured = sum(len(each.config) for each in plan.clients or () if isinstance(each, AddStream | AddConsumer))
     return configured + sum(fault.times for fault in plan.faults if isinstance(fault, Ambush))
 
@@ -145,11 +146,11 @@ def _talks(action: Action) -> tuple[str, ...]:
 def shrink(
     failing: Run, run: Runner, failure: Failure | None = None, *, is_over: Callable[[], bool] = lambda: False
 ) -> Iterator[Progress]:
-    """Shrink a failing run, and yield the smallest failing plan after every attempt. The last value is the result.
+    """Shrink a failing run, and yield the smallest failing plan after every attempt.
 
-    ``failure`` selects the violation to preserve. The default is data loss if the run lost data, and otherwise the
-    first violation. The search stops early when ``is_over`` returns true. Raises ``NothingToShrinkError`` if the run
-    has no violation.
+    The last value yielded is the final result. ``failure`` selects the violation to preserve. By default, the shrinker
+    preserves data loss if the run lost data, and otherwise the first violation. The search stops early when ``is_over``
+    returns true. Raises ``NothingToShrinkError`` if the run has no violation.
     """
     search = _Search(failing, run, failure or failure_of(failing.result), is_over)
     yield search.progress
@@ -198,7 +199,7 @@ class _Search:
     def with_recovery_time(self, quiet_ms: int) -> Progress:
         """Restore the recovery time at the end of the shrunk plan.
 
-        Without recovery time, the plan would report spurious violations, even after the bug is fixed.
+        A plan that gives the servers no time to recover would report spurious violations, even after the bug is fixed.
         """
         plan = self.best.plan
         if plan.end_ms < plan.heal_ms + quiet_ms:
@@ -207,7 +208,7 @@ class _Search:
         return self.progress
 
     def _attempt(self, plan: Plan) -> Run | None:
-        """Run a plan unless it was already tried, and return the run if it failed in the same way."""
+        """Run a plan unless it was already tried, and return the run if it reproduces the original failure."""
         key = msgspec.json.encode(plan)
         if key in self._tried:
             return None
@@ -368,7 +369,7 @@ def _needs(action: Action) -> set[str]:
 
 
 def _plainer(best: Run, quiet_ms: int) -> Steps:
-    """Try to make each ambush trigger only once, and to remove stream and consumer settings one at a time."""
+    """Try to make each event-triggered fault fire only once, and to remove stream and consumer settings one by one."""
     del quiet_ms
     for at, fault in enumerate(best.plan.faults):
         if isinstance(fault, Ambush) and fault.times > 1:

@@ -21,7 +21,10 @@ from refjs.wire.client import ClientParser, MsgReceived
 
 _ACK: Final = b"$JS.ACK."
 _PING_NS: Final = 60 * SECOND
-"""The largest single time step. The client must answer pings between steps, or the server would disconnect it."""
+"""The largest amount of time that the workbench advances in one step.
+
+The client must answer the server's pings between time steps, or the server would disconnect the client.
+"""
 _DURATION_FIELDS: Final = frozenset(
     (
         "ack_wait",
@@ -76,7 +79,10 @@ class _Info(msgspec.Struct, frozen=True):
 
 @final
 class Received:
-    """A received message, with its stream sequence and delivery count. Both numbers are 0 for a core NATS message."""
+    """A received message, with its stream sequence and delivery count.
+
+    The stream sequence and the delivery count are both 0 for a core NATS message.
+    """
 
     def __init__(self, bench: Workbench, message: MsgReceived) -> None:
         self.subject = message.subject.decode()
@@ -145,7 +151,11 @@ class Workbench:
         self._api(f"STREAM.CREATE.{name}", {"name": name, "subjects": subjects, **_for_api(settings)})
 
     def consumer(self, stream: str, name: str, **settings: object) -> None:
-        """Create a durable consumer, by default with explicit acks; settings and errors are as for ``stream``."""
+        """Create a durable consumer, which uses explicit acks by default.
+
+        Consumer settings use their JetStream API names, as in ``stream``. Raises ``RefusedError`` if the server rejects
+        the request.
+        """
         config = {"durable_name": name, "ack_policy": "explicit", **_for_api(settings)}
         self._api(f"CONSUMER.DURABLE.CREATE.{stream}.{name}", {"stream_name": stream, "config": config})
 

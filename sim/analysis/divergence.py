@@ -1,6 +1,7 @@
 """Finds the first record at which two histories differ, along with the records that precede it.
 
-Differences in the plan or the seed are handled separately, because they are usually the reason for the comparison.
+Differences in the plan or the seed are reported separately, because users usually compare two runs after changing the
+plan or the seed on purpose.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ CONTEXT: Final = 5
 @final
 @dataclass(frozen=True, slots=True)
 class Divergence:
-    """The first pair of records that differ, and the common records before them. None marks the end of a history."""
+    """The first pair of records that differ between two histories, and the common records before that pair.
+
+    A record is None if its history has already ended.
+    """
 
     line: int
     """The line number in the history file, starting at 1."""

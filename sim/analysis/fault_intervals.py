@@ -1,4 +1,4 @@
-"""Converts the fault marks in a history into time intervals.
+"""Converts the history records that mark the start and end of each fault into time intervals.
 
 An instantaneous fault, such as a clock jump, becomes an interval of zero length.
 """
@@ -19,7 +19,7 @@ _ENDS: Final = {
     Mark.HEALED: (Mark.CUT,),
     Mark.CLEARED: (Mark.WEATHER,),
 }
-"""Maps each mark that ends a fault to the marks that start such a fault."""
+"""Maps each kind of event that ends a fault to the kinds of event that start the fault."""
 _HAS_DURATION: Final = {begin for begins in _ENDS.values() for begin in begins}
 _NO_FAULTS: Final = {Mark.LED, Mark.DEPOSED, Mark.TERM, Mark.LEFT, Mark.MENDED}
 
@@ -83,9 +83,10 @@ def fault_intervals(evidence: Evidence) -> list[FaultInterval]:
 
 
 def _end(mark: Marked, running: dict[tuple[Mark, str], list[FaultInterval]]) -> None:
-    """End the oldest active fault that ``mark`` can end.
+    """End the oldest active fault of a kind that the event ``mark`` ends.
 
-    A server start ends all faults that kept the server down, and can also occur when no such fault is active.
+    The start of a server ends all faults that kept the server down. A server can also start when no fault was keeping
+    it down.
     """
     begun = [running[kind, mark.server] for kind in _ENDS[mark.mark] if running.get((kind, mark.server))]
     if mark.mark is Mark.STARTED:
@@ -98,7 +99,10 @@ def _end(mark: Marked, running: dict[tuple[Mark, str], list[FaultInterval]]) -> 
 
 
 def _end_fault(mark: Marked, struck: list[FaultInterval]) -> None:
-    """End the fault that ``mark`` names in full or by its first word. For example, "clock" ends "clock set by 3 ms"."""
+    """End the fault whose description matches the description in ``mark``, either exactly or by its first word.
+
+    For example, an event with the description "clock" ends the fault "clock set by 3 ms".
+    """
     same = [interval for interval in struck if interval.server == mark.server]
     kind = mark.detail.partition(" ")[0]
     exact = [interval for interval in same if interval.detail == mark.detail]

@@ -73,9 +73,10 @@ def _lane(server: str, marks: list[Marked], ended_at: Nanos) -> Lane:
 
 
 def _after(mark: Marked, life: Role, term: int) -> tuple[Role, int]:
-    """Return whether a server is up, paused or down after a mark, and the term in which it leads (0 if it does not).
+    """Return a server's state (up, paused or down) after the event ``mark``, and the term in which the server leads.
 
-    A paused leader still acts as leader when it resumes, until it learns of a higher term.
+    The returned term is 0 if the server is not the leader. A paused leader still acts as leader when it resumes, until
+    it learns of a higher term.
     """
     match mark.mark:
         case Mark.LED:

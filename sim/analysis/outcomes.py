@@ -1,7 +1,8 @@
 """Classifies each publish by comparing the client's result with the servers' final contents.
 
-These outcomes are labels for figures, not verdicts. If a stream is allowed to remove messages, a missing message is
-labelled as removed. The checkers decide whether the stream should have kept the message.
+Publish outcomes only label the points in figures, and do not decide whether a run passes. If a stream is allowed to
+remove messages, a missing message is labelled as removed. Only the checkers decide whether a stream should have kept a
+missing message.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from sim.histories.records import Listed, Observed, Outcome
 @final
 @unique
 class PublishOutcome(StrEnum):
-    """The outcome of a publish. Figure legends list the outcomes in this order."""
+    """The outcome of a publish. Figure legends list the outcomes in the order in which they are defined."""
 
     ACKNOWLEDGED = "acknowledged"
     RETRIED = "acknowledged after a retry"
@@ -63,7 +64,11 @@ def _outcome_of(publish: Publish, lost: set[str], twice: set[str], held: set[str
 
 
 def _lost(publishes: list[Publish], nodes: list[Observed]) -> set[str]:
-    """Return the acknowledged values that are missing from all servers or from a server that is past them."""
+    """Return the acknowledged values that were lost.
+
+    A value is lost if no server holds it, or if a server lacks the value although the server has reached the value's
+    sequence.
+    """
     acked = {publish.value: publish.seq for publish in publishes if publish.outcome is Outcome.OK}
     lost: set[str] = set()
     missing_everywhere = set(acked)

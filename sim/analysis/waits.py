@@ -22,7 +22,7 @@ class Waits(NamedTuple):
 
 @final
 class _Leaders:
-    """Tracks the leaders of each group from a history's marks. A paused leader does not count as a leader."""
+    """Tracks the leaders of each Raft group through a history's events. A paused leader does not count as a leader."""
 
     def __init__(self) -> None:
         self.leading: dict[str, set[str]] = {}
@@ -32,7 +32,7 @@ class _Leaders:
         self.longest: Nanos = 0
 
     def note(self, mark: Marked) -> None:
-        """Update the tracked leaders from one mark."""
+        """Update the tracked leaders from one event, such as an election, a crash or a pause."""
         if mark.mark is Mark.LED:
             self.leading.setdefault(mark.group, set()).add(mark.server)
         elif mark.mark is Mark.DEPOSED:
@@ -55,7 +55,10 @@ class _Leaders:
 
 
 def waits(history: History) -> Waits:
-    """Return the longest waits of a run, computed in one pass. A deleted stream does not count as leaderless."""
+    """Return a run's longest wait for a publish response and its longest time without a leader.
+
+    Both durations are computed in one pass over the history. A deleted stream does not count as leaderless.
+    """
     begun: dict[int, Nanos] = {}
     deleted: list[str] = []
     leaders, client_ns, ended_at = _Leaders(), 0, 0

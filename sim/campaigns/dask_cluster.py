@@ -20,13 +20,19 @@ _BATCH: Final = 50_000
 _LOOK_SECONDS: Final = 5
 """The interval for checking that the cluster still has workers while no results arrive."""
 _MAX_EMPTY_POLLS: Final = 12
-"""The number of consecutive polls without workers before the campaign fails. A crashed worker needs time to restart."""
+"""The number of consecutive polls that may find no Dask workers before the campaign fails.
+
+The campaign tolerates several polls without workers, because a crashed worker needs time to restart.
+"""
 _LOGGERS: Final = ("distributed", "distributed.client", "distributed.core", "distributed.utils")
-"""The Dask loggers that report a lost scheduler. Each logger is listed because some set their own level."""
+"""The Dask loggers that report a lost scheduler.
+
+Child loggers are listed individually, because some Dask loggers set their own log level.
+"""
 
 
 def on_cluster(play: Callable[[int], Row], seeds: Sequence[int], address: str) -> Iterator[Row]:
-    """Call ``play`` for every seed on the Dask cluster, and yield the rows as they complete.
+    """Call ``play`` for every seed on the Dask cluster, and yield the result of each run as it completes.
 
     Raises ``ConnectionError`` if the scheduler is unreachable, disconnects, or has no workers with refjs installed.
     """
@@ -69,7 +75,7 @@ def _ask_for_workers(client: Client, address: str) -> None:
 
 
 def _result(client: Client, done: Queue[Future[Row]], address: str) -> Row:
-    """Return the next completed row, and convert Dask failures to ``ConnectionError``."""
+    """Return the result of the next completed run, and convert Dask failures to ``ConnectionError``."""
     future: Future[Row] | None = None
     looks = 0
     while True:

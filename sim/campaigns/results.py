@@ -32,7 +32,10 @@ _DIGEST_LENGTH: Final = 12
 _ROW_BEGINS: Final = b'{"scenario":'
 
 Key: TypeAlias = tuple[str, str, int]
-"""Identifies a run by its scenario, release and seed. An empty release means the scenario's default."""
+"""Identifies a run by its scenario, imitated release and seed.
+
+An empty release name stands for the release that the scenario imitates by default.
+"""
 
 
 class BadResultsError(BadInputError):
@@ -53,7 +56,7 @@ class Row(msgspec.Struct, frozen=True):
     simulated_ns: Nanos
     cpu_seconds: float
     code: str
-    """The digest of the source code that ran. Rows are comparable only if their digests are equal."""
+    """The digest of the source code that ran. Two results are comparable only if the same code produced them."""
     profile: Release | None = None
     """The release that the servers imitated, or None for the scenario's default."""
     waited_ns: Nanos = 0
@@ -75,7 +78,7 @@ def code_digest() -> str:
         root = Path(package.__path__[0])
         for file in sorted(root.rglob("*.py")):
             if file.is_relative_to(root / "models"):
-                continue  # Runs do not use the models, which are a symlink in a checkout.
+                continue  # Simulation runs do not use the ``models`` directory, which is a symlink in a checkout.
             state.update(file.relative_to(root).as_posix().encode() + b"\0" + file.read_bytes())
     return state.hexdigest()[:_DIGEST_LENGTH]
 
@@ -104,7 +107,7 @@ class Results:
         self._file: BufferedWriter | None = None
 
     def _read(self) -> tuple[int, dict[Key, Row]]:
-        """Return the size in bytes of the journal's complete lines, and all stored rows."""
+        """Return the size in bytes of the complete lines in the JSON Lines file, and all stored rows."""
         rows = _read_parquet(self._path) if self._path.suffix == PARQUET and self._path.exists() else []
         whole, lines = _read_lines(self._journal) if self._journal.exists() else (0, [])
         return whole, {row.key: row for row in [*rows, *lines]}
@@ -156,7 +159,7 @@ def _read_lines(path: Path) -> tuple[int, list[Row]]:
     """Return the size in bytes of a file's complete lines, and their rows. An incomplete last line is ignored."""
     data = path.read_bytes()
     whole = data[: data.rfind(b"\n") + 1]
-    # The file holds one unterminated line that some other program wrote.
+    # A file with a single unterminated line that does not start like a row was written by another program.
     if not whole and not data.startswith(_ROW_BEGINS[: len(data)]):
         raise BadResultsError(f"{path} does not contain campaign results")
     try:

@@ -1,7 +1,7 @@
 """Runs one scenario with many seeds, on all local cores or on a Dask cluster.
 
-Runs are independent, so each run goes to the next idle process. Rows are returned as their runs complete, and an
-interrupt does not discard completed rows.
+Runs are independent, so each run goes to the next idle process. The result of each run is returned as soon as the run
+completes, and an interrupt does not discard completed results.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from sim.scenarios.scenario import COLLECTIONS, collect_garbage, generate_plan, 
 from sim.world.releases import Release
 
 _QUEUED_MAX: Final = 4_096
-"""The number of runs that are submitted to the pool at a time, so that a large campaign starts at once."""
+"""The number of runs that are submitted to the pool at a time, so that a large campaign starts without delay."""
 
 
 class NoClusterError(BadInputError):
@@ -66,11 +66,11 @@ def campaign(
     jobs: int | None = None,
     scheduler: str = "",
 ) -> Generator[Row, None, None]:
-    """Run every seed and yield the rows in completion order. Closing the generator cancels the remaining runs.
+    """Run every seed and yield the results in completion order. Closing the generator cancels the remaining runs.
 
     ``profile`` is the release that the servers imitate, or None for the scenario's default. ``jobs`` is the number of
     processes, or None for one process per core. If ``scheduler`` is set, the runs execute on the Dask cluster at that
-    address. Raises ``NoClusterError`` if that cluster is unusable.
+    address. Raises ``NoClusterError`` if the Dask cluster is unusable.
     """
     if scheduler:
         try:

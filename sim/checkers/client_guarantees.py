@@ -78,7 +78,7 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
 def delivered_in_time(evidence: Evidence) -> Verdict:
     """C13: check that no pull request expires while a new or overdue message has long been available.
 
-    The property applies before the first fault and after the deadline for electing leaders.
+    Timely delivery is required only before the first fault and after the deadline for electing leaders.
     """
     pulled = {(pull.client, pull.pull): pull for pull in evidence.of(Pulled)}
     in_vain: dict[str, list[tuple[Nanos, Nanos]]] = {}
@@ -104,8 +104,8 @@ def delivered_in_time(evidence: Evidence) -> Verdict:
 def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nanos]]:
     """Yield a description, a start time and an end time for each period in which a message awaited delivery.
 
-    A period ends when the message is delivered or is no longer due. Only periods that begin in a fault-free phase
-    count, because deliveries can be lost during faults.
+    A message stops waiting when it is delivered or no longer needs to be delivered. A message's waiting time counts
+    only if it began while no faults were active, because deliveries can be lost during faults.
     """
     stream = consumer.partition("/")[0]
     interest, removals = Interest(evidence, consumer), Removals(evidence, stream)
@@ -116,7 +116,7 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
     given: dict[Seq, list[Delivered]] = {}
     for delivered in by_consumer(evidence).get(consumer, []):
         given.setdefault(delivered.seq, []).append(delivered)
-    # a full consumer may hold back new messages
+    # A consumer that has reached ``max_ack_pending`` may hold back new messages.
     is_full = 0 < terms.max_ack_pending <= _most_unanswered(given, answered)
     for publish in [] if is_full else evidence.publishes.get(stream, []):
         actual = given[publish.seq][0].at if publish.seq in given else NEVER
@@ -223,5 +223,5 @@ def _unlike(reports: ConsumerInfoSeen, terms: ConsumerTerms, paused: list[tuple[
 
 
 def _compared(terms: StreamTerms) -> StreamTerms:
-    """Return a stream configuration without the fields that servers default or normalise."""
+    """Return a stream configuration without the fields that servers normalise or fill with default values."""
     return replace(terms, subjects=(), tags=(), duplicate_window=0)

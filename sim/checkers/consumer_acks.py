@@ -20,7 +20,7 @@ C4: Final = "every acknowledged publish is eventually delivered, and is redelive
 C6: Final = "a message whose acknowledgement was confirmed is never redelivered"
 
 STILL_AT_WORK_NS: Final[Nanos] = 3 * SECOND
-"""A consumer counts as idle if it has delivered no new message for this duration plus its ack wait."""
+"""A consumer counts as idle if it has delivered no new message for its ack wait plus ``STILL_AT_WORK_NS``."""
 
 
 class _Given(NamedTuple):
@@ -32,7 +32,7 @@ class _Given(NamedTuple):
 
 
 def floors_monotone(evidence: Evidence) -> Verdict:
-    """C3: check that the ack floor reported by each server never decreases or passes an unacknowledged message."""
+    """C3: check that a server's reported ack floor never decreases and never passes an unacknowledged message."""
     findings: list[str] = []
     delivered, acked = _first_deliveries(evidence), _done_with(evidence)
     stored = {consumer: _due(evidence, consumer) for consumer in {floor.consumer: None for floor in evidence.floors}}
@@ -105,7 +105,7 @@ def double_acks_final(evidence: Evidence) -> Verdict:
 
 
 def first_answers(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
-    """Return the time of the first recorded ack or terminate for each sequence of each consumer."""
+    """Return the time at which a client first acknowledged or terminated each message of each consumer."""
     first: dict[str, dict[Seq, Nanos]] = {}
     for record in evidence.of(Acked):
         if record.kind in {"ack", "term"}:
@@ -149,7 +149,7 @@ def _owed(evidence: Evidence, interest: Interest) -> list[Publish]:
         created = [r for r in evidence.asked(Action.CREATE_CONSUMER) if r.record.target == interest.name]
         since = min((request.completed for request in created), default=0)
     publishes = evidence.publishes.get(stream, [])
-    # A duplicate refers to an earlier publish of the same value.
+    # A publish that is acknowledged as a duplicate refers to an earlier publish of the same value.
     early = {publish.value for publish in publishes if publish.invoked < since}
     return [
         publish
@@ -214,8 +214,7 @@ def given_up(evidence: Evidence, interest: Interest, last: dict[Seq, Delivered])
 def _may_be_given_up(evidence: Evidence, consumer: str, missing: list[Seq]) -> bool:
     """Return whether the missing messages may have reached ``max_deliver`` with every delivery lost in transit.
 
-    Lost deliveries leave gaps in the consumer sequence, unless they come after the last delivery that a client
-    received.
+    A lost delivery shows up as a gap in the consumer sequences only if a client received a later delivery.
     """
     terms = evidence.consumer_terms().get(consumer)
     if terms is None or terms.max_deliver <= 0:
@@ -228,8 +227,9 @@ def _may_be_given_up(evidence: Evidence, consumer: str, missing: list[Seq]) -> b
 def _is_asked(evidence: Evidence, consumer: str) -> bool:
     """Return whether a client may still be waiting for messages from the consumer.
 
-    A client whose last pull was filled is still processing that batch. In an overflow priority group, the backup
-    clients receive messages only if the backlog exceeds their threshold.
+    A client that received the full batch for its last pull request is still busy processing the batch. In a priority
+    group with the overflow policy, a backup client receives messages only if the consumer's backlog exceeds the
+    client's threshold.
     """
     pulls = {pull.client: pull for pull in evidence.of(Pulled) if pull.consumer == consumer}
     counts = Counter([(each.client, each.pull) for each in evidence.delivered if each.consumer == consumer])
@@ -241,7 +241,8 @@ def _is_asked(evidence: Evidence, consumer: str) -> bool:
 def _expected_progress(evidence: Evidence, interest: Interest) -> Seq:
     """Return the highest sequence that a consumer must have delivered.
 
-    A consumer that is still busy, or is at ``max_ack_pending``, only has to have reached its current position.
+    If a consumer is still delivering new messages or has reached ``max_ack_pending``, only the messages up to its
+    latest delivery are required.
     """
     given = [delivered for delivered in evidence.delivered if delivered.consumer == interest.name]
     since = evidence.ended_at - interest.terms.longest_wait() - STILL_AT_WORK_NS

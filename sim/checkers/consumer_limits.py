@@ -70,7 +70,8 @@ def silent_while_paused(evidence: Evidence) -> Verdict:
 def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) -> list[str]:
     """Return a violation for the first time that clients held more than ``max_ack_pending`` unacknowledged messages.
 
-    The check is conservative, because a message that a client has acknowledged may still be pending on the server.
+    The checker may undercount pending acks, because a message that a client has acknowledged may still be pending on
+    the server.
     """
     if consumer not in (answers := first_answers(evidence)):
         return []
@@ -134,10 +135,11 @@ def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
 
 
 def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
-    """Return a violation for each report of too few waiting pulls after the deadline for electing leaders.
+    """Return a violation for each consumer info response that reports too few waiting pull requests.
 
-    A pull counts only if it was open for some time before and after the report. This margin ensures that neither the
-    pull request nor its final response was in transit.
+    Only pull requests sent after the deadline for electing leaders are counted. A pull request must also have been open
+    for some time before and after the consumer info response. The time margin ensures that neither the pull request nor
+    its final response was in transit when the server counted.
     """
     slack, acked = evidence.bounds.clock_ns // 2, leader_due(evidence)
     over: dict[tuple[str, int], Nanos] = {(end.client, end.pull): end.at for end in evidence.of(PullEnded)}
@@ -163,8 +165,8 @@ def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
 def _speaks_for_itself(evidence: Evidence, pull: Pulled, end: PullEnded) -> bool:
     """Return whether another server may still serve a pull that a former leader has ended.
 
-    Another server can serve the pull if two servers both believed that they were the leader. It can also happen if a
-    partition delayed the request, which then reaches the current leader.
+    A pull request can reach two servers if both servers believe that they are the leader. A pull request that a network
+    partition delayed can also reach the new leader after the former leader has ended the request.
     """
     stream = pull.consumer.partition("/")[0]
     return end.reason == DEPOSED and (led_by_two(evidence, stream, pull.at, end.at) or _is_cut(evidence, pull.at))

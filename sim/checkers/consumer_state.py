@@ -21,9 +21,10 @@ from sim.world.world import NEVER
 C12: Final = "a consumer's reported deliveries and acks match those that clients observed"
 
 LOOKS: Final = 12
-"""The approximate number of info responses to check per consumer.
+"""The approximate number of consumer info responses to check for each consumer.
 
-Sampling is enough because a wrong state persists, and the last response is always checked.
+Checking a sample of the responses is enough, because an incorrect consumer state persists and the last response is
+always checked.
 """
 
 
@@ -85,7 +86,7 @@ class _Known:
         self._in_time = {seq: at for seq, at in self._acked.items() if at < given_up.get(seq, NEVER)}
         """The ack time of each message that was acknowledged while still pending.
 
-        Only such acks advance the ack floor.
+        An ack advances the ack floor only if the message is still pending.
         """
 
     def problems(self, info: ConsumerInfoSeen) -> list[str]:
@@ -134,7 +135,8 @@ def _may_be_given_up(
 ) -> dict[Seq, Nanos]:
     """Return the earliest time at which the consumer may stop tracking each message that reached ``max_deliver``.
 
-    The consumer stops tracking such a message when its last ack wait expires or a client sends a NAK.
+    After a message has reached ``max_deliver``, the consumer stops tracking it when the last ack wait expires or a
+    client sends a NAK.
     """
     sent = sent_after(evidence)
     refused = {each.seq for each in evidence.of(Acked) if each.consumer == name and each.kind == "nak"}

@@ -25,8 +25,8 @@ C8: Final = "each consumer starts at the message that its deliver policy specifi
 def in_stream_order(evidence: Evidence) -> Verdict:
     """C1: check that a consumer's first deliveries have increasing stream sequences.
 
-    Two first deliveries with adjacent consumer sequences must not skip a matching message that is still stored at the
-    end of the run.
+    If two first deliveries have adjacent consumer sequences, the consumer must not have skipped a message between them.
+    A skipped message counts only if it matches the consumer's filter and is still stored at the end of the run.
     """
     findings: list[str] = []
     examined = 0
@@ -53,8 +53,8 @@ def in_stream_order(evidence: Evidence) -> Verdict:
 def counted_exactly(evidence: Evidence) -> Verdict:
     """C2: check that no consumer sequence is reused and that each delivery increments the message's delivery count.
 
-    A lost delivery leaves a gap in the consumer sequences. A delivery count may therefore skip at most as many values
-    as there are gaps.
+    A delivery that is lost in transit leaves a gap in the consumer sequences that clients see. A message's delivery
+    count may skip values, but no more values than the number of consumer sequences that clients missed.
     """
     findings: list[str] = []
     examined = 0
@@ -147,9 +147,9 @@ def by_consumer(evidence: Evidence) -> dict[str, list[Delivered]]:
 def sent_after(evidence: Evidence) -> dict[tuple[str, Seq], Nanos]:
     """Return a lower bound on the send time of each delivery, keyed by consumer and consumer sequence.
 
-    The arrival time can be much later than the send time. A delivery is sent after all earlier deliveries and after its
-    message was published. If the clocks are correct, a redelivery of an unacknowledged message is also sent after the
-    ack wait.
+    A delivery can reach the client much later than the server sent it. A delivery is sent after all earlier deliveries
+    and after its message was published. If the server clocks are correct, an unacknowledged message is redelivered only
+    after its ack wait has expired.
     """
     terms, naks = evidence.consumer_terms(), {acked.consumer for acked in evidence.of(Acked) if acked.kind == "nak"}
     exact = not evidence.had_wrong_clocks()
@@ -196,7 +196,8 @@ def _range(
             return before + 1, after
         case "last":  # the last message may have been removed before the consumer started
             return max((p.seq for p in matching if p.completed < created.invoked and p.seq in kept), default=0), after
-        case "by_start_time" | "last_per_subject":  # the history does not determine the start position
+        # The history does not show where a consumer with these deliver policies starts.
+        case "by_start_time" | "last_per_subject":
             return 0, NEVER
         case "by_start_sequence":
             start = interest.terms.opt_start_seq

@@ -1,7 +1,7 @@
-"""An index of a history for the checkers: operations are paired with their results, and other records grouped by type.
+"""Indexes a history for the checkers by pairing operations with their results and grouping other records by type.
 
-Records that only one or two checkers need are stored in time order in ``Evidence.others``. Checkers retrieve these
-records with ``Evidence.of``.
+Records that only one or two checkers need are stored in time order in ``Evidence.others``. A checker calls
+``Evidence.of`` to retrieve all records of one type from ``Evidence.others``.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ R = TypeVar("R", bound=Record)
 
 
 @final
-class Publish:  # Not a dataclass: runs create many instances, and a generated ``__init__`` is not compiled.
+class Publish:  # A dataclass would be slower, because mypyc does not compile a generated ``__init__``.
     """One publish operation, with its invocation and the result that the client saw."""
 
     __slots__ = (
@@ -95,7 +95,8 @@ class Publish:  # Not a dataclass: runs create many instances, and a generated `
         self.outlives_stream = False
         """Whether the stream was deleted while this publish was in flight.
 
-        If so, the message may be in the deleted stream or in a later stream with the same name.
+        A message that was in flight during a stream deletion may be in the deleted stream or in a later stream with the
+        same name.
         """
 
     @property
@@ -224,15 +225,15 @@ class Evidence:
     def possible_terms(self, stream: str) -> list[StreamTerms]:
         """Return the configurations that a stream may have at the end of the run.
 
-        An earlier request can arrive after the last request. A retried request can also have one attempt still in
-        flight after another attempt got a response. The last confirmed configuration remains valid until the servers
-        confirm a different configuration.
+        The network can delay a stream update so that it arrives after an update that was sent later. A retried request
+        can also have one attempt still in flight after another attempt got a response. The last confirmed configuration
+        remains valid until the servers confirm a different configuration.
         """
         changes = [r for r in self.asked(Action.CREATE_STREAM, Action.UPDATE_STREAM) if r.record.target == stream]
         granted = [each for each in changes if each.outcome is Outcome.OK]
         late = [each for each in changes if each.completed > changes[-1].invoked or each.attempts > 1]
         terms = [each.record.stream for each in [*granted[-1:], *late] if each.record.stream is not None]
-        # Cancelling a move restores the previous replica count and tags.
+        # Cancelling a stream move restores the stream's previous replica count and placement tags.
         if any(each.record.target == stream for each in self.asked(Action.CANCEL_MOVE)):
             before = self.all_terms(stream)
             terms += [replace(each, num_replicas=old.num_replicas, tags=old.tags) for each in terms for old in before]
@@ -273,8 +274,8 @@ class Evidence:
 def collect(history: History, bounds: Bounds | None = None, *, without_deleted: bool = False) -> Evidence:
     """Index a history for the checkers. An operation with no completion record has an unknown outcome.
 
-    ``without_deleted`` drops the records of deleted streams and consumers. The checkers need this option because a new
-    stream or consumer can reuse the same name and sequence numbers.
+    ``without_deleted`` drops the records of deleted streams and consumers. The checkers must ignore deleted streams and
+    consumers, because a new stream or consumer can reuse the same name and sequence numbers.
     """
     evidence = Evidence(bounds=bounds or Bounds())
     running: dict[int, Publish | Read | Request] = {}
@@ -290,7 +291,7 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
             if without_deleted and isinstance(ended, Request) and ended.outcome is Outcome.OK:
                 _forget(evidence, ended.record)
                 _forget_late_deliveries(evidence, ended)
-        # Fast path for most records that are not invocations or completions.
+        # Most records that are neither invocations nor completions take this fast path.
         elif type(record).__name__ in evidence.others:
             evidence.others[type(record).__name__].append(record)
         elif isinstance(record, Reading):
@@ -305,9 +306,10 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
 
 
 def _may_have_met_itself(evidence: Evidence, request: Request) -> bool:
-    """Return whether a "not found" error on a deletion may have been caused by the same request.
+    """Return whether a delete request may have failed with "not found" because the request was executed twice.
 
-    During a leader change, a delete request can reach two leaders, and the first leader may have executed it.
+    During a leader change, one delete request can reach both the old leader and the new leader. One leader may then
+    execute the deletion while the other leader replies "not found".
     """
     if request.record.action not in DELETIONS or not request.error.endswith("not found"):
         return False
@@ -349,8 +351,8 @@ def _forget(evidence: Evidence, request: Requested) -> None:
 def _forget_late_deliveries(evidence: Evidence, created: Request) -> None:
     """Drop the deliveries that were still in flight from a deleted stream or consumer with the same name.
 
-    A new consumer can deliver messages before its creation is confirmed. A new stream cannot, because it has no
-    consumers yet.
+    A new consumer can deliver messages before its creation is confirmed. A new stream cannot deliver messages before
+    its creation is confirmed, because the stream has no consumers yet.
     """
     name = created.record.target
     since = created.invoked if "/" in name else created.completed
@@ -373,7 +375,7 @@ def _publish(record: Invoked) -> Publish:
 
 
 def _note(evidence: Evidence, record: Record) -> None:
-    """Store a record that is not part of an operation."""
+    """Store a history record that is neither the invocation nor the completion of a client operation."""
     match record:
         case Delivered():
             evidence.delivered.append(record)

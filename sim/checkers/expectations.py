@@ -1,7 +1,7 @@
 """Derives from the recorded requests which messages a stream may lose and which messages a consumer must deliver.
 
-A message may be missing only because of a delete, a purge or a limit that could have been reached. If no requests were
-recorded, no message may be missing and every consumer must deliver every message.
+A message may be missing only because of a delete, a purge or a stream limit that could have been reached. If the
+history records no API requests, no message may be missing and every consumer must deliver every message.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class _Purge:
 
 @final
 class Removals:
-    """The removals that were requested for one stream, together with the stream's limits."""
+    """The deletes and purges that clients requested for one stream, together with the stream's limits."""
 
     __slots__ = (
         "_age_ns",
@@ -118,7 +118,8 @@ class Removals:
     def asked_for(self, publish: Publish) -> bool:
         """Return whether a delete or purge may have removed the message.
 
-        A duplicate refers to an older message, which any earlier removal may have covered.
+        A publish that was acknowledged as a duplicate refers to an older message, which any earlier delete or purge may
+        have removed.
         """
         if self.any and publish.duplicate and publish.attempts == 1:
             return True
@@ -181,14 +182,14 @@ class Interest:
 
 
 def _may_match(pattern: bytes, publish: Publish) -> bool:
-    """Return whether a message may match a subject pattern. A message with no recorded subject always may."""
+    """Return whether a message may match a subject pattern. A message with no recorded subject matches any pattern."""
     return not pattern or not publish.subject or matches(pattern, publish.subject.encode())
 
 
 def _by_subject(publishes: list[Publish]) -> dict[str, list[Seq]]:
     """Return the sorted sequences that each subject may have had, using ``NEVER`` for an unknown sequence.
 
-    Every attempt of a publish may have been stored, because the duplicate window can expire between attempts.
+    A retried publish may have been stored once per attempt, because the duplicate window can expire between attempts.
     """
     found: dict[str, list[Seq]] = {}
     known: dict[str, set[Seq]] = {}
@@ -202,7 +203,7 @@ def _by_subject(publishes: list[Publish]) -> dict[str, list[Seq]]:
 
 
 def _fewest(ever: list[StreamTerms]) -> int:
-    """Return the minimum number of messages that must follow a message removed by ``max_msgs`` or ``max_bytes``."""
+    """Return the fewest newer messages that can make ``max_msgs`` or ``max_bytes`` remove an older message."""
     limits = [terms for terms in ever if terms.discard == "old"]
     counts = [terms.max_msgs for terms in limits if terms.max_msgs > 0]
     counts += [terms.max_bytes // MESSAGE_BYTES_MAX for terms in limits if terms.max_bytes > 0]

@@ -43,10 +43,10 @@ def one_leader_a_term(evidence: Evidence) -> Verdict:
 
 
 def leader_in_time(evidence: Evidence) -> Verdict:
-    """L1: check that every group that ever had a leader has a leader by its deadline after faults are healed.
+    """L1: check that each Raft group that ever had a leader has a leader again in time after faults are healed.
 
-    A stream group's time limit starts only when the metadata group has a leader. The group is skipped if its deadline
-    falls after the end of the run.
+    The time limit for electing a stream leader starts only when the metadata group has a leader. The checker skips a
+    Raft group whose election deadline falls after the end of the run.
     """
     has_led = any(mark.mark is Mark.LED for mark in evidence.marks)
     if evidence.quiet_at is None:
@@ -86,8 +86,9 @@ def _needed(evidence: Evidence) -> list[str]:
 def answered_after_heal(evidence: Evidence) -> Verdict:
     """L3: check that no publish fails, times out or hangs after the deadline for electing leaders.
 
-    Publishes sent before the deadline must also get a response. A conditional publish may still be rejected. The
-    checker skips deleted streams and streams that may reject messages when full.
+    A publish that was sent before the election deadline must also get a response. A publish with an expected last
+    sequence may be rejected at any time. The checker skips deleted streams and streams that may reject messages when
+    full.
     """
     if evidence.quiet_at is None:
         return conclude("L3", L3, [], examined=0, note="the run has no fault-free final phase")
@@ -108,7 +109,7 @@ def answered_after_heal(evidence: Evidence) -> Verdict:
 
 
 def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
-    """Return a violation for each pull that was neither filled nor ended before its client gave up."""
+    """Return a violation for each pull request that got neither a full batch nor a final status in time."""
     timeout = evidence.bounds.pull_ns
     if not timeout:
         return []
@@ -138,8 +139,9 @@ def _ends(evidence: Evidence) -> list[Nanos]:
 def _met_an_end(evidence: Evidence, publish: Publish) -> bool:
     """Return whether a publish failed because a server stopped during or shortly before the publish.
 
-    Conformance vectors can stop servers even after faults are healed. If a server lost power, the first publish on a
-    connection to that server fails no matter how much later it is sent.
+    A conformance vector can stop a server even after the simulator has healed all faults. If a server lost power, the
+    next publish on an existing connection to that server fails, however long after the power failure the client sends
+    it.
     """
     if _is_answered(publish):
         return False
@@ -154,9 +156,9 @@ def _met_an_end(evidence: Evidence, publish: Publish) -> bool:
 def _silent(evidence: Evidence, since: Nanos) -> list[str]:
     """Return a violation for each long period in which a client's consumer info requests got no response.
 
-    A response must arrive promptly if no fault occurs. After a fault, a longer limit applies, measured from the
-    deadline for electing leaders. One poll may be skipped, because the client switches servers after a request gets no
-    response.
+    A consumer info response must arrive promptly if no fault occurs. After a fault, the servers get more time to
+    respond, measured from the deadline for electing leaders. The checker tolerates one unanswered consumer info
+    request, because the client then switches to another server.
     """
     pause = evidence.bounds.floor_ns
     if not pause:
@@ -202,7 +204,8 @@ def _still_waiting(evidence: Evidence, asked: list[Publish], since: Nanos) -> li
 def _given_up(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Publish]:
     """Return the publishes that were sent before ``since`` and that clients abandoned long after that time.
 
-    If no publish succeeded after faults were healed, the grace period after ``since`` does not apply.
+    A publish normally gets a grace period after ``since`` in which to receive its response. The checker allows no grace
+    period if no publish at all succeeded after faults were healed.
     """
     healed = evidence.quiet_at or 0
     is_served = any(publish.outcome is Outcome.OK and publish.completed > healed for publish in asked)
@@ -234,8 +237,9 @@ def elections_end(evidence: Evidence) -> Verdict:
 def leader_due(evidence: Evidence, group: str = "") -> Nanos:
     """Return the deadline by which a group must have a leader, or by which all groups must if ``group`` is empty.
 
-    The deadline is ``NEVER`` if the run never heals its faults. The metadata group must elect its leader first, because
-    restarted servers learn about their other groups only after that election.
+    The election deadline is ``NEVER`` if the run never heals its faults. The metadata group must elect a leader before
+    the stream groups can. A restarted server learns which stream groups it belongs to only after the metadata group has
+    a leader.
     """
     if evidence.quiet_at is None:
         return NEVER
@@ -247,7 +251,8 @@ def leader_due(evidence: Evidence, group: str = "") -> Nanos:
 def had_time_to_recover(evidence: Evidence) -> bool:
     """Return whether the run continued long enough after healing to add servers, remove servers and move streams.
 
-    A rescue restarts this period, because the operator must wait until the old leader has stepped down.
+    If an operator forces the surviving servers to continue without a quorum, the time allowed for recovery starts
+    again. The operator can force the surviving servers to continue only after the old leader has stepped down.
     """
     rescues = [mark.at + evidence.bounds.leader_ns for mark in evidence.marks if mark.detail.startswith("rescued")]
     return max([leader_due(evidence, META), *rescues]) + evidence.bounds.answer_ns <= evidence.ended_at
@@ -256,8 +261,8 @@ def had_time_to_recover(evidence: Evidence) -> bool:
 def led_by_two(evidence: Evidence, stream: str, since: Nanos, until: Nanos) -> bool:
     """Return whether a stale leader of the stream was active at any time between ``since`` and ``until``.
 
-    A stale leader has been replaced but has not noticed yet. It receives requests alongside the new leader, or alone if
-    the new leader is down.
+    A stale leader is a server that still acts as leader although another server has won a later election. Client
+    requests reach both the stale leader and the new leader, or only the stale leader if the new leader is down.
     """
     moments = [since, *(mark.at for mark in evidence.marks if mark.mark is Mark.LED and since < mark.at <= until)]
     return any(

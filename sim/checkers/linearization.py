@@ -1,12 +1,13 @@
-"""A linearizability search based on Wing and Gong and on Lowe, used to cross-check small histories.
+"""A linearizability checker for small histories, based on the Wing and Gong algorithm as improved by Lowe.
 
-The search does not take the order from sequence numbers. It looks for any order in which each operation takes effect
-between its invocation and its completion, and a sequential object gives the recorded responses. Each combination of
-completed operations and state is explored only once. Operations on different keys are searched separately, because
-linearizability is a local property of each object.
+The linearizability search cross-checks the faster checkers, so it does not take the order of operations from sequence
+numbers. The search looks for any order in which each operation takes effect between its invocation and its completion.
+Running the operations one at a time in the chosen order must produce the recorded responses. Each combination of
+completed operations and state is explored only once. Operations on different keys are searched separately, because a
+history is linearizable if the history of each key is linearizable.
 
-The search time can still grow exponentially with the number of concurrent operations. Whole runs therefore use the
-checkers that derive the order from publish acknowledgements.
+The search time can grow exponentially with the number of concurrent operations. Full simulation runs are too large to
+search, so their checkers derive the order of operations from publish acknowledgements.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from sim.world.world import NEVER
 S = TypeVar("S", bound=Hashable)
 
 ABSENT: Final[Seq] = 0
-"""The sequence number of a key or stream that has no message."""
+"""The sequence number that represents a key or stream with no message."""
 
 
 @final

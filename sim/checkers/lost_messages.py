@@ -1,8 +1,9 @@
 """Checkers for the final state: P3 (losses), P4 (phantoms), P12 (mirrors), and R11, R12, L2 and L5 (convergence).
 
-Losses are classified per publishing client, as in Jepsen. A lost *prefix* precedes all of the client's surviving
-messages, a lost *postfix* follows them, and other losses are in the *middle*. Losses are also reported per server,
-because a replica that lacks a message has diverged even if other replicas still hold the message.
+Lost messages are classified separately for each publishing client, as in Jepsen. Lost messages form a *prefix* if they
+precede all of the client's surviving messages, and a *postfix* if they follow all of the surviving messages. Messages
+lost between two surviving messages are classified as *middle*. Losses are also reported per server, because a replica
+that lacks a message has diverged even if other replicas still hold the message.
 """
 
 from __future__ import annotations
@@ -33,9 +34,9 @@ L5: Final = "a server with an empty disk recovers from its peers, and a permanen
 def nothing_lost(evidence: Evidence) -> Verdict:
     """P3: check that every live server holds each acknowledged message at its sequence.
 
-    A message may be missing only because of a removal request or a stream limit. W1 and W2 cover the streams in which
-    consumer acks remove messages. The check is skipped if the history records neither the servers' messages nor their
-    stream lists.
+    A message may be missing only because of a removal request or a stream limit. Properties W1 and W2 cover work queues
+    and interest streams, in which consumer acks remove messages. The check for lost messages is skipped if the history
+    records neither the servers' messages nor the servers' stream lists.
     """
     findings: list[str] = []
     examined = 0
@@ -65,8 +66,8 @@ def nothing_lost(evidence: Evidence) -> Verdict:
 def no_phantoms(evidence: Evidence) -> Verdict:
     """P4: check that every stored message was published by a client and is not stored more often than it was sent.
 
-    An unacknowledged publish may be stored, and is then counted as "recovered". Messages published by conformance
-    vectors are checked by those vectors instead.
+    A publish that was never acknowledged but is stored is counted as "recovered", not as a violation. The checker
+    ignores messages that a conformance vector published, because the vector checks its own messages.
     """
     findings: list[str] = []
     examined = 0
@@ -103,8 +104,8 @@ def _origin(evidence: Evidence, stream: str, value: str) -> str:
 def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[str]:
     """Return a violation for each value that a server holds more often than it was sent.
 
-    A value is checked only if all of its publishes are in ``one_way``, which means that only one leader could have
-    accepted them.
+    The checker skips a value if two different leaders may have accepted one of its publishes. ``one_way`` lists the
+    publishes that only one leader could have accepted.
     """
     sent, reports = _sent(publishes), _sent(one_way)
     return [
@@ -143,7 +144,7 @@ def copied(evidence: Evidence) -> Verdict:
 
 
 def _copied_otherwise(copy: Observed, origin: Observed, *, is_mirror: bool) -> str:
-    """Describe the first difference between a copy and its origin, or return an empty string if they match."""
+    """Describe the first difference between a mirror or sourcing stream and its origin, or return an empty string."""
     for (seq, mine), (origin_seq, theirs) in zip(copy.messages, origin.messages, strict=False):
         if mine != theirs or (is_mirror and seq != origin_seq):
             return f"has {mine} at sequence {seq}, but {origin.stream} has {theirs} at sequence {origin_seq}"
@@ -153,9 +154,9 @@ def _copied_otherwise(copy: Observed, origin: Observed, *, is_mirror: bool) -> s
 
 
 def converged(evidence: Evidence) -> Verdict:
-    """R11: check that replicas at the same position have the same state.
+    """R11: check that replicas at the same log position have the same state.
 
-    L2 checks that they reach the same position.
+    Property L2 checks that all replicas eventually reach the same position.
     """
     findings: list[str] = []
     for nodes in evidence.observed.values():
@@ -164,7 +165,7 @@ def converged(evidence: Evidence) -> Verdict:
             other = first.setdefault((node.last_seq, node.applied), node)
             if node.digest != other.digest:
                 findings.append(_difference(other, node))
-    # A single replica has nothing to be compared with.
+    # A stream with only one replica is not counted, because there is no second replica to compare.
     examined = sum(len(nodes) for nodes in evidence.observed.values() if len(nodes) > 1)
     return conclude("R11", R11, findings, examined=examined)
 
@@ -214,7 +215,7 @@ def _not_filled(evidence: Evidence, joined: Marked) -> list[str]:
 def _not_replaced(evidence: Evidence, gone: Marked) -> list[str]:
     """Return a violation for each remaining dependency on a permanently lost server.
 
-    A stream with no other live replica is lost, so it may stay assigned to the lost server.
+    A stream may stay assigned to a permanently lost server if the stream has no live replica from which to recover.
     """
     since = f"{gone.server}, which was permanently lost at {seconds(gone.at)}"
     if not any(mark.mark is Mark.REMOVED and mark.server == gone.server for mark in evidence.marks):
@@ -252,7 +253,7 @@ def _lagging_servers(evidence: Evidence) -> list[tuple[str, str]]:
         if furthest.busy:
             continue
         held = {node.server: node.last_seq for node in nodes}
-        # Without a recorded placement, a server that holds no data may not be a replica.
+        # If the stream's placement was not recorded, only servers that hold its data count as replicas.
         keepers = evidence.placed.get(stream, held.keys())
         found += [
             (
@@ -279,7 +280,8 @@ def _missing(acked: list[Publish], held: dict[Seq, str], excused: Test | None) -
 def _losses(acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_seq: dict[str, Seq]) -> list[str]:
     """Return violations for messages lost on all servers and for messages missing from individual servers.
 
-    A message beyond a server's last sequence may still arrive, so L2 checks that case instead.
+    A message beyond a server's last sequence does not count as lost, because the server may still catch up. Property L2
+    checks that every server catches up.
     """
     findings: list[str] = []
     missing = list(lost_on.values())
@@ -302,7 +304,7 @@ def _losses(acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_s
 
 
 def _losses_by_position(client: str, publishes: list[Publish], lost: dict[str, Publish]) -> list[str]:
-    """Return one client's losses, classified as the prefix, middle or postfix of its publishes."""
+    """Return one client's lost messages, grouped as before, between or after the client's surviving messages."""
     found = [index for index, publish in enumerate(publishes) if publish.value not in lost]
     first, last = (found[0], found[-1]) if found else (len(publishes), len(publishes))
     positions: dict[str, list[Publish]] = {}

@@ -18,13 +18,13 @@ M3: Final = "each stream is placed with the requested replica count and tags"
 M6: Final = "a deleted stream or consumer does not reappear"
 
 _TAKEN: Final = "already"
-"""The word in the error for a stream or consumer name that is already in use."""
+"""The word that identifies the error for a stream or consumer name that is already in use."""
 
 
 def nothing_vanishes(evidence: Evidence) -> Verdict:
-    """M1: check that every live server finally lists each created stream and consumer that no client deleted.
+    """M1: check that every stream and consumer that was created and never deleted is listed at the end of the run.
 
-    A consumer only has to be listed by the servers that hold its stream.
+    Every live server must list each stream. A consumer only has to be listed by the servers that hold its stream.
     """
     findings: list[str] = []
     created = {r.record.target: r for r in evidence.asked(*CREATIONS) if r.outcome is Outcome.OK and not _is_view(r)}
@@ -41,7 +41,7 @@ def nothing_vanishes(evidence: Evidence) -> Verdict:
 
 
 def deletions_persist(evidence: Evidence) -> Verdict:
-    """M6: check that no live server finally lists a stream or consumer that was deleted and not recreated."""
+    """M6: check that a stream or consumer that was deleted and not recreated is not listed at the end of the run."""
     findings: list[str] = []
     deleted = {r.record.target: r for r in evidence.asked(*DELETIONS) if r.outcome is Outcome.OK}
     created = [(request.record.target, request.completed) for request in evidence.asked(*CREATIONS)]
@@ -59,8 +59,8 @@ def deletions_persist(evidence: Evidence) -> Verdict:
 def one_creation_wins(evidence: Evidence) -> Verdict:
     """M2: check that all successful create requests for a name have the same configuration.
 
-    A request with that same configuration must not be rejected because the name is in use. The checker skips names that
-    were deleted during the run.
+    A create request must not fail with "name already in use" if it has the same configuration as the request that
+    succeeded. The checker skips streams and consumers that were deleted during the run.
     """
     findings: list[str] = []
     gone = _deleted(evidence)
@@ -93,7 +93,7 @@ def placed_as_asked(evidence: Evidence) -> Verdict:
 
 
 def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> list[str]:
-    """Return a violation if the last change removed a server from a stream but the server is still assigned."""
+    """Return a violation if a stream is still assigned to a server that the stream's last change removed."""
     asked = evidence.asked(Action.REMOVE_PEER, Action.UPDATE_STREAM, Action.MOVE, Action.CANCEL_MOVE)
     changes = [each for each in asked if each.record.target == stream]
     last = max(changes, key=_completed, default=None)
@@ -105,7 +105,10 @@ def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> lis
 
 
 def _may_overtake(one: Request, other: Request) -> bool:
-    """Return whether two requests can get their responses out of execution order. A move's response is delayed."""
+    """Return whether two requests can get their responses in a different order than they were executed.
+
+    The server delays the response to a request that moves a stream.
+    """
     return one.record.client != other.record.client or other.record.action is Action.MOVE
 
 
@@ -117,8 +120,8 @@ def _was_rebuilt(evidence: Evidence) -> bool:
 def _may_lack_replicas(evidence: Evidence, stream: str) -> bool:
     """Return whether a stream may still lack a replacement for a replica on a departed server.
 
-    The cluster may not have had time to replace the replica. A stream also never returns to a server that it was moved
-    away from.
+    The cluster may not have had time to replace the lost replica. The cluster may also have no eligible server left,
+    because a stream never returns to a server that it was moved away from.
     """
     was_notified = any(each.record.target == stream for each in evidence.asked(Action.MOVE, Action.CANCEL_MOVE))
     return _was_rebuilt(evidence) and (was_notified or not had_time_to_recover(evidence))

@@ -1,8 +1,8 @@
 """Checkers for publish acknowledgements: P1 (linearizable appends), P2 (sequences) and P6 (deduplication).
 
-A JetStream publish acknowledgement includes the sequence, so the order of the appends is known and no search is needed.
-The checker sorts the appends by sequence and walks backwards, tracking the earliest completion time. An append that was
-invoked after that time cannot have a lower sequence.
+A JetStream publish acknowledgement includes the stream sequence, so the linearizability checker does not have to search
+for the order of the appends. The checker walks through the appends from the highest sequence to the lowest, tracking
+the earliest completion time. An append that started after another append completed must have the higher sequence.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _WRONG_NS: Final[Nanos] = 60 * SECOND
 
 
 @final
-class _Append:  # Not a dataclass: runs create many instances, and a generated ``__init__`` is not compiled.
+class _Append:  # A dataclass would be slower, because mypyc does not compile a generated ``__init__``.
     """An append to a stream that took effect within ``[earliest, latest]`` and was assigned sequence ``seq``."""
 
     __slots__ = ("earliest", "latest", "publish", "seq")
@@ -133,7 +133,7 @@ def _window(evidence: Evidence, stream: str) -> Nanos:
 def _appends(publishes: list[Publish], observed: list[Observed]) -> list[_Append]:
     """Return the appends that certainly happened, because they were acknowledged or a server holds them."""
     by_key: dict[str, _Append] = {}
-    # Appends that reuse an expired message ID. P6 checks whether the ID was allowed to expire.
+    # These appends reuse an expired message ID. Property P6 checks that the ID did not expire too early.
     again: list[_Append] = []
     sources: dict[str, Nanos] = {}
     unsure: list[Publish] = []

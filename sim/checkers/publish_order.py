@@ -19,7 +19,7 @@ P10: Final = "an atomic batch is stored completely and contiguously, or not at a
 def ordered_by_connection(evidence: Evidence) -> Verdict:
     """P5: check that concurrent publishes on one connection get sequences in the order in which they were sent.
 
-    The checker considers only publishes that were sent once and stored by that attempt.
+    The checker ignores publishes that the client retried and publishes that were acknowledged as duplicates.
     """
     findings: list[str] = []
     examined = 0
@@ -39,7 +39,7 @@ def ordered_by_connection(evidence: Evidence) -> Verdict:
 
 
 def conditions_met(evidence: Evidence) -> Verdict:
-    """P7: check that a conditional publish directly follows the expected last sequence on its subject."""
+    """P7: check that a publish with an expected last sequence is stored directly after that sequence on its subject."""
     findings: list[str] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
@@ -51,7 +51,7 @@ def conditions_met(evidence: Evidence) -> Verdict:
         removals = Removals(evidence, stream)
         for publish in there:
             before = previous.get(publish.subject)
-            if removals.stayed(publish.seq):  # a removed message may have been gone before the next publish
+            if removals.stayed(publish.seq):  # A message may have been removed before the next publish arrived.
                 previous[publish.subject] = publish
             if publish.expects is None:
                 continue

@@ -1,6 +1,6 @@
-"""Checkers for the Raft logs that the observer recorded: R2 to R10, and R13.
+"""Checkers for the Raft logs that the simulator recorded during a run: R2 to R10, and R13.
 
-A digest covers all log entries up to an index, so comparing two logs only takes comparing two numbers.
+A log digest is a hash of all entries up to an index, so two logs can be compared by comparing their digests.
 """
 
 from __future__ import annotations
@@ -94,8 +94,9 @@ def commits_agree(evidence: Evidence) -> Verdict:
 def votes_once(evidence: Evidence) -> Verdict:
     """R6: check that a server's term never decreases and that the server votes once per term, even across restarts.
 
-    A server that loses its disk counts as a new server, as does a server that leaves a group and rejoins it. This is
-    safe because the vote of a server with an empty log counts only if all servers vote.
+    A server that loses its disk counts as a new server, as does a server that leaves a group and rejoins it. A server
+    with an empty log can safely forget its earlier votes, because its vote counts only in an election in which all
+    servers vote.
     """
     findings: list[str] = []
     latest: dict[tuple[str, str], Voted] = {}
@@ -143,12 +144,14 @@ def commits_persist(evidence: Evidence) -> Verdict:
 def stored_by_majority(evidence: Evidence) -> Verdict:
     """R8: check that a majority of the voters have an entry on disk when the leader commits it.
 
-    A lost disk still counts for a short time, and until its server is next seen in the group. The server's earlier
-    acknowledgement may still be in flight, and the leader cannot know about the loss. The same rule applies to a server
-    that has left the group, as all servers do in turn when a stream is deleted.
+    A server that lost its disk still counts towards the majority for a short time, and until the server is next seen in
+    the group. An acknowledgement that a follower sent before losing its disk may still be in flight, and the leader
+    cannot know that the disk was lost. A server that has left the group is treated like a server that lost its disk.
+    When a stream is deleted, all of its servers leave the stream's group one after another.
 
-    If so many voters are permanently lost that no majority remains, an operator can let the survivors continue. A
-    majority of the survivors must then have the entry.
+    If so many voters are permanently lost that no majority remains, an operator can force the surviving servers to
+    continue. After an operator forces the surviving servers to continue, a majority of the surviving servers must have
+    each committed entry.
     """
     logs, examined = evidence.of(Logged), 0
     ends = [mark for mark in evidence.marks if mark.mark in (Mark.WIPED, Mark.LEFT)]
@@ -179,8 +182,9 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
 def majorities_meet(evidence: Evidence) -> Verdict:
     """R9: check that two consecutive memberships used by leaders cannot form disjoint majorities.
 
-    Memberships are compared in log order, because a stale leader may still use an old membership. A membership is
-    exempt if it has permanently lost its majority, because an operator then lets the survivors continue.
+    Raft memberships are compared in log order, not in time order, because a stale leader may still use an old
+    membership. The checker skips a membership that has permanently lost a majority of its voters, because an operator
+    then forces the surviving servers to continue.
     """
     gone = {mark.server: mark.at for mark in evidence.marks if mark.mark is Mark.GONE}
     findings: list[str] = []
@@ -201,7 +205,7 @@ def majorities_meet(evidence: Evidence) -> Verdict:
 
 
 def snapshots_equal_logs(evidence: Evidence) -> Verdict:
-    """R10: check that servers at the same applied index have equal state, whether from the log or a snapshot."""
+    """R10: check that servers at the same applied index have the same state, whether or not they used a snapshot."""
     findings: list[str] = []
     first: dict[tuple[str, int], Summed] = {}
     sums = evidence.of(Summed)

@@ -1,7 +1,7 @@
 """Checkers for values reported to clients: P13 (timestamps), P14 (stream counts) and C10 (consumer counts).
 
-A count is correct if it lies between the minimum and maximum possible values during the client's request. If no
-operations are in flight, the minimum equals the maximum.
+A reported message count is correct if it lies between the lowest and highest values that the true count could have had
+during the client's request. If no operations are in flight, a reported count has exactly one correct value.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _FULL: Final = "maximum messages exceeded"
 """The error text for a publish that is rejected because the stream has reached ``max_msgs``."""
 
 Range: TypeAlias = tuple[int, int]
-"""The lower and upper bounds on a count."""
+"""The lower and upper bounds on a number of messages."""
 
 
 def times_rise(evidence: Evidence) -> Verdict:
@@ -110,7 +110,8 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
     for consumer in dict.fromkeys([*deliveries, *asked]):
         counted = [each for each in deliveries.get(consumer, []) if each.pending is not None]
         if terms.get(consumer, ConsumerTerms()).deliver_policy == "last_per_subject" or evidence.may_be_gone(consumer):
-            continue  # Deliveries in flight during a stream deletion count messages whose records were dropped.
+            # The records of a deleted stream were dropped, so the counts in its late deliveries cannot be checked.
+            continue
         examined += len(counted) + len(asked.get(consumer, []))
         if not counted and consumer not in asked:
             continue
@@ -216,7 +217,7 @@ class _Content:
     def count(self, low: Seq, high: Seq, since: Nanos, until: Nanos) -> Range:
         """Return bounds on the number of messages after a sequence, at some time from ``since`` to ``until``.
 
-        The sequence is only known to lie between ``low`` and ``high``.
+        The sequence after which messages are counted is only known to lie between ``low`` and ``high``.
         """
         least = most = 0
         index = bisect_right(self._seqs, low)
@@ -240,14 +241,14 @@ def _positions(deliveries: list[Delivered]) -> list[tuple[Delivered, Seq, Seq]]:
     for delivered, after in zip(deliveries, reversed(following), strict=True):
         if delivered.delivery == 1:
             highest = delivered.seq
-        # C1, not this checker, reports a position that moves backwards.
+        # If a consumer's stream position moves backwards, the checker for property C1 reports the violation.
         ends = highest, highest if delivered.delivery == 1 else after - 1
         positions.append((delivered, min(ends), max(ends)))
     return positions
 
 
 def _since(evidence: Evidence, stream: str, server: str, since: Nanos, until: Nanos) -> Nanos:
-    """Return the time as of which a response must be current, or 0 if the server may have been stale (CLU-RD-002)."""
+    """Return the time at which a response must have been up to date, or 0 for a possibly stale server (CLU-RD-002)."""
     return since if server and not led_by_two(evidence, stream, since, until) else 0
 
 

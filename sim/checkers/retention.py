@@ -39,14 +39,17 @@ def queue_keeps(evidence: Evidence) -> Verdict:
 def interest_keeps(evidence: Evidence) -> Verdict:
     """W2: check that an interest stream keeps a message until every consumer that predates it has acknowledged it.
 
-    No server may hold a message that no consumer was interested in when it was published.
+    An interest stream must not keep a message that matched no consumer at the time of the publish.
     """
     findings, examined = _gone_too_early(evidence, "interest")
     return conclude("W2", W2, findings + _unwanted(evidence), examined=examined)
 
 
 def _unwanted(evidence: Evidence) -> list[str]:
-    """Return a violation for each message in an interest stream that no existing or pending consumer matched."""
+    """Return a violation for each message that an interest stream kept although the message matched no consumer.
+
+    A consumer that was still being created at the time of the publish counts as existing.
+    """
     findings: list[str] = []
     deleted = {request.record.target.partition("/")[0] for request in evidence.asked(Action.DELETE_CONSUMER)}
     for stream, publishes in evidence.publishes.items():
@@ -74,9 +77,10 @@ def _unwanted(evidence: Evidence) -> list[str]:
 
 
 def no_ghosts(evidence: Evidence) -> Verdict:
-    """W3: check that no server finally holds a message whose acks were confirmed to every interested consumer.
+    """W3: check that a message is gone by the end of the run if every interested consumer has a confirmed ack for it.
 
-    The checker ignores the most recent acks, because followers apply them slightly later than the leader.
+    The checker ignores acks from the last moments of the run, because followers apply an ack slightly later than the
+    leader.
     """
     findings: list[str] = []
     examined = 0
@@ -127,7 +131,7 @@ def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[str], int]
         if retention == "workqueue":
             deletions = evidence.asked(Action.DELETE_CONSUMER)
             since = max((r.completed for r in deletions if r.record.target.partition("/")[0] == stream), default=-1)
-            # The acks of earlier publishes were dropped with the deleted consumer.
+            # Skip publishes from before a consumer deletion, because the records of that consumer's acks were dropped.
             new = [p for p in acked if p.invoked > since and not (p.duplicate and since >= 0)]
             owed = [(p, "") for p in new if p.seq not in taken]
         else:

@@ -1,4 +1,4 @@
-"""The coverage of a check: how many properties were checked, which were not, and why."""
+"""Reports how many properties a run checked, which properties were not checked, and why."""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
-"""Counts stale reads in one pass using sequence order, and checks the bound on staleness (P15).
+"""Counts the stale reads in a history, and checks that no read is more stale than JetStream allows (P15).
 
-JetStream does not guarantee linearizable reads: a follower or a deposed leader may return old data. The number of stale
-reads is therefore only a measurement, and is reported in the note of the P2 verdict. The search in
-``sim.checkers.linearization`` cross-checks ``disorder_of_key`` and ``disorder_of_log``.
+Stale reads are counted in one pass, using the order of the stream sequences. JetStream does not guarantee linearizable
+reads: a follower or a deposed leader may return old data. A stale read is not a violation by itself, so the number of
+stale reads is only reported as a note on property P2. The search in ``sim.checkers.linearization`` cross-checks
+``disorder_of_key`` and ``disorder_of_log``.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ P15: Final = "a read returns the latest message, or the latest as of when its se
 
 @final
 class _RegisterOperation(NamedTuple):
-    """An operation on a register. Within each version, the write sorts before the reads that returned it."""
+    """A read or write of one key. The write of a version sorts before the reads that returned that version."""
 
     seq: Seq
     is_read: bool
@@ -47,14 +48,14 @@ def stale_reads(evidence: Evidence) -> tuple[int, int]:
 def disorder_of_key(writes: list[Publish], reads: list[Read]) -> int:
     """Return the number of operations on a subject's last message whose version order conflicts with real time.
 
-    Any valid linearization has the versions in increasing order. An operation is therefore out of order if it started
-    after an operation on a higher version completed. A write is also out of order if it started after a client had read
-    its value.
+    In any valid linearization, the versions of a key appear in increasing order. An operation is out of order if it
+    started after an operation on a higher version completed. A write is also out of order if it started after a client
+    had already read the written value.
     """
     positions = [_RegisterOperation(publish.seq, False, publish.invoked, publish.completed) for publish in writes]  # noqa: FBT003
     positions += [_RegisterOperation(each.seq, True, each.invoked, each.completed) for each in reads]  # noqa: FBT003
     late = 0
-    # The earliest completion times at higher versions and at the current version.
+    # The earliest completion times of the operations on higher versions of the key and on the current version.
     above, here, version = NEVER, NEVER, -1
     for position in sorted(positions, reverse=True):
         if position.seq != version:
@@ -88,8 +89,8 @@ def disorder_of_log(writes: list[Publish], reads: list[Read]) -> int:
 def reads_recent(evidence: Evidence) -> Verdict:
     """P15: check that a leader's response to a read includes the most recently acknowledged message.
 
-    A stale leader may instead return the message that was the latest when it was replaced. The check is skipped if
-    leadership changes were not recorded.
+    A leader that was replaced without noticing may return the message that was the latest at the time of its
+    replacement. The check is skipped if leadership changes were not recorded.
     """
     findings: list[str] = []
     examined = 0

@@ -24,8 +24,8 @@ P16: Final = "a server releases the disk space and memory that it no longer need
 def limits_hold(evidence: Evidence) -> Verdict:
     """P8: check that every recorded size of a replica is within the limits of some configuration of its stream.
 
-    Any past configuration is accepted, because a replica may apply new limits after the client has seen the update
-    succeed.
+    The checker accepts the limits of any past stream configuration, because a replica may apply new limits after the
+    client has seen the update succeed.
     """
     findings: list[str] = []
     examined = 0
@@ -74,7 +74,7 @@ def _admitted(info: StreamInfoSeen, terms: StreamTerms) -> list[str]:
 
 
 def _too_old(evidence: Evidence) -> list[str]:
-    """Return violations for messages that servers finally hold although a leader had time to expire them."""
+    """Return violations for messages that are still stored at the end of the run, long after ``max_age`` passed."""
     findings: list[str] = []
     late = 2 * evidence.bounds.clock_ns
     if evidence.had_wrong_clocks():
@@ -96,7 +96,10 @@ def _too_old(evidence: Evidence) -> list[str]:
 
 
 def _reported_too_old(evidence: Evidence) -> list[str]:
-    """Return a violation for each stream info response that shows an expired first message after recovery."""
+    """Return a violation for each stream info response whose first message should already have expired.
+
+    Only responses after the deadline for electing leaders are checked.
+    """
     acked, late = leader_due(evidence), 2 * evidence.bounds.clock_ns
     ages: dict[str, Nanos] = {}
     findings: list[str] = []
@@ -124,7 +127,7 @@ def counts_add_up(evidence: Evidence) -> Verdict:
         earlier = before.get((sized.server, sized.stream), sized)
         before[sized.server, sized.stream] = sized
         if lives.began(sized.server, sized.at) > earlier.at:
-            earlier = sized  # a restarted server must replay its log first
+            earlier = sized  # A restarted server may report lower sequences until it has replayed its log.
         if sized.first_seq < earlier.first_seq or sized.last_seq < earlier.last_seq:
             findings.append(
                 f"{_who(sized)}: the sequence range is {sized.first_seq} to {sized.last_seq}, "
@@ -161,7 +164,11 @@ def _who(sized: Sized) -> str:
 
 
 def removals_persist(evidence: Evidence) -> Verdict:
-    """P11: check that no server finally holds a message that was acknowledged before its confirmed removal started."""
+    """P11: check that no server still holds a deleted or purged message at the end of the run.
+
+    A message must be gone only if its publish was acknowledged before the client sent the successful delete or purge
+    request.
+    """
     findings: list[str] = []
     confirmed: dict[str, Confirmed] = {}
     for stream in dict.fromkeys([*evidence.publishes, *evidence.observed]):
@@ -204,22 +211,22 @@ def _kept_more(evidence: Evidence, node: Observed, purge: Request) -> list[str]:
 
 @final
 class Confirmed:
-    """The confirmed removals of one stream, indexed so that each message needs only one lookup.
+    """The successful deletes and purges of one stream, indexed so that each message needs only one lookup.
 
-    A purge with the ``keep`` option is ignored, because the history does not show which messages it kept.
+    A purge with the ``keep`` option is ignored, because the history does not show which messages the purge kept.
     """
 
     def __init__(self) -> None:
         self.count = 0
         self._deletes: dict[Seq, Request] = {}
         self._purges: dict[str, list[Request]] = {}
-        """The relevant purges for each subject.
+        """The purge requests for each subject filter, without those that a later purge covers completely.
 
-        Each purge in a list has a lower end sequence than the purge before it.
+        The purges for one subject filter are stored in decreasing order of their end sequence.
         """
 
     def add(self, request: Request) -> None:
-        """Add a removal. Removals must be added in invocation order."""
+        """Add a delete or purge request. Requests must be added in the order in which clients sent them."""
         self.count += 1
         if request.record.action is Action.DELETE:
             self._deletes[request.record.seq] = request
@@ -232,7 +239,7 @@ class Confirmed:
         purges.append(request)
 
     def of(self, publish: Publish) -> Request | None:
-        """Return a removal that covers the publish and started after it was acknowledged, or None."""
+        """Return a delete or purge of the message that was sent after the publish was acknowledged, or None."""
         deleted = self._deletes.get(publish.seq)
         if deleted is not None and deleted.invoked > publish.completed:
             return deleted
@@ -273,7 +280,7 @@ def _subjects(evidence: Evidence) -> dict[str, str]:
 
 
 def space_given_back(evidence: Evidence) -> Verdict:
-    """P16: check that servers finally use little more space than their streams need, and none for deleted streams."""
+    """P16: check that servers end the run with little unused space and with no data of deleted streams."""
     stocks = list(evidence.of(LeaksChecked))
     findings = [f"{stock.server} has not released {what}" for stock in stocks for what in stock.needless]
     return conclude("P16", P16, findings, examined=len(stocks), kind=Kind.LIVENESS)

@@ -30,7 +30,8 @@ class Uptimes:
         """Return when ``server`` last restarted or left a group as of time ``when``, or 0 if it never did."""
         while self._at < len(self._marks) and self._marks[self._at].at <= when:
             mark = self._marks[self._at]
-            is_left = mark.mark is Mark.LEFT  # events at the same instant happened before the server left
+            # Events recorded at the same instant count as happening before the server left the group.
+            is_left = mark.mark is Mark.LEFT
             self._began[mark.server] = mark.at + is_left
             self._at += 1
         return self._began.get(server, 0)
@@ -48,14 +49,14 @@ def up_at_the_end(servers: Iterable[str], marks: Iterable[Marked]) -> list[str]:
 
 
 def overtaken_and_back(marks: Iterable[Marked], stream: str, before: Nanos) -> list[tuple[Nanos, Nanos]]:
-    """Return the intervals from a stream leader being replaced without noticing until that server is leader again.
+    """Return the intervals in which a stream leader was replaced without noticing and then re-elected.
 
-    Each interval starts ``before`` nanoseconds ahead of the other server's election. A publish in such an interval may
-    have been sent to both servers. The first server accepts the publish if it is leader again when the publish arrives
-    (CLU-PUB-005).
+    Each interval starts ``before`` nanoseconds before the replacement leader's election, and ends when the original
+    leader is elected again. A publish sent during one of the returned intervals may have reached both leaders. The
+    original leader accepts a delayed publish if it has been re-elected by the time the publish arrives (CLU-PUB-005).
 
-    The same can happen if a leader steps down while data delayed by a partition is still in flight. The interval is
-    then measured from the start of that partition.
+    A publish can also reach two leaders if a leader steps down while a network partition is still delaying data. For a
+    leader that stepped down during a partition, the interval is measured from the start of the partition.
     """
     # For each server that believes it is the leader, the time at which it was replaced.
     leading: dict[str, Nanos | None] = {}

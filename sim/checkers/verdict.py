@@ -86,7 +86,7 @@ class CheckResult:
 
 
 def conclude(property_id: str, title: str, findings: list[str], *, examined: int, **more: str) -> Verdict:
-    """Return an OK verdict if ``findings`` is empty, and otherwise a violation of ``kind`` (default: safety)."""
+    """Return an OK verdict if ``findings`` is empty, or else a violation of type ``kind`` (safety by default)."""
     kind = Kind(more.get("kind", Kind.SAFETY)) if findings else Kind.OK
     shown = findings[:FINDINGS_SHOWN]
     if len(findings) > FINDINGS_SHOWN:

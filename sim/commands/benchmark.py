@@ -27,12 +27,12 @@ _PROFILE_MS: Final = 120_000
 
 
 def measure() -> dict[str, float]:
-    """Return the simulated seconds, runs and checked operations per second, keyed by benchmark name.
+    """Return the speed of each benchmark by name, as simulated seconds, runs or checked operations per second.
 
     ``10 pub/s`` means one publisher sending ten messages per second to a stream with three replicas. In the benchmark
     with a worker, each message is also delivered and acknowledged with a double ack. Publishing starts after about
-    eleven seconds, when the stream exists. It stops five seconds before the end of the run, which lasts ``_BUSY`` or
-    ``_BUSIEST`` milliseconds.
+    eleven simulated seconds, once the stream has been created. Publishing stops five seconds before the end of the run.
+    A run with publishers lasts ``_BUSY`` or ``_BUSIEST`` milliseconds.
     """
     cluster, raft = scenario_named("leader_crash"), scenario_named("raft_group")
     ten = usual(publishers=1, workers=0, every_ms=92, count=_ENDLESS)

@@ -68,7 +68,7 @@ class _Tally:
     def is_over(self) -> bool:
         """Return whether ``--until-failure`` is set and a run has failed.
 
-        An allowed loss does not count as a failure.
+        Data loss from faults that no cluster could survive does not count as a failure.
         """
         return self._until_failure and self._has_failure
 
@@ -93,7 +93,7 @@ class _Tally:
 
 
 def _batches(args: Namespace, tally: _Tally) -> Iterator[range]:
-    """Yield the ranges of seeds to run: the requested range, or ever larger ranges until a run fails."""
+    """Yield the ranges of seeds to run: the requested range, or ranges of doubling size until a run fails."""
     if args.seeds or not args.until_failure:
         args.seeds = args.seeds or SEEDS
         yield range(args.first, args.first + args.seeds)
@@ -101,12 +101,16 @@ def _batches(args: Namespace, tally: _Tally) -> Iterator[range]:
     first, size = args.first, SEEDS
     while not tally.is_over():
         yield range(first, first + size)
-        # Batches grow because each batch starts new worker processes, which takes about a second.
+        # Each batch of seeds starts new worker processes, which takes about a second, so larger batches waste less
+        # time.
         first, size = first + size, 2 * size
 
 
 def _run(args: Namespace, seeds: range, results: Results | None, tally: _Tally) -> bool:
-    """Run the missing seeds and add their rows to ``tally`` and ``results``. Return whether the user interrupted."""
+    """Run the seeds that have no saved result, and add their results to ``tally`` and ``results``.
+
+    Return whether the user interrupted the campaign.
+    """
     if results:
         results.check_seeds(seeds)
     known = results.done(args.scenario, seeds, args.profile) if results else {}
@@ -149,7 +153,7 @@ def termination_interrupts() -> Iterator[None]:
 def _how_to_go_on(args: Namespace, rows: list[Row]) -> str:
     """Return a message with the command that resumes the campaign.
 
-    Save the results first if ``--out`` was not given.
+    If ``--out`` was not given, this function first saves the results to a file with a default name.
     """
     file = file_of(args.scenario)
     out: Path = args.out or Path(f"{file.stem if file else args.scenario}-campaign.jsonl")

@@ -1,4 +1,4 @@
-"""``refjs sim``: run a scenario, run many, judge a recorded history.
+"""``refjs sim``: run a scenario with one seed or many seeds, or check a recorded history.
 
 Exit codes:
 
@@ -8,7 +8,7 @@ Exit codes:
 - 3: a safety property was violated.
 - 4: only liveness properties were violated.
 - 5: the run was stuck: simulated time stopped advancing, or the clients could never start.
-- 6: acknowledged messages were lost to faults that no cluster of that size can survive.
+- 6: acknowledged messages were lost to faults that no cluster of the simulated size can survive.
 - 130: the command was interrupted; the work completed so far is kept.
 """
 

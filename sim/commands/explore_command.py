@@ -29,7 +29,7 @@ _MINUTE: Final = 60
 
 
 def run_exploration(args: Namespace) -> int:
-    """Explore until the time or run limit is reached or the user interrupts. Return the worst verdict's exit code."""
+    """Fuzz until the time or run limit is reached or the user interrupts. Return the worst verdict's exit code."""
     scenarios: list[str] = args.scenario or runnable()
     for name in scenarios:
         if name not in runnable():
@@ -58,7 +58,7 @@ def run_exploration(args: Namespace) -> int:
 
 @final
 class _Journal:
-    """The results of an exploration so far."""
+    """The results that a fuzzing session has produced so far."""
 
     def __init__(self, args: Namespace, corpus: Corpus) -> None:
         self._args = args
@@ -69,7 +69,10 @@ class _Journal:
         self._shrinking = 0
 
     def add(self, run: Execution, progress: Progress) -> None:
-        """Count a run and report it if its violation is new.  Save the plan after it has been shrunk."""
+        """Count a run, and report the run if it found a new violation.
+
+        A failing plan is saved after it has been shrunk.
+        """
         if run.is_smallest:
             self._shrinking -= 1
             with progress.paused():

@@ -20,7 +20,7 @@ AS_EXPECTED: Final = {True: Text("as expected", style="green"), False: Text("not
 
 
 def show_gallery(args: Namespace) -> int:
-    """Run the requested findings and show the checkers' result for each finding."""
+    """Reproduce the published bugs named on the command line, and show the checkers' result for each bug."""
     unknown = [name for name in args.finding if name not in {finding.name for finding in FINDINGS}]
     if unknown:
         there = ", ".join(finding.name for finding in FINDINGS)
@@ -43,11 +43,11 @@ def show_gallery(args: Namespace) -> int:
 
 
 class UnknownFindingError(BadInputError):
-    """Raised for an unknown finding name. The error message lists the valid names."""
+    """Raised if the gallery has no published bug with the given name. The error message lists the valid names."""
 
 
 def _print_result(reproductions: list[Reproduction]) -> None:
-    """Print a table of the property that each finding violates, followed by the violation texts."""
+    """Print a table of the property that each published bug violates, followed by the violation texts."""
     console = make_console()
     table = Table(box=None, pad_edge=False)
     for title in ("finding", "release", "expected", "found", "2.15", "refjs", ""):

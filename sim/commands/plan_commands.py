@@ -42,7 +42,7 @@ _HISTORY_BEGINS: Final = re.compile(rb'\s*\{[^\n]*"type"\s*:')
 @final
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A saved run: its plan, and its fingerprint and history if they are known."""
+    """A run loaded from a file, with its plan and, if the file contains them, its fingerprint and history."""
 
     plan: Plan | None
     fingerprint: str = ""
@@ -50,10 +50,11 @@ class Kept:
 
 
 def recheck(history: History, name: str = "") -> CheckResult:
-    """Check a history that was loaded from a file. A simulator history gets the same verdict as the original run.
+    """Check a history that was loaded from a file.
 
-    If ``name`` is given, the properties of that scenario are checked instead. A scenario file that is only named inside
-    the history is never executed.
+    A history saved by the simulator gets the same verdict as the original run. If ``name`` is given, the history is
+    checked against the properties of the scenario with that name. If the history names a user's scenario file, that
+    file is not executed unless ``name`` also names it.
     """
     plan = plan_of(history)
     if name:

@@ -82,7 +82,7 @@ def page() -> str:
 
 
 def _limits() -> str:
-    """Return a table row for each valid range, listing the fields that have that range.
+    """Return a table row for each range of valid values, listing the plan fields that have that range.
 
     If a field name has different ranges in different classes, the row also names the classes.
     """

@@ -76,7 +76,8 @@ def check_file(args: Namespace) -> int:
 def _load(path: Path, *, require_end: bool) -> History:
     """Load a history file.
 
-    Raise ``UsageError`` if it holds a plan, or ``BadHistoryError`` if it is otherwise invalid.
+    Raise ``UsageError`` if the file holds a plan instead of a history, or ``BadHistoryError`` if the file is otherwise
+    invalid.
     """
     try:
         return load(path, require_end=require_end)

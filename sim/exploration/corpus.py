@@ -1,7 +1,7 @@
-"""Stores the plans that added coverage in a folder, so that an exploration can resume later.
+"""Stores the plans that added coverage in a folder, so that a fuzzing session can resume later.
 
-``plans.jsonl`` has one line for each plan, with the coverage features that the plan added. Failing plans are saved in
-the same folder as YAML files.
+``plans.jsonl`` has one line for each plan, with the coverage features that the plan added. Failing plans are saved as
+YAML files next to ``plans.jsonl``.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Entry(msgspec.Struct, frozen=True):
 
 @final
 class Corpus:
-    """The plans and the coverage of an exploration. If no folder is given, the corpus is kept only in memory."""
+    """The plans and the coverage of a fuzzing session. If no folder is given, the corpus is kept only in memory."""
 
     def __init__(self, folder: Path | None = None, *, enough: int = 1) -> None:
         """Load the corpus, or raise ``BadCorpusError`` if the folder holds other data or is locked.

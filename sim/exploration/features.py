@@ -1,8 +1,9 @@
 """Measures a run's behavioural coverage as a set of short strings, called features.
 
-The fuzzer treats runs with the same features as equivalent. Features are derived from committed Raft entries and from
-the history, and collecting them does not affect the run. The most useful features record the order of events in a Raft
-group, such as the kind of entry that follows a restart or a snapshot. Saved corpora contain the feature strings.
+The fuzzer treats two runs as equivalent if they have the same coverage features. Coverage features are derived from
+committed Raft entries and from the history, and collecting them does not affect the run. The most useful coverage
+features record the order of events in a Raft group, such as the kind of log entry that follows a restart or a snapshot.
+The coverage feature strings are stored in saved fuzzing corpora.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ class Features:
     _codec: GroupCodec = field(default_factory=GroupCodec)
 
     def watching(self, deploy: Deploy) -> Deploy:
-        """Wrap a deploy function so that this collector observes the cluster's committed entries."""
+        """Wrap a function that builds a cluster, so that coverage is collected from the cluster's committed entries."""
 
         def build(
             world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
@@ -159,7 +160,7 @@ class Features:
         yield from (f"{what}{_bucket(times)}" for what, times in counts.items())
 
     def _size(self, sized: Sized) -> str:
-        """Describe a stream's limits, how full it is, and how many gaps it has."""
+        """Describe a stream's limits, how full the stream is, and how many gaps its sequence numbers have."""
         terms = self._terms.get(sized.stream, StreamTerms())
         limits = [name for name in ("max_msgs", "max_bytes", "max_age", "max_msgs_per_subject") if _is_set(terms, name)]
         full = " full" if 0 < terms.max_msgs <= sized.messages else ""

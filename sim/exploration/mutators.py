@@ -31,7 +31,7 @@ from sim.scenarios.scenario import generate_plan
 from sim.world.setup import Setup
 
 Mutator: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
-"""Derives a new plan from an existing plan, optionally using a second plan for crossover."""
+"""A function that derives a new plan from an existing plan, optionally combining it with a second plan."""
 FUZZ: Final = "fuzz"
 SHARES: Final = {
     FUZZ: 8,
@@ -45,7 +45,10 @@ SHARES: Final = {
     "corruption_small": 2,
     "replacement": 1,
 }
-"""The scenarios to explore, with their weights. Script scenarios weigh more because they run twenty times as fast."""
+"""The scenarios to fuzz, each with a weight that determines how often it is chosen.
+
+Scenarios that replay conformance scripts have higher weights, because their runs are twenty times as fast.
+"""
 _ATTEMPTS: Final = 10
 _SHIFT_MS: Final = 50
 
@@ -53,7 +56,7 @@ _SHIFT_MS: Final = 50
 def fresh(rng: Rng, scenarios: Sequence[str]) -> Plan:
     """Generate a plan for one of ``scenarios``, weighted by ``SHARES``.
 
-    A plan with scripts is reduced to one script.
+    If the generated plan runs several conformance scripts, only one randomly chosen script is kept.
     """
     name = one(rng, [name for name in scenarios for _ in range(SHARES[name])])
     plan = generate_plan(scenario_named(name), rng.below(1 << 32))
@@ -87,7 +90,7 @@ def _shifted(rng: Rng, fault: Fault, heal_ms: int) -> Fault:
 def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
     """Apply up to three mutators to ``plan``, or generate a new plan if no attempt produces a valid plan.
 
-    The seed also changes, so the same faults run with different timing.
+    The mutated plan also gets a new seed, so the same faults run with different timing.
     """
     for _ in range(_ATTEMPTS):
         new = replace(plan, seed=rng.below(1 << 32))

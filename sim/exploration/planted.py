@@ -1,8 +1,8 @@
-"""``python -m sim.mutants --against explore FILE``: measure which mutants an exploration kills within a time budget.
+"""``python -m sim.mutants --against explore FILE``: measure which mutants the fuzzer kills within a time budget.
 
-All surviving mutants are applied at once. If a run fails, the set of mutants is bisected. A mutant is killed if the
-same plan fails with that mutant alone and passes on the unmutated build. ``python -m sim.exploration.planted`` is an
-alias for the same command.
+All mutants that have not been killed yet are applied at the same time. If a run fails, the set of mutants is bisected
+to find the mutant that caused the failure. A mutant is killed if a plan fails with that mutant alone and passes on the
+unmutated build. ``python -m sim.exploration.planted`` is an alias for ``python -m sim.mutants --against explore``.
 """
 
 from __future__ import annotations
@@ -45,7 +45,11 @@ class Exploration(Target):
         parser.add_argument("--shrink", action="store_true", help="print a shrunk plan for each killed mutant")
 
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterator[Result]:
-        """Explore until time runs out. Bisection time is not counted, because a single bug would not need it."""
+        """Fuzz until the time budget is used up.
+
+        Time spent bisecting the mutants does not count towards the budget, because finding a single real bug would need
+        no bisection.
+        """
         if any(mutant.edit is None for mutant in mutants):
             raise BadInputError("a patch with `switch` cannot be explored: use --against sim")
         with applied(*mutants):  # Reject overlapping patches and a compiled core before any worker starts.
@@ -53,7 +57,8 @@ class Exploration(Target):
         corpus, cores, spent = Corpus(), cpu_count() or 1, 0.0
         generated = plans(Rng(args.seed), corpus, runnable(), read_seed_corpus(), is_new=True)
         with TemporaryDirectory() as folder:
-            kills = Path(folder, "kills.jsonl")  # The workers share their results through this file.
+            # The worker processes share their results through the file ``kills.jsonl``.
+            kills = Path(folder, "kills.jsonl")
             with closing(explore(corpus, generated, playing=partial(_play, mutants, kills), shrinks=False)) as runs:
                 for run in runs:
                     spent += run.cpu_seconds / cores
@@ -86,7 +91,7 @@ def _play(mutants: Sequence[Mutant], kills: Path, plan: Plan) -> Execution:
 
 
 def _bisect(mutants: Sequence[Mutant], run: Execution) -> Iterator[Result]:
-    """Bisect a set of mutants that fails a run, and yield a result for each mutant that fails the run alone."""
+    """Bisect a set of mutants that makes a run fail, and yield a result for each mutant that causes a failure alone."""
     if len(mutants) == 1:
         finding = f"{run.plan.scenario}: {run.finding}"
         yield Result(mutants[0].name, run.violated or (str(run.kind),), finding, smallest=run.plan)

@@ -33,7 +33,10 @@ from sim.shrinking import shrink
 SHRINK_SECONDS: Final = 60.0
 """The CPU time limit for shrinking one plan."""
 _WAYS: Final = 3
-"""The number of ways to get a plan: mutate the seed corpus, mutate the exploration's corpus, or generate a new plan."""
+"""The number of ways to get the next plan to run.
+
+The fuzzer can mutate a plan from the seed corpus, mutate a plan that it found earlier, or generate a new plan.
+"""
 _AHEAD: Final = 4
 """The number of plans queued for each process."""
 _DETAILS: Final = re.compile(r"\b[a-z]+\d+\S*|[\d.,]+")
@@ -51,7 +54,7 @@ class Execution(msgspec.Struct, frozen=True):
     new: int = 0
     """The number of coverage features that no earlier run had covered."""
     is_new_failure: bool = False
-    """Whether this run is the first failure with its signature. Only such runs are shrunk."""
+    """Whether no earlier run failed with a similar violation. Only the first failure of each kind is shrunk."""
     is_smallest: bool = False
     """Whether this run is the result of shrinking an earlier run."""
 
@@ -62,12 +65,12 @@ class Execution(msgspec.Struct, frozen=True):
 
     @property
     def failed(self) -> bool:
-        """Whether a checker reported a violation.  An allowed loss is not a failure."""
+        """Whether a checker reported a violation, other than data loss from faults that no cluster could survive."""
         return self.kind not in (Kind.OK, Kind.ALLOWED_LOSS)
 
     @property
     def signature(self) -> str:
-        """A key for deduplicating failures, built from the first violation without its names and numbers."""
+        """A key for deduplicating failures: the text of the first violation with names and numbers removed."""
         return f"{self.violated[:1]}: {_DETAILS.sub('', self.finding)[:60]}"
 
 
@@ -81,22 +84,22 @@ def play(plan: Plan) -> Execution:
 
 
 def smallest(plan: Plan) -> Execution:
-    """Return the smallest plan found within ``SHRINK_SECONDS`` that fails in the same way."""
+    """Return the smallest plan found within ``SHRINK_SECONDS`` that fails in the same way as ``plan``."""
     until = process_time() + SHRINK_SECONDS
     (last,) = deque(shrink(_again(plan), _again, is_over=lambda: process_time() > until), maxlen=1)
     return replace(_execution(last.best, frozenset()), is_smallest=True)
 
 
 def runnable() -> list[str]:
-    """Return the scenarios that can be explored.  The ``_small`` scenarios need the interpreted core."""
+    """Return the scenarios that can be fuzzed. The ``_small`` scenarios cannot run on a build compiled with mypyc."""
     return [name for name in SHARES if not (COMPILED and name.endswith("_small"))]
 
 
 def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], seeds: Sequence[Plan], *, is_new: bool) -> Iterator[Plan]:
     """Yield an endless sequence of plans to run.
 
-    A new exploration starts with the seed corpus. It then alternates between generated plans and the plans from
-    ``sim.conformance_pass``.
+    A new fuzzing session starts by running the plans of the seed corpus. After the seed corpus, the session alternates
+    between generated plans and the plans from ``sim.conformance_pass``.
     """
     known = [plan for plan in seeds if plan.scenario in scenarios]
     yield from known if is_new else ()

@@ -1,8 +1,9 @@
-"""Measures code coverage by mutation site, and minimizes the corpus.
+"""Measures which mutation sites each run covers, and minimizes the fuzzing corpus.
 
-A mutation site is a piece of code that an operator in ``sim.mutants.operators`` changes. A site can be a statement,
-part of a condition, or a comparison whose operands are equal. Coverage is measured with injected probes, which work
-only with the interpreted core.
+A mutation site is a piece of code that an operator in ``sim.mutants.operators`` changes. A mutation site can be a
+statement, part of a condition, or a comparison. A comparison such as ``<=`` counts as covered for boundary mutations
+only if it runs with equal operands. Coverage is measured by injecting probes into the server code, which works only if
+the code is not compiled with mypyc.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ from sim.scenarios.fuzz import with_scripts
 CANDIDATES: Final = 6
 """The number of runs that are saved for each mutation site as candidates for the minimized corpus."""
 REDUNDANCY: Final = 2
-"""The number of seed corpus plans for each mutation site. A single plan might cover a site without a visible effect."""
+"""The number of plans in the seed corpus that should cover each mutation site.
+
+One plan is not enough, because a plan can execute mutated code without the bug having a visible effect.
+"""
 _FIRST_RENEWAL: Final = 32
 _PLAYING: Final = ("traces", "traces_small")
 _LEAST_SECONDS: Final = 0.05
@@ -44,7 +48,11 @@ _LEAST_SECONDS: Final = 0.05
 
 @cache
 def sites() -> Sequence[Mutant]:
-    """Return one mutant for each mutation site. Mutants of the same code share a site, except for boundary mutants."""
+    """Return one mutant for each mutation site.
+
+    Mutants that change the same code share a mutation site. A boundary mutant, such as ``<`` in place of ``<=``, gets
+    its own site.
+    """
     mutants = simulated_mutants(core_modules())
     return list({(each.module, each.line, each.before, each.operator == "boundary"): each for each in mutants}.values())
 
@@ -53,7 +61,7 @@ def sites() -> Sequence[Mutant]:
 class _Instrumentation:
     """Manages the coverage probes of one process.
 
-    Probes are slow, so frequently hit probes are periodically removed.
+    Coverage probes slow down the simulation, so probes that enough runs have already hit are periodically removed.
     """
 
     def __init__(self, enough: int) -> None:
@@ -69,7 +77,10 @@ class _Instrumentation:
         return replace(run, coverage=frozenset() if run.failed else self._rare())
 
     def covers_rare_site(self, trace: Trace) -> bool:
-        """Return whether a trace covers a rare site on an in-memory server, which is five times as fast as a run."""
+        """Return whether a conformance trace executes a mutation site that few runs have covered.
+
+        The trace runs on an in-memory server, which is five times as fast as a full simulation.
+        """
         self._begin()
         try_here(trace)
         return bool(self._rare())
@@ -98,12 +109,12 @@ def _instrumentation() -> _Instrumentation:
 
 
 def play_instrumented(plan: Plan) -> Execution:
-    """Run a plan, and report as its coverage the mutation sites that few earlier runs in this process reached."""
+    """Run a plan, and report only the covered mutation sites that few earlier runs in this process reached."""
     return _instrumentation().play(plan)
 
 
 def every_script(rng: Rng) -> list[Plan]:
-    """Return a plan for each conformance vector, and plans for each recorded script that covers a rare site."""
+    """Return plans for all conformance vectors, and for each recorded script that executes rarely covered code."""
     parts = cpu_count() or 1
     with ProcessPoolExecutor(parts, mp_context=get_context("spawn")) as pool:
         names = [name for part in pool.map(partial(_rare_scripts, parts), range(parts)) for name in part]
@@ -116,7 +127,10 @@ def _rare_scripts(parts: int, part: int) -> list[str]:
 
 
 def minimize(entries: Sequence[Entry]) -> list[Plan]:
-    """Greedily choose plans that cover each site ``REDUNDANCY`` times, ordered by new coverage per CPU second."""
+    """Greedily choose plans that cover each mutation site ``REDUNDANCY`` times.
+
+    Plans are chosen in order of the new coverage that they add per CPU second.
+    """
     hits = Counter[str]()
 
     def worth(run: Entry) -> float:
@@ -128,7 +142,8 @@ def minimize(entries: Sequence[Entry]) -> list[Plan]:
     while heap:
         was, number = heappop(heap)
         now = worth(entries[number])
-        if now and now < -was:  # Plans chosen in the meantime cover some of this plan's sites.
+        # The plan's score has dropped, because plans chosen since it was scored cover some of the same sites.
+        if now and now < -was:
             heappush(heap, (-now, number))
         elif now:
             hits.update(entries[number].new)

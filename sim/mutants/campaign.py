@@ -48,7 +48,11 @@ class Campaign(Target):
         add("--results", type=Path, metavar="FILE", help=f"file to save and reuse results (default {_RESULTS})")
 
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterator[Result]:
-        """Run each mutant. Only a run of the built-in catalogue saves by default and updates docs/sensitivity.md."""
+        """Test each mutant in the simulator.
+
+        Results are saved by default, and docs/sensitivity.md is updated, only if the mutants come from the built-in
+        catalogue.
+        """
         path = args.results or (None if args.sources else _RESULTS)
         known = {result.name: result for result in read_results(path, Result)} if path else {}
         for mutant in mutants:
@@ -63,7 +67,10 @@ class Campaign(Target):
 
 
 def kill(mutant: Mutant, *, seeds: int, shrink_seconds: float) -> Result:
-    """Run up to ``seeds`` seeds until one fails, then shrink its plan for up to ``shrink_seconds`` of CPU time."""
+    """Run up to ``seeds`` seeds until a run fails, then shrink the failing plan.
+
+    Shrinking may take up to ``shrink_seconds`` of CPU time.
+    """
     began = process_time()
     for seed in range(seeds):
         try:
@@ -112,7 +119,7 @@ def raft_rules(patch: Patch) -> RaftRules:
 
 
 def scenario_of(patch: Patch) -> Scenario:
-    """Return the patch's scenario with its clients, trigger, cluster size and Raft profile."""
+    """Return the scenario that tests a patch, with the patch's clients, faults, cluster size and Raft settings."""
     if patch.trigger and patch.trigger not in TRIGGERS:
         raise BadInputError(f"{patch.trigger!r} is not a trigger; choose one of {', '.join(TRIGGERS)}")
     scenario = scenario_named(patch.scenario)
@@ -128,7 +135,7 @@ def scenario_of(patch: Patch) -> Scenario:
         raise BadInputError("`switch` and `contested` need `scenario: raft_group`")
     rules = replace(raft_rules(patch), guard_empty_votes=True) if patch.switch else SAFE.rules
     profile = replace(SAFE, rules=rules, cautious=patch.prevotes or not patch.contested, contested=patch.contested)
-    # Liveness is not promised if servers compete in elections forever.
+    # Liveness properties are not checked if the servers are configured to keep competing in elections.
     properties = tuple(name for name in scenario.properties if not (patch.contested and name.startswith("L")))
     return replace(scenario, deploy=partial(RaftGroup, profile=profile), properties=properties)
 

@@ -1,7 +1,8 @@
 """``python -m sim.mutants --reach``: count how often each scenario triggers and kills each mutant.
 
-Runs are deterministic, so a mutant was not triggered if its history equals the history of the unmutated build. For the
-same reason, a run is repeated only with the mutants whose sites the run covers (``sim.mutants.probes``).
+Simulation runs are deterministic, so a mutant had no effect on a run if the history is the same with and without the
+mutant. A mutant can affect a run only if the run executes the mutated code. Each run is therefore repeated only with
+the mutants whose code the run executes (``sim.mutants.probes``).
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ PACKAGES: Final = ("stream", "consumer", "raft", "storage", "replica", "jetstrea
 _NOT_SIMULATED: Final = frozenset({"cluster.founding", "cluster.frames", "cluster.hello"})
 """The modules that the simulator does not run.
 
-Simulated routes have no framing or handshake, and the initial cluster members are fixed.
+Simulated connections between servers have no framing or handshake, and a simulated cluster starts with a fixed set of
+members.
 """
 SEED_CORPUS: Final = "tour"
 """The value of ``--scenario`` that selects the plans of the seed corpus."""
@@ -57,7 +59,7 @@ _MODEL_ONLY: Final = frozenset({"fork", "fingerprint"})
 _SOLO_RUNS: Final = 1
 """The number of runs in which a generated mutant is tested alone.
 
-Most mutants die in the first run that covers them.
+Most mutants are killed by the first run that executes the mutated code.
 """
 _SLOWDOWN_MAX: Final = 10
 _GRACE_SECONDS: Final = 5.0
@@ -66,13 +68,13 @@ _GRACE_SECONDS: Final = 5.0
 
 @final
 class Counts(msgspec.Struct, frozen=True):
-    """The results of one scenario's runs against one mutant. Testing stops at the first violation."""
+    """The results of running one scenario against one mutant. Testing of a mutant stops at the first violation."""
 
     name: str
     scenario: str
     runs: int
     differ: int
-    """The number of runs with only this mutant whose history differs from that of the unmutated build."""
+    """The number of runs in which the mutant, applied alone, changed the history compared with the unmutated build."""
     killed: int = msgspec.field(name="objected")
     by: tuple[str, ...] = ()
     """The properties that the mutant violates and the unmutated build does not."""
@@ -87,7 +89,7 @@ class _Run(NamedTuple):
 class _Trial(NamedTuple):
     plan: Plan
     column: str
-    """The results column, which is the plan's scenario name, ``SEED_CORPUS`` or ``ALL_SCRIPTS``."""
+    """The table column in which the run is counted: the scenario name, ``SEED_CORPUS`` or ``ALL_SCRIPTS``."""
     unmutated: _Run
 
 
@@ -146,7 +148,7 @@ def simulated_mutants(modules: Sequence[str]) -> list[Mutant]:
 
 
 def sampled(modules: Sequence[str], most: int, seed: int = 1) -> list[Mutant]:
-    """Return at most ``most`` generated mutants.  The sample stays the same until the modules change."""
+    """Return at most ``most`` generated mutants. The same mutants are chosen until the modules' source changes."""
     everything = simulated_mutants(modules)
     rng = Rng(seed)
     while len(everything) > max(most, 0):
@@ -167,10 +169,10 @@ def core_modules() -> list[str]:
 class Survey:
     """Counts, one plan at a time, which mutants change the history and which mutants are killed.
 
-    A mutant is tested alone in the first runs that cover it. After that, surviving generated mutants are applied
-    together, and the set is bisected if a run shows a new difference or violation. Mutants from patch files are always
-    tested alone, at most ``tries`` times. If ``anywhere`` is true, a mutant that one scenario has killed is not tested
-    in other scenarios.
+    A mutant is tested alone in the first runs that execute the mutated code. Generated mutants that survive being
+    tested alone are then applied together. If a run with several mutants shows a new difference or violation, the
+    mutants are bisected to find the cause. Mutants from patch files are always tested alone, at most ``tries`` times.
+    If ``anywhere`` is true, a mutant that one scenario has killed is not tested in other scenarios.
     """
 
     def __init__(self, mutants: Sequence[Mutant], *, tries: int, anywhere: bool = False) -> None:
@@ -210,7 +212,8 @@ class Survey:
                 self._try([mutant], trial)
             elif mutant.operator:
                 pool, function = shared[key in self._triggered], (mutant.module, mutant.function)
-                if function not in pool or self._runs % 2:  # Two mutants of the same function could overlap.
+                # Apply at most one mutant per function, because two edits to the same function could overlap.
+                if function not in pool or self._runs % 2:
                     pool[function] = mutant
         for pool in shared.values():
             self._try(list(pool.values()), trial)
@@ -242,7 +245,7 @@ class Survey:
 
 
 def table(rows: Sequence[Counts]) -> Iterator[str]:
-    """Yield a table row for each mutant with two counts per scenario, followed by the totals."""
+    """Yield a row for each mutant that shows how often each scenario triggered and killed it, and then the totals."""
     by_mutant: dict[str, dict[str, Counts]] = {}
     for row in rows:
         by_mutant.setdefault(row.name, {})[row.scenario] = row

@@ -1,7 +1,7 @@
 """Mutation operators, which generate small bugs of a few kinds in every function of a module.
 
-Each mutant changes one expression or one statement. Code that clients cannot observe is not mutated. This excludes
-assertions and their helper functions, log lines, error messages, docstrings and annotations.
+Each mutant changes one expression or one statement. Code that clients cannot observe is not mutated. Assertions and
+their helper functions, log lines, error messages, docstrings and annotations are never mutated.
 """
 
 from __future__ import annotations

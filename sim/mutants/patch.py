@@ -1,8 +1,8 @@
 """The patch format for injecting a bug, and the mechanism that applies a patch.
 
 A patch changes the source text of one function. ``applied`` compiles the changed text and swaps the function's code
-object. Every module that has imported the function therefore sees the bug, and no file is modified. A compiled core
-cannot be patched.
+object. Replacing the code object injects the bug into every module that has imported the function, without modifying
+any file. Code that has been compiled with mypyc cannot be patched.
 """
 
 from __future__ import annotations
@@ -69,11 +69,14 @@ class Edit(NamedTuple):
 @final
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """An injected bug and its location in the source. A mutant that only sets a ``RaftRules`` switch has no edit."""
+    """An injected bug and its location in the source.
+
+    A mutant that only enables a deliberate bug in ``RaftRules`` does not edit the source.
+    """
 
     name: str
     identity: str = ""
-    """An identifier without a line number, which stays the same if the mutated function moves."""
+    """A mutant identifier that has no line number, so that it stays the same if the mutated function moves."""
     module: str = ""
     function: str = ""
     """The qualified name of the mutated function, such as ``MessageStore.add``."""
@@ -92,7 +95,10 @@ class Mutant:
         return self.patch.story or f"{self.function} of {self.module} {what} in line {self.line}."
 
     def matches(self, text: str) -> bool:
-        """Return whether ``text`` occurs in the mutant's name, former name or, for a generated mutant, identity."""
+        """Return whether ``text`` occurs in the mutant's name or former name.
+
+        For a generated mutant, ``identity`` is searched instead of a former name.
+        """
         return text in self.name or text in (self.identity if self.operator else self.patch.alias)
 
 
@@ -282,7 +288,8 @@ def running(module: str, function: str, code: CodeType) -> Iterator[None]:
 class TimeLimitError(BaseException):
     """A run exceeded its CPU time limit.
 
-    This class does not derive from ``Exception``, so the handlers for failures in the core do not catch it.
+    ``TimeLimitError`` does not derive from ``Exception``, so the simulator does not mistake a timeout for an exception
+    in the server code.
     """
 
 

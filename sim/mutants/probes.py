@@ -1,8 +1,8 @@
-"""Coverage probes, which instrument the unmutated core to find out cheaply which mutation sites a run covers.
+"""Coverage probes, which instrument the unmutated server code to find out cheaply which mutation sites a run covers.
 
 A probe is inserted at a mutation site and does not change the program's behaviour. A boundary mutant, such as ``<`` in
-place of ``<=``, differs from the original only if both operands are equal. The probe of a boundary mutant therefore
-fires only for equal operands.
+place of ``<=``, differs from the original only if both operands are equal. The probe for a boundary mutant records
+coverage only if the two operands of the comparison are equal.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from sim.mutants.patch import Mutant, code_of, path_of, running
 
 T = TypeVar("T")
 _Sites: TypeAlias = dict[tuple[int, str], list[tuple[int, Mutant]]]
-"""The numbered mutants of a module, keyed by line number and by the code that they change."""
+"""A module's mutants with their probe numbers, keyed by line number and by the code that each mutant changes."""
 
 _NAME: Final = "_probes_"
 """The name of the global variable that holds the probes in an instrumented module."""
@@ -62,7 +62,10 @@ class Probes:
         return names
 
     def left(self, number: int, value: T) -> T:
-        """Push the left operand of a comparison.  A stack is needed because the right operand may recurse."""
+        """Save the left operand of a comparison on a stack.
+
+        A stack is needed because evaluating the right operand may run the same comparison recursively.
+        """
         self._left.setdefault(number, []).append(value)
         return value
 
@@ -90,7 +93,8 @@ class _Prober(ast.NodeTransformer):
         self._lines = {line for line, _ in sites}
 
     def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
-        if isinstance(node, ast.Match):  # A pattern cannot contain a call, so its probes precede the match statement.
+        # A ``case`` pattern cannot contain a call, so probes for patterns are placed before the ``match`` statement.
+        if isinstance(node, ast.Match):
             inner = (each for case in node.cases for each in ast.walk(case.pattern))
             here = [found for each in inner for found in self._at(each)]
         elif isinstance(node, ast.pattern):
@@ -110,7 +114,7 @@ class _Prober(ast.NodeTransformer):
         return [*(ast.copy_location(ast.Expr(note), node) for note in notes), probed] if notes else probed
 
     def _at(self, node: ast.AST) -> list[tuple[int, Mutant]]:
-        # An assignment target can have the same text as a mutation site.
+        # Skip assignment targets, which can have the same text as a mutation site on the same line.
         is_target = isinstance(getattr(node, "ctx", None), ast.Store | ast.Del)
         if isinstance(node, ast.stmt | ast.expr) and node.lineno in self._lines and not is_target:
             return self._sites.get((node.lineno, ast.unparse(node)), [])

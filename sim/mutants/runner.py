@@ -1,7 +1,7 @@
-"""``python -m sim.mutants``: select mutants, run them against a target, and report which mutants are killed.
+"""``python -m sim.mutants``: select mutants, test them with the chosen method, and report which mutants are killed.
 
-A ``Target`` is a test method that tries to kill the mutants. The targets ``tests`` and ``conform`` need a source
-checkout.
+A ``Target`` is a way of testing that tries to kill the mutants, such as the simulator or the test suite. The targets
+``tests`` and ``conform`` need a source checkout.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from sim.plans.plan import Plan
 T = TypeVar("T")
 
 TIMEOUT: Final = "never ends"
-"""Reported in place of a checker's name if a mutant was killed by exceeding its time limit."""
+"""The text that is reported instead of a checker's name if a mutant was killed by exceeding its time limit."""
 _TARGETS: Final = {
     "sim": "sim.mutants.campaign:Campaign",
     "reach": "sim.mutants.coverage:Coverage",
@@ -48,7 +48,7 @@ class Result(msgspec.Struct, frozen=True):
     runs: int = 0
     cpu_seconds: float = 0.0
     smallest: Plan | None = None
-    """The smallest plan found that still violates the same property."""
+    """The smallest plan found that still kills the mutant by violating the same property."""
     shrink_seconds: float = 0.0
 
 
@@ -73,9 +73,9 @@ class Target:
         return [*chain(*named), *(default[number] for number in numbers)] if numbers else default
 
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterable[Result]:
-        """Return a result for each mutant that counts towards the score.
+        """Return a result for each mutant that counts towards the mutation score.
 
-        If the method is a generator, the command shows its progress.
+        If a subclass implements ``run`` as a generator, the command shows progress as the results arrive.
         """
         raise NotImplementedError
 
@@ -88,7 +88,7 @@ def _mutants_in(source: str, args: Namespace) -> list[Mutant]:
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Return 0 if enough mutants were killed, 1 if too many survived, and 2 for bad input."""
-    # Treat SIGTERM as an interrupt, so that targets stop their child processes.
+    # Treat SIGTERM like Ctrl-C, so that the child processes that test the mutants are stopped.
     before = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         target, args = _parse(argv)

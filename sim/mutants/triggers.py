@@ -34,7 +34,7 @@ def _dark_elections(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault,
 
 
 def _restarted_candidates(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
-    """Isolate a server so that it starts repeated elections, and kill it during the partition."""
+    """Isolate a server so that it starts repeated elections, and kill the server while it is still isolated."""
     alone = servers[rng.below(len(servers))]
     return (Partition(at, 9_900, (alone,)), Kill(at + rng.between(5_000, 7_000), 100, alone))
 

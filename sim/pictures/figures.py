@@ -1,4 +1,4 @@
-"""Figures for notebooks and papers: consistently styled panels, and plots that need captured data.
+"""Figures for notebooks and papers: consistently styled panels, and plots of runs made with ``capture=True``.
 
 The figure for a whole run is in the ``timeline`` module.
 """

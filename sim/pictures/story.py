@@ -1,7 +1,7 @@
 """Describes a run in plain text for the terminal: the faults, their impact on clients, and the verdict.
 
-An incident is a period in which at least one fault was continuously active. If there are too many incidents for one
-screen, the story shows those in which clients waited longest.
+An incident is a period in which at least one fault was continuously active. If a run has too many incidents to fit on
+one screen, the description shows only the incidents in which clients waited longest.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ INCIDENTS_MAX: Final = 9
 _FAULTS_NAMED: Final = 3
 _LONG_NS: Final = SECOND
 _RECOVERY_NS: Final = 20 * SECOND
-"""How long a fault can still affect clients after it ends, which is the time for two elections."""
+"""How long a fault can still affect clients after the fault ends. The value allows time for two elections."""
 _OUTCOMES_SHOWN: Final = (
     PublishOutcome.REMOVED,
     PublishOutcome.DUPLICATE,
@@ -38,7 +38,7 @@ _OUTCOMES_SHOWN: Final = (
     PublishOutcome.RECOVERED,
     PublishOutcome.REFUSED,
 )
-"""The publish outcomes that the story lists after the count of acknowledged and stored publishes."""
+"""The publish outcomes that a run's description lists after the number of successful publishes."""
 _VIOLATIONS_SHOWN: Final = 3
 _PREDICATES: Final = (
     (r"slow|clogged", r"is \g<0>"),
@@ -64,7 +64,7 @@ _PREDICATES: Final = (
     (r"rescued with .*", r"the cluster is \g<0>"),
     (r"members (.*)", r"the group's membership is changed to \1"),
 )
-"""Pairs of a pattern for a fault's ``Marked.detail`` and the phrase that follows the server's name in the story."""
+"""Patterns that match a fault's ``Marked.detail``, each with the phrase that describes the fault to the user."""
 _EVENTS: Final = {
     Mark.POWER_FAILED: "loses power",
     Mark.CUT: "is partitioned",
@@ -83,7 +83,7 @@ class Incident:
 
 
 def narrate(history: History, result: CheckResult) -> list[str]:
-    """Return the story of a run as a list of paragraphs."""
+    """Return a plain-text description of a run as a list of paragraphs."""
     evidence = collect(history)
     incidents = _chapters(evidence)
     reported = sorted(sorted(incidents, key=lambda incident: -incident.cost)[:INCIDENTS_MAX], key=lambda one: one.begin)
@@ -107,7 +107,8 @@ def _opening(history: History, evidence: Evidence) -> str:
 def _led_first(history: History, evidence: Evidence) -> str:
     """Return a sentence that names the first leader.
 
-    The sentence says that no leader was elected only if the cluster was simulated and acknowledged no publishes.
+    A history without leadership records does not prove that no leader existed. The text says that no leader was elected
+    only if the history comes from the simulator and no publish was acknowledged.
     """
     first = next(iter(_leaders(evidence)), None)
     if first is not None:

@@ -2,10 +2,11 @@
 
 The figure has three panels that share a time axis:
 
-- *Servers* has one lane per server. A lane is coloured by term while the server is leader, hatched while it is down or
-  paused, and outlined while it is partitioned.
-- *Publishes* plots each publish by invocation time and latency. Publishes with an unknown outcome appear at the top.
-- *Messages* shows the cumulative numbers of acknowledged and delivered messages.
+- The *Servers* panel has one horizontal bar per server. A server's bar is coloured by term while the server is leader,
+  hatched while the server is down or paused, and outlined while the server is partitioned.
+- The *Publishes* panel plots each publish by invocation time and latency. Publishes with an unknown outcome appear at
+  the top of the panel.
+- The *Messages* panel shows the cumulative numbers of acknowledged and delivered messages.
 
 Fault periods are shaded across all panels, and a vertical line marks the time at which all faults are healed.
 """

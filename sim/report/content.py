@@ -41,9 +41,10 @@ class Fault(msgspec.Struct, frozen=True):
 
 @final
 class ServerLane(msgspec.Struct, frozen=True):
-    """One server's timeline in one Raft group: its spans as (begin, end, role, term) and its partitions.
+    """One server's timeline in one Raft group, with the intervals in which the server was partitioned.
 
-    ``log`` has one row for each change to the server's log: (at, last, committed, applied).
+    ``spans`` has one row for each interval in which the server's role and term did not change: (begin, end, role,
+    term). ``log`` has one row for each change to the server's log: (at, last, committed, applied).
     """
 
     spans: tuple[tuple[Nanos, Nanos, str, int], ...]
@@ -89,7 +90,8 @@ class Content(msgspec.Struct, frozen=True):
     groups: dict[str, dict[str, ServerLane]]
     """The server timelines for each Raft group.
 
-    If no leader was recorded, one unnamed group shows when servers were up or down.
+    If no leader was recorded, the report has a single group with an empty name, whose timelines show only when servers
+    were up or down.
     """
     publishes: list[Row]
     messages: list[Row]

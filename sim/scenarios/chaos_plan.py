@@ -43,14 +43,15 @@ _END_MS: Final = 90_000
 _SPECIAL_ONE_IN: Final = 10
 
 FaultGenerator: TypeAlias = Callable[[Rng, tuple[str, ...], str, int, int], Fault]
-"""Generates one kind of fault, given all server names, the target, the start time and the duration."""
+"""A function that generates one kind of fault from the server names, target, start time and duration."""
 
 
 def chaos(rng: Rng, servers: tuple[str, ...]) -> Plan:
-    """Generate a fault every few seconds for a minute. Faults can overlap, but the plan is always survivable.
+    """Generate a fault every few seconds for a minute. Faults can overlap, but the cluster must survive all of them.
 
-    A plan either damages one server's disk repeatedly or changes the group's membership. A plan never does both,
-    because one damaged server in a group of two is not a minority.
+    A chaos plan either damages one server's disk repeatedly or changes the Raft group's membership. A plan never
+    combines disk damage with membership changes, because a group that has shrunk to two servers cannot tolerate a
+    damaged disk.
     """
     faults: list[Fault] = []
     at = _FIRST_MS

@@ -1,7 +1,7 @@
 """Scenarios that run a complete cluster under one kind of fault, with publishers and a worker active throughout.
 
-Each scenario injects random faults during the first minute. All faults are then healed, and the checkers verify the
-cluster's guarantees.
+Each scenario injects random faults during the first minute. After the first minute, all faults are healed and the
+checkers verify the cluster's guarantees.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _HEAL_MS: Final = 60_000
 _END_MS: Final = 95_000
 
 FaultGenerator: TypeAlias = Callable[[Rng, tuple[str, ...], int], tuple[Fault, ...]]
-"""Generates the faults that start at a given time, in milliseconds."""
+"""A function that generates the faults that start at a given time, in milliseconds."""
 
 
 def leader_crash() -> Scenario:

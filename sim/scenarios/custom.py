@@ -1,6 +1,7 @@
 """Loads a user-defined ``Scenario``, which can have its own checkers, from a name of the form ``FILE.py:NAME``.
 
-Plans and campaign results store the full name, so that replay, shrinking and campaign workers can find the file again.
+Plans and campaign results store the whole ``FILE.py:NAME`` string, so that the scenario file can be found again to
+replay a run, shrink a plan or start a campaign worker.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ def _load(path: Path, source: bytes) -> ModuleType:
     """
     if str(path.parent) not in sys.path:
         sys.path.append(str(path.parent))
-    module = ModuleType(f"scenarios of {path.stem}")  # This name cannot collide with a real module.
+    module = ModuleType(f"scenarios of {path.stem}")  # A module name with spaces cannot collide with a real module.
     module.__file__ = str(path)
     sys.modules[module.__name__] = module  # Dataclasses look up their field types in sys.modules.
     try:

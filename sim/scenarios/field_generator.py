@@ -1,7 +1,7 @@
 """Generates random faults and client actions from their class definitions, so new classes are fuzzed automatically.
 
-Most fields have a generator that is selected by field name. Any other field gets a random value of its type or keeps
-its default.
+Most fields have a generator that is selected by field name. A field without its own generator gets a random value of
+the field's type or keeps its default.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ S = TypeVar("S", bound=msgspec.Struct)
 @final
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """The servers, clients, streams, consumers and time range that generated fields can refer to."""
+    """The servers, clients, streams, consumers and time range that generated faults and actions can refer to."""
 
     servers: tuple[str, ...]
     clients: tuple[str, ...]
@@ -87,7 +87,7 @@ _THEMES: Final = {
     "recovery": "acdefilmnprstuw",
     "streams": "bcdefilmnprstuw",
 }
-"""Maps each area of the conformance corpus to the initial letters of its vector names."""
+"""Maps each directory of conformance vectors to the first letters of the vector names in that directory."""
 
 
 def vectors(rng: Rng, most: int) -> tuple[str, ...]:

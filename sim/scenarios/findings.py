@@ -48,7 +48,7 @@ class Finding:
     profile: Profile
     property_id: str
     says: str
-    """A regular expression that must match a violation of the property when the plan runs under the profile."""
+    """A regular expression that must match the violation text when the servers imitate the affected release."""
     faults: tuple[Fault, ...]
     publishes: tuple[Publish, ...]
     heal_ms: int
@@ -60,16 +60,19 @@ class Finding:
     """
     compact_every: int = 100
     streams: tuple[AddStream, ...] = ()
-    """The streams to create if the bug needs complete servers.
+    """The streams to create if reproducing the bug needs complete servers.
 
-    If no streams are given, the plan runs a bare Raft group.
+    If no streams are given, the plan runs only a Raft group, without JetStream.
     """
     workers: tuple[Action, ...] = ()
     """The client actions that create and use a consumer, if the bug involves consumers."""
     room: int = 0
     """The number of values that a server can store before it reaches its limit; 0 means unlimited."""
     known_bug: KnownBug | None = None
-    """The imitated bug that causes the failure, or None if the release's Raft rules and fsync policy cause it."""
+    """The imitated nats-server bug that causes the failure.
+
+    The value is None if the failure follows from the release's normal Raft rules and fsync policy.
+    """
 
     @property
     def plan(self) -> Plan:
@@ -93,7 +96,8 @@ _OLD: Final = NATS_2_10_22.syncing(0)
 _AROUND_A_CRASH: Final = _publishing(15_000, 45_000, 70_000, every_ms=700, count=3)
 """Nine publishes in groups of three.
 
-The first group is fsynced, and the second reaches only a bare majority that includes the server that crashes.
+The first three messages are fsynced. The next three messages reach only the smallest possible majority of servers, and
+one server in that majority then crashes.
 """
 _CRASH_BETWEEN_PARTITIONS: Final = (
     Partition(31_000, 24_000, ("n1", "n2")),
@@ -574,4 +578,4 @@ FINDINGS: Final = (
         known_bug=KnownBug.FORGET_DELIVERIES,
     ),
 )
-"""All findings, in the order in which the gallery lists them."""
+"""All published bugs, in the order in which the gallery lists them."""

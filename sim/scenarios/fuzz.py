@@ -53,34 +53,37 @@ from sim.world.setup import Setup, Weather, server_name
 from sim.world.world import World
 
 _LATER: Final = frozenset({"P12", "L1", "L4"})
-"""The properties that apply only to mirrors and sources, or that need longer runs."""
+"""The properties that the fuzz scenario skips, because the properties need mirrors, sources or longer runs."""
 _OF_GROUPS: Final = ("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R9", "R10", "R11", "R12")
 _PASSING_MS: Final = 1_000
-"""The lifetime of a short-lived stream."""
+"""The time after which a plan deletes its temporary stream, in milliseconds."""
 _LAST_MS: Final = 90_000
 """The time by which all conformance vectors have finished."""
 _NEAR_NS: Final = 50_000
-"""A low network latency, because scripts take a step every 12 ms and the cluster must keep up."""
+"""The low network latency that a cluster needs to keep up with scripts, which send a request every 12 ms."""
 _CASES: Final = 24
 _TRACES: Final = 3
-"""The number of random traces that a standalone server plays in one run. A cluster plays fewer cases and traces."""
+"""The number of random conformance traces that a standalone server executes in one run.
+
+A run on a cluster executes fewer conformance cases and traces than a run on a standalone server.
+"""
 _RESCUED_MS: Final = 20_000
-"""The time for a leader without a majority to step down, after which the operator can rescue the cluster."""
+"""The time that a leader without a quorum needs to step down, so that an operator can force a recovery."""
 _ROUNDS: Final = 50
 _STABLE_MS: Final = 8_000
 """The time for all streams to finish moving to their assigned servers."""
 _SCRIPT_MS: Final = 1_500
 _RESTART_MS: Final = 3_000
 _LONGEST_MS: Final = 30_000
-"""The duration of the longest scripts.
+"""The time that the longest conformance scripts take, in milliseconds.
 
-Clusters do not get this time, because simulating an idle cluster is expensive.
+Runs on a cluster do not wait for the longest scripts, because simulating an idle cluster is expensive.
 """
 _GIVEN_UP: Final = frozenset({"P8", "R13"})
-"""The properties that severe corruption may violate.
+"""The properties that severe disk corruption may violate.
 
-Messages do not expire in a stream that is waiting for an operator, and a single replica continues without the data that
-it lost.
+Messages do not expire while a corrupted stream is waiting for an operator. A stream with a single replica continues
+without the data that the corruption destroyed.
 """
 _DAMAGES: Final[tuple[type[Fault], ...]] = (BitFlips, BitFlips, Truncation, StaleRestore, MisdirectedWrites, LostDisk)
 
@@ -123,7 +126,7 @@ def conformance_traces() -> Scenario:
 
 
 def corruption() -> Scenario:
-    """Return the scenario that corrupts files beyond the durability guarantee, so data loss is allowed."""
+    """Return the scenario that corrupts more files than the cluster can tolerate, so data loss is allowed."""
     return Scenario(
         "corruption",
         "Files are corrupted on any number of servers. Do the servers keep running without serving corrupt data?",
@@ -149,14 +152,14 @@ def concurrent_admin() -> Scenario:
 def small(scenario: Scenario) -> Scenario:
     """Return a variant of a scenario with tiny internal thresholds.
 
-    A few dozen messages then exercise the code paths that normally need millions.
+    With tiny thresholds, a few dozen messages exercise code paths that normally need millions of messages.
     """
     question = f"Does `{scenario.name}` pass if pages, segments and incremental steps hold only a few messages each?"
     return dataclasses.replace(scenario, name=f"{scenario.name}_small", question=question, within=small_sizes)
 
 
 def with_scripts(plan: Plan, names: tuple[str, ...]) -> Plan:
-    """Return a copy of a ``conformance_traces`` plan that plays the named scripts and lasts long enough for them."""
+    """Return a copy of a ``conformance_traces`` plan that runs the named scripts and lasts until they finish."""
     (playing,) = plan.clients or ()
     assert isinstance(playing, Play)
     is_alone = plan.setup is not None and plan.setup.servers == 1
@@ -199,7 +202,8 @@ def _damaging(rng: Rng, servers: tuple[str, ...]) -> Plan:
         faults.append(generate_instance(rng, one(rng, _DAMAGES), scope, **lasting))
         if rng.below(2):
             faults.append(generate_instance(rng, Kill, scope, **lasting))
-    if len(scope.servers) > 1 and rng.below(4) == 0:  # A majority fails permanently, so a rescue is needed.
+    # A majority of the servers fails permanently, so an operator must force the survivors to continue.
+    if len(scope.servers) > 1 and rng.below(4) == 0:
         gone = scope.servers[len(scope.servers) // 2 :]
         faults += [Replace(plan.heal_ms - _PASSING_MS // 2, 500, server, 500) for server in gone]
         plan = replace(plan, end_ms=plan.end_ms + _RESCUED_MS)
@@ -251,8 +255,8 @@ def _deploy_cluster_or_standalone(
 ) -> JetStreamCluster | StandaloneServer:
     """Build a standalone server if the setup has one server and no memory streams, and a cluster otherwise.
 
-    A standalone server would lose memory streams on restart. With ``as_served``, servers run long operations
-    incrementally and exchange encoded messages, as ``refjs serve`` does.
+    A plan with memory streams needs a cluster, because a standalone server loses memory streams on restart. With
+    ``as_served``, servers run long operations incrementally and exchange encoded messages, as ``refjs serve`` does.
     """
     in_memory = any(isinstance(each, AddStream) and each.config.get("storage") == "memory" for each in actions)
     if setup.servers == 1 and not in_memory:

@@ -1,10 +1,12 @@
 """Runs the gallery of published nats-server bugs, each of which is reproduced in less than a second.
 
-A reproduction consists of a few publishes, a few faults, and a profile that imitates the affected release. Most plans
-run a bare Raft group, but bugs in stream metadata need complete servers.
+Each bug is reproduced with a few publishes, a few faults, and a profile that makes the servers imitate the affected
+nats-server release. Most bugs need only a Raft group without JetStream, but bugs in stream metadata need complete
+servers.
 
-A bug is *reproduced* if the checkers report the published violation under the affected release's profile. refjs is
-*safe* from the bug if the same plan passes with refjs. The gallery also shows the result for the newest release.
+A bug is *reproduced* if the checkers report the published violation while the servers imitate the affected release.
+refjs is *safe* from a bug if the plan that reproduces the bug passes on refjs. The gallery also shows whether each bug
+occurs when the servers imitate the newest nats-server release.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ _PROPERTIES: Final = ("P1", "P2", "P3", "P4", "C4", "R1", "R5", "R6", "R7", "R11
 @final
 @dataclass(frozen=True, slots=True)
 class Reproduction:
-    """A published bug, with the runs of its plan under the affected release, the newest release and refjs."""
+    """A published bug, with its runs on imitations of the affected and newest nats-server releases and on refjs."""
 
     finding: Finding
     historic: Run
@@ -44,7 +46,7 @@ class Reproduction:
 
     @property
     def is_open(self) -> bool:
-        """Whether the bug also occurs under the profile of the newest release."""
+        """Whether the bug also occurs when the servers imitate the newest nats-server release."""
         return bool(evidence(self.finding, self.newest))
 
     @property
@@ -54,9 +56,9 @@ class Reproduction:
 
 
 def show(finding: Finding) -> Reproduction:
-    """Run a finding's plan under the affected release, the newest release and refjs.
+    """Run a published bug's plan on imitations of the affected and newest nats-server releases, and on refjs.
 
-    The newest release uses the same ``sync_interval`` as the affected release.
+    The imitation of the newest release uses the same ``sync_interval`` as the affected release.
     """
     newest = NATS_2_15.syncing(finding.profile.disk_behaviour.sync_every_ns)
     return Reproduction(finding, play(finding, finding.profile), play(finding, newest), play(finding, SAFE))
@@ -77,12 +79,12 @@ def evidence(finding: Finding, played: Run) -> str:
 
 
 def play(finding: Finding, profile: Profile) -> Run:
-    """Run a finding's plan under the given profile."""
+    """Run the plan of a published bug on servers that imitate the release described by ``profile``."""
     return run(scenario_of(finding, profile), finding.seed)
 
 
 def scenario_of(finding: Finding, profile: Profile) -> Scenario:
-    """Return a scenario that runs a finding's plan under the given profile."""
+    """Return a scenario that runs a published bug's plan on servers that imitate the release in ``profile``."""
     profile = replace(profile, compact_every=finding.compact_every, room=finding.room)
     whole = partial(JetStreamCluster, profile=profile, compact_every=finding.compact_every)
     return Scenario(

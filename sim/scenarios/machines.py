@@ -32,9 +32,10 @@ from sim.world.setup import Setup
 from sim.world.topology import Shape
 
 _WRONG_MS: Final = 40_000
-"""The largest clock jump.
+"""The largest amount by which a fault moves a server's clock, in milliseconds.
 
-If two clocks differ by more than the duplicate window, servers may legitimately miss duplicates.
+If the clocks of two servers differ by more than the duplicate window, the servers may legitimately fail to detect a
+duplicate publish.
 """
 
 
@@ -53,7 +54,7 @@ def damaged_disk() -> Scenario:
 
 
 def silent_corruption() -> Scenario:
-    """Return the scenario that silently truncates a log, after which data loss is reported as allowed."""
+    """Return the scenario that silently truncates a Raft log. Data loss in this scenario is not a violation."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         victim, lagging, other = servers[0], *_two(rng, servers[1:])
@@ -78,7 +79,7 @@ def clock_skew() -> Scenario:
 
 
 def delayed_messages() -> Scenario:
-    """Return the scenario that stalls each server's traffic in turn and releases it in a different order."""
+    """Return the scenario that stalls each server's traffic in turn, then resumes the servers in a different order."""
 
     def generate_faults(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
         first, second, third = servers[0], *_two(rng, servers[1:])

@@ -51,7 +51,10 @@ _HEAL_MS: Final = 45_000
 _END_MS: Final = 80_000
 _SERVERS: Final = 5
 _STABLE_MS: Final = 13_000
-"""How long a run continues after healing if servers have joined, because adding a member takes several steps."""
+"""How long a run continues after faults are healed if servers have joined the cluster.
+
+Adding a server to a Raft group takes several steps, so a run with new servers needs extra time.
+"""
 _EMPTIED_MS: Final = 6_000
 """The time needed to decommission a server if no other fault interferes."""
 _JOINING_MAX: Final = 3
@@ -97,7 +100,7 @@ def replacement() -> Scenario:
 def _replacing(rng: Rng, servers: tuple[str, ...]) -> Plan:
     """Generate a plan that replaces one failed server or decommissions every server.
 
-    During the replacement, leaders can change and the first new server can fail.
+    While servers are being replaced, the plan may also change leaders and make the first new server fail.
     """
     at, new = rng.between(12_000, 16_000), server_name(len(servers) + 1)
     faults: list[Fault] = [Replace(at, rng.between(500, 12_000), one(rng, (LEADER, *servers)), rng.below(12_000))]
@@ -142,14 +145,14 @@ def with_time(plan: Plan) -> Plan:
 
 
 def can_be_operated(plan: Plan) -> bool:
-    """Return whether the plan has the cluster and the time that its operator actions need."""
+    """Return whether the plan has enough servers and lasts long enough for its operator actions."""
     if (plan.setup or Setup()).servers == 1:
         return not any(isinstance(fault, Operation) for fault in plan.faults)
     return max_joining(plan.faults) <= _JOINING_MAX and with_time(plan) == plan
 
 
 def with_operator(rng: Rng, plan: Plan, scope_of: Callable[[Plan], Scope]) -> Plan:
-    """Add operator actions that change servers, stream placement and limits to a fault-free plan."""
+    """Extend a fault-free plan with operator actions that change servers, stream placement and limits."""
     setup = plan.setup or Setup()
     if setup.servers == 1:
         return _with(plan, generate_instance(rng, one(rng, _OF_ONE), scope_of(plan)))
@@ -181,7 +184,7 @@ def _with_own_replicas(rng: Rng, plan: Plan) -> Plan:
 
 
 def _with_placement(rng: Rng, plan: Plan, scope: Scope) -> Plan:
-    """Add peer removals to the plan, and tag-based stream placement if the initial cluster is large enough."""
+    """Add peer removals to the plan. If the initial cluster is large enough, also place streams by tag."""
     setup, stream = plan.setup or Setup(), one(rng, scope.streams)
     times = sorted(rng.between(scope.from_ms, scope.until_ms) for _ in range(2))
     added = [each for each in plan.clients or () if isinstance(each, AddStream) and each.stream == stream]

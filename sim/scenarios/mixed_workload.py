@@ -1,6 +1,7 @@
 """A realistic workload in which clients nak, terminate and ignore messages, miss pull statuses, and request info.
 
-At the same time, administrators purge, delete, pause and update, and servers are killed, lose power or are partitioned.
+While the clients work, administrators purge and update streams, delete messages and pause consumers. Servers are also
+killed, lose power or are partitioned.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Generates a complete random plan, including the cluster, streams, consumers, clients and faults.
 
-Limits are small and timeouts are short, so a run reaches them within seconds and is cheap to simulate.
+Generated plans use small limits and short timeouts, so a run hits the limits and timeouts within seconds and is cheap
+to simulate.
 """
 
 from __future__ import annotations
@@ -76,21 +77,27 @@ from sim.world.setup import Setup
 BEGIN_MS: Final = 1_200
 """The time by which a cluster with shortened timeouts has elected a meta leader."""
 QUIET_MS: Final = 8_000
-"""How long a run continues after healing. Servers converge within two seconds, and clients retry for six seconds."""
+"""How long a run continues after faults are healed.
+
+The servers converge within two seconds after faults are healed, and clients keep retrying for six seconds.
+"""
 _TALK_MS: Final = 15_000
 """The extra run time for plans that end with conformance vectors or a backup."""
 FAULT_FREE_MS: Final = 5_000
-"""The time after healing by which every Raft group is certain to have a leader, given shortened timeouts."""
+"""The time after faults are healed by which every Raft group with shortened timeouts has a leader."""
 _BEAT_MS: Final = 125
 """The time within which a leader with shortened timeouts notices that a follower is reachable again."""
 _LATE_MS: Final = 2_000
-"""The latest time after healing at which a plan can delete a stream or consumer, or lower a limit."""
+"""The latest time after faults are healed at which a plan can delete a stream or consumer, or lower a limit."""
 SNAPSHOTS: Final = (5, 10, 20, 50, 200, 1_000)
 """The possible numbers of log entries between snapshots."""
 _STREAMS: Final = ("S1", "S2")
 _CONSUMERS: Final = ("c", "d")
 _TOKENS: Final = ("a", "b")
-"""The final subject tokens that consumer filters can select. Bursts are published with a different token."""
+"""The values of the last subject token that consumer filters can select.
+
+Bursts of publishes use a different last token, so a filter on one of these values does not match them.
+"""
 _PUSHED: Final = "pushed"
 """The name of the push consumer, whose clients must subscribe to its delivery subject."""
 _LONGER: Final = (1, 2)
@@ -114,9 +121,9 @@ _FEATURES: Final = (
 """The conformance vectors that cover features which the generated clients do not use."""
 _CHANGING: Final = (Scale, Ask, Update, UpdateConsumer, Delete)
 _SPECIAL: Final = (AddStream, AddConsumer, *_CHANGING, Crash, Send, Converse, Play, Backup, Meddle, Step)
-"""The action types that are not generated from their field definitions.
+"""The types of client action that cannot be generated automatically from their field definitions.
 
-This module has dedicated generators for the types that it uses.
+If generated plans use one of these action types, this module has a dedicated generator for that type.
 """
 _OTHERS: Final = tuple(kind for kind in get_args(Action) if kind not in _SPECIAL)
 _DURATIONS: Final = ("retention", "storage")
@@ -221,7 +228,7 @@ def with_fault(rng: Rng, plan: Plan) -> Plan:
 
 
 def _next_fault(rng: Rng, plan: Plan) -> Fault:
-    """Generate a fault that starts at a random time, closely follows an earlier fault, or repeats one."""
+    """Generate a fault that starts at a random time, closely follows an earlier fault, or repeats an earlier fault."""
     way = rng.below(6) if plan.faults else -1
     if way == 0:
         return once_more(rng, plan.faults)
@@ -233,7 +240,7 @@ def _next_fault(rng: Rng, plan: Plan) -> Fault:
 def _with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
     """Add faults that repeatedly depose the leader under load, so that each server leads more than once.
 
-    The deposed leaders are not restarted, so any stale in-memory state survives into their next term.
+    A deposed leader is not restarted, so any stale state in its memory is still present when it becomes leader again.
     """
     faults, at = list(plan.faults), BEGIN_MS + rng.between(100, 1_000)
     while at < plan.heal_ms:
@@ -368,7 +375,7 @@ def _config_of(plan: Plan, stream: str) -> dict[str, object]:
 
 
 def _again_later(rng: Rng, publisher: Publish, config: dict[str, object]) -> Publish:
-    """Schedule a publisher's duplicates immediately, late in the duplicate window, or just after the window."""
+    """Schedule a publisher's duplicates to be sent at once, late in the duplicate window, or just after the window."""
     window = config.get("duplicate_window")
     if not isinstance(window, int) or not publisher.again_one_in:
         return publisher
@@ -413,7 +420,7 @@ def _two_paces(rng: Rng, servers: int) -> tuple[Action, ...]:
 
 
 def _too_slow(rng: Rng, servers: int) -> tuple[Action, ...]:
-    """Generate a client that responds after the ack wait, when the message is due or already redelivered."""
+    """Generate a client that acknowledges each message only after the ack wait has expired."""
     stream, consumer, wait = _STREAMS[0], _CONSUMERS[0], one(rng, (50, 200))
     config: dict[str, object] = {"ack_wait": wait * MILLISECOND, "max_deliver": one(rng, (-1, -1, 3))}
     late = {"work_ms": wait + any_size(rng, wait), "nak_delay_ms": one(rng, (0, 500, 1_000)), "nak_one_in": 2}
@@ -537,7 +544,7 @@ def _erasing(rng: Rng, servers: int) -> Send:
 def _flood(rng: Rng) -> tuple[Action, ...]:
     """Generate a stream so large that a standalone server removes its messages incrementally.
 
-    Clusters do not get this workload, because simulating it would take too long.
+    The large stream is generated only for standalone servers, because simulating it on a cluster would take too long.
     """
     interest = rng.below(2) == 0
     kind = "interest" if interest else "limits"
@@ -679,7 +686,7 @@ def _rare(rng: Rng, plan: Plan) -> tuple[Action, ...]:
 
 
 def _lowered(rng: Rng, at: int, stream: str) -> Update:
-    """Generate an update that lowers one limit late in the run, when no later publish would enforce it."""
+    """Generate an update that lowers a stream limit late in the run, when no later publish will trigger the limit."""
     age = one(rng, (200, 1_000)) * MILLISECOND
     limits: tuple[dict[str, object], ...] = (
         {"max_msgs": any_size(rng, 50)},

@@ -1,6 +1,6 @@
 """Scenarios that repeatedly cut the power in the middle of a write, on a standalone server or a three-server cluster.
 
-The runs are short, so a campaign of ten thousand runs takes an hour or less.
+Each run of a power failure scenario is short, so ten thousand runs take an hour or less.
 """
 
 from __future__ import annotations
@@ -28,14 +28,15 @@ _QUICKER: Final = 8
 _WRITES_MAX: Final = 40
 
 _LATER: Final = frozenset({"P12", "L1", "L2", "L4"})
-"""The properties that apply only to mirrors and sources, or that need longer runs."""
+"""The properties that these scenarios skip, because the properties need mirrors, sources or longer runs."""
 
 _OF_GROUPS: Final = _LATER | {"M3", *(f"R{number}" for number in range(1, 12))}
 
 FORGOTTEN: Final = frozenset({"C1", "C2"})
 """The properties that a standalone server does not guarantee.
 
-The server does not fsync before a delivery, so after a crash it may repeat recent deliveries as first deliveries.
+A standalone server does not fsync consumer state before it delivers a message. After a crash, a standalone server may
+send a recently delivered message again with a delivery count of 1.
 """
 
 

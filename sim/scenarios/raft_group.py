@@ -1,6 +1,7 @@
-"""Scenarios that run a bare Raft group under kills, power failures, pauses, partitions and packet loss.
+"""Scenarios that run a Raft group without JetStream under kills, power failures, pauses, partitions and packet loss.
 
-The checkers verify that the group never loses or reorders acknowledged entries, and that its logs never diverge.
+The checkers verify that the Raft group never loses or reorders acknowledged entries, and that the servers' logs never
+diverge.
 """
 
 from __future__ import annotations
@@ -71,7 +72,10 @@ _KINDS: Final[tuple[type[Fault], ...]] = (
 
 
 def raft_group(rules: RaftRules | None = None, *, name: str = "raft_group") -> Scenario:
-    """Return the bare Raft scenario. If ``rules`` is given, the group deliberately breaks those Raft rules."""
+    """Return the scenario for a Raft group without JetStream.
+
+    ``rules`` makes the servers deliberately deviate from the Raft protocol.
+    """
     return Scenario(
         name=name,
         question="A bare Raft group runs under many overlapping faults. Does it keep every acknowledged entry?",
@@ -95,7 +99,7 @@ def raft_steps() -> Scenario:
 
 
 def raft_fuzz() -> Scenario:
-    """Return the scenario that fuzzes Raft with sizes so small that a few entries need a multi-part snapshot."""
+    """Return the scenario that fuzzes Raft with limits so small that a short log needs a multi-part snapshot."""
     usual = raft_group()
     return dataclasses.replace(
         usual,
@@ -172,7 +176,7 @@ def _slowness(rng: Rng, kind: type[Fault]) -> dict[str, int]:
 
 
 def _timing(rng: Rng, earlier: tuple[Fault, ...]) -> dict[str, int]:
-    """Generate a fault's start time and duration, which is either very short or several election timeouts."""
+    """Generate a fault's start time and duration. A fault is either very short or lasts several election timeouts."""
     timing = {"lasting_ms": one(rng, (any_size(rng, _ELECTION_MS), rng.between(_ELECTION_MS, 8 * _ELECTION_MS)))}
     if earlier and rng.below(4):
         timing["at_ms"] = soon_after(rng, earlier)

@@ -82,8 +82,9 @@ _BY_NAME: Final = {scenario.name: scenario for scenario in _ALL}
 class _Scenarios(Mapping[str, Scenario]):
     """A mapping that lists the current scenario names and also accepts the former names.
 
-    A history begins with the name of its scenario, so the name is part of the fingerprint. A scenario that is looked up
-    by its former name runs under that name, so that a stored run replays with the same fingerprint.
+    A run's history begins with the scenario name, so renaming a scenario would change the history's fingerprint. A
+    scenario that is looked up by its former name runs under that name, so that a stored run replays with the same
+    fingerprint.
     """
 
     def __getitem__(self, name: str) -> Scenario:
@@ -104,7 +105,7 @@ SCENARIOS: Final[Mapping[str, Scenario]] = _Scenarios()
 _FOR_PLANS: Final = {
     scenario.name: scenario for scenario in [raft_steps(), *(scenario_of(each, each.profile) for each in FINDINGS)]
 }
-"""The unlisted scenarios, which exist to replay model checker counterexamples and gallery plans."""
+"""The scenarios that are hidden from listings and only replay model checker counterexamples and published bugs."""
 
 
 class UnknownScenarioError(BadInputError):

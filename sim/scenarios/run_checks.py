@@ -27,10 +27,10 @@ FOLLOWS: Final = LOSSES | {
     "R1", "R3", "R4", "R5", "R6", "R7", "R8", "R10", "R11", "R12", "M1", "M4", "M5", "M6", "M7",
     "L1", "L2", "L3", "L4", "L5",
 }  # fmt: skip
-"""The properties that may also fail as a consequence of an allowed loss.
+"""The properties that may also fail if faults beyond the durability guarantee have destroyed data.
 
-For example, intact and wiped servers can disagree, and a lost stream can have no leader. A leader can also lack
-committed entries, other entries can replace them, and a server can vote twice.
+For example, an intact server and a wiped server can disagree, and a lost stream can have no leader. After data is
+destroyed, a leader can also lack committed entries, committed entries can be overwritten, and a server can vote twice.
 """
 STANDS: Final = frozenset({"P4", "P5", "P8", "P10", "C5", "C8", "C9", "R2", "R9", "R13", "M2", "M3"})
 """The properties that must hold even after disks are lost. Every property is in either ``STANDS`` or ``FOLLOWS``."""
@@ -40,13 +40,13 @@ _RUNS: Final = {
     "core": ("the core raises no exception and its assertions hold", Kind.SAFETY),
     "clients": ("the clients' setup requests succeed", Kind.STUCK),
 }
-"""The requirements on the run itself, keyed by the names that ``Failed`` records use."""
+"""The ways in which a simulation run itself can fail, keyed by the names that ``Failed`` records use."""
 
 
 CustomChecker: TypeAlias = Callable[[Evidence], Verdict | Iterable[str]]
 """A user-defined checker. The function's name is the property's name, and its docstring describes the property.
 
-The checker returns either a ``Verdict`` or its violations, which are empty if the property holds.
+A user-defined checker returns either a ``Verdict`` or a list of violations, which is empty if the property holds.
 """
 
 
@@ -77,7 +77,7 @@ def _failure(failure: Failed) -> Verdict:
 
 
 def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult:
-    """Check a history, and mark losses as allowed, with the reason, if the plan is not survivable."""
+    """Check a history. If no cluster could survive the plan's faults, report losses as allowed and give the reason."""
     result = check_history(history, properties=properties, bounds=_bounds(history))
     plan = None if result.kind is Kind.OK else plan_of(history)
     if plan is None:
@@ -92,9 +92,9 @@ def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult
 def _bounds(history: History) -> Bounds:
     """Return the time bounds for the checkers, with a shorter election deadline if the plan shortens timeouts.
 
-    Simulated clients send a new pull request when the previous one ends or times out, so the pull bound applies unless
-    a client crashes. The ack floors of consumers are polled regularly, so the ack floor bound applies unless the plan
-    contains raw ``ask`` requests.
+    A simulated client sends a new pull request when its previous request ends or times out. The checkers therefore look
+    for unanswered pull requests, unless the plan crashes a client. Simulated clients also poll consumer info regularly.
+    The checkers therefore look for unanswered consumer info requests, unless the plan contains raw ``ask`` requests.
     """
     began = next(history.of(Began), None)
     if began is None or not began.plan:

@@ -40,7 +40,7 @@ COLLECTIONS: Final = (200_000, 20, 100)
 
 
 class Cluster(Deployment, Protocol):
-    """A deployment that a scenario can start, stop and inspect."""
+    """The interface through which a scenario starts, stops and inspects its servers and clients."""
 
     @property
     def consumers(self) -> tuple[str, ...]:
@@ -59,9 +59,9 @@ class Cluster(Deployment, Protocol):
         """Return the setup requests that never succeeded and therefore blocked other client actions."""
 
     def unseed(self) -> int:
-        """Return a value derived from the next random number of every server.
+        """Return a checksum of the next random number of every server.
 
-        If two runs of the same seed return different values, the simulation is not deterministic.
+        If two runs with the same seed end with different checksums, the simulation is not deterministic.
         """
 
 
@@ -80,7 +80,7 @@ class Scenario:
     plan: Planner
     clients: tuple[Action, ...] = usual()
     setup: Setup = field(default_factory=Setup)
-    # P12 applies to mirrors and sources.
+    # Property P12 is left out by default, because it applies only to mirrors and sources.
     properties: tuple[str, ...] = tuple(name for name in PROPERTY_IDS if name != "P12")
     checkers: tuple[CustomChecker, ...] = ()
     """Additional checkers for this scenario, which run after the built-in checkers."""
@@ -133,7 +133,7 @@ def with_profile(plan: Plan, profile: Release | None) -> Plan:
 
 
 def complete(scenario: Scenario, seed: int, plan: Plan) -> Plan:
-    """Fill in a plan's missing setup and clients from the scenario, and set its scenario name and seed."""
+    """Fill in a plan's missing setup and clients from the scenario, and set the plan's scenario name and seed."""
     return msgspec.structs.replace(
         plan,
         scenario=scenario.name,
@@ -148,8 +148,8 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
     """Run a scenario with the given plan, or with a plan generated from the seed.
 
     Raises ``BadPlanError`` if the plan is not valid for the scenario. ``capture`` also records the messages and log
-    positions that diagrams need, without changing the history. ``film`` is an alias of ``capture``, which had this name
-    up to version 0.2.0.
+    positions that diagrams need, without changing the history. ``film`` is the name that ``capture`` had up to version
+    0.2.0, and is still accepted.
     """
     plan = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     check(plan)
@@ -174,8 +174,8 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
 def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
     """Return the properties to check for a plan.
 
-    R8 and R13 are skipped if an imitated release acknowledges before fsync, so that only the consequences of that
-    behaviour are reported.
+    The durability properties R8 and R13 are skipped if the servers imitate a release that acknowledges before fsync. A
+    run with early acknowledgements then fails only if they cause real harm, such as lost messages.
     """
     setup = plan.setup or scenario.setup
     first, properties = setup.profile, scenario.properties
@@ -190,8 +190,8 @@ def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
 def infrequent_gc() -> Iterator[None]:
     """Run the garbage collector less often, because it would otherwise take a fifth of the run time.
 
-    Reference counting frees most objects anyway. A campaign wraps all its runs in one such block, because leaving the
-    block triggers a scan of every object left by the last run.
+    Reference counting frees most objects without the garbage collector. A campaign wraps all its runs in a single
+    ``infrequent_gc`` block, because leaving the block makes the collector scan every object left by the last run.
     """
     usual = gc.get_threshold()
     gc.set_threshold(*COLLECTIONS)
@@ -204,14 +204,14 @@ def infrequent_gc() -> Iterator[None]:
 def collect_garbage() -> None:
     """Free the objects of the previous run. Campaigns call this function between runs.
 
-    The servers of a run form reference cycles. Collecting the cycles costs half as much before the next run has
-    allocated new objects.
+    The simulated servers form reference cycles, which only the garbage collector can free. Collecting the cycles
+    between runs takes half as long as collecting them after the next run has allocated new objects.
     """
     gc.collect(0)
 
 
 def _where(error: Exception) -> str:
-    """Describe an exception and its original location, looking through SimPy's re-raised copies."""
+    """Describe an exception and the place where it was first raised, before SimPy re-raised it."""
     origin: BaseException = error
     while origin.__cause__ is not None and origin.__cause__.__traceback__ is not None:
         origin = origin.__cause__

@@ -1,17 +1,18 @@
 """Decides which combinations of faults the durability guarantee covers (docs/durability.md).
 
 Acknowledged data has been fsynced on a quorum of servers. Kills, pauses, partitions, clock faults and power failures
-therefore cannot lose acknowledged data, however many servers they affect.
+cannot lose fsynced data, however many servers they affect.
 
 Faults that destroy fsynced data must be limited to a minority of the servers. If two of three disks are damaged, a
-message may have been stored on only those two disks. The tolerated minority is smaller if an operator shrinks the group
-or a stream has fewer replicas. A server that fails permanently counts as a lost disk. A decommissioned server no longer
-holds any stream, and the meta group lacks only one decommissioned server at a time.
+message may have been stored on only those two disks. The cluster tolerates fewer damaged disks if an operator shrinks
+the Raft group or a stream has fewer replicas. A server that fails permanently counts as a lost disk. Decommissioning a
+server destroys no stream data, because the server's streams are moved away first. Servers are decommissioned one at a
+time, so all decommissions together count as one lost copy of the metadata.
 
-Disk damage must also be detectable, because a server that detects a gap in its log does not vote until the gap is
-repaired. A truncated log or a stale file looks intact, so the affected server may help to elect a lagging leader. The
-guarantee does not cover undetectable damage, even on a single server. Data loss under a plan that the guarantee does
-not cover is reported as *allowed loss*.
+The durability guarantee covers disk damage only if the server can detect the damage. A server that detects a gap in its
+log does not vote until the gap is repaired. A truncated log or a stale file looks intact, so the affected server may
+help to elect a leader that lacks committed entries. The durability guarantee does not cover undetectable damage, even
+on a single server. If a plan's faults go beyond the durability guarantee, any data loss is reported as *allowed loss*.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ _BYZANTINE: Final = "{who} restarts with a stale block in a file, which may be i
 @final
 @dataclass(frozen=True, slots=True)
 class Cover:
-    """Whether the durability guarantee covers a plan and, if it does not, the reasons."""
+    """Whether the durability guarantee covers a fault plan, and the reasons if the plan is not covered."""
 
     survivable: bool
     reasons: tuple[str, ...] = ()
@@ -79,7 +80,7 @@ def damages(fault: Fault) -> bool:
 
 
 def _one_at_a_time(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
-    """Return the faults with all decommissions merged into one, because they happen one at a time."""
+    """Return the faults with all decommissions merged into one, because servers are decommissioned one at a time."""
     planned = [fault for fault in faults if isinstance(fault, Decommission)]
     if len(planned) <= 1:
         return faults

@@ -1,8 +1,8 @@
 """An independent model of consumer state, derived from a stream's Raft log by the specification's rules.
 
-A ledger reads the entries that a group has committed. For each consumer, the ledger tracks the unacknowledged messages,
-their delivery counts and their redelivery deadlines (CON-ACK-001 to CON-ACK-012). The ledger can therefore detect a bug
-that affects all servers equally, which a comparison between servers would miss.
+The model, called a ledger, reads the entries that the stream's Raft group has committed. For each consumer, the model
+tracks the unacknowledged messages, their delivery counts and their redelivery deadlines (CON-ACK-001 to CON-ACK-012).
+An independent model can detect a bug that affects all servers equally, which a comparison between servers would miss.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class _Delivery:
 
 @final
 class _Account:
-    """The state that the log implies for one consumer that requires acks."""
+    """The expected state of one consumer that requires acks, derived from the stream's Raft log."""
 
     def __init__(self, config: ConsumerConfig) -> None:
         self.unanswered: dict[Seq, _Delivery] = {}
@@ -91,7 +91,7 @@ class _Account:
                 pass
 
     def change(self, config: ConsumerConfig) -> None:
-        """Apply a new configuration, which makes the deadlines of the unacknowledged messages unknown."""
+        """Apply a new consumer configuration, and mark the redelivery deadlines of unacked messages as unknown."""
         self._config = config
         self._revision += 1
         for known in self.unanswered.values():
@@ -102,7 +102,7 @@ class _Account:
         if known is not None:
             known.count += 1
             known.until, known.is_put_off = timestamp + self._wait(known.count), False
-        elif seq > self._highest:  # a lower sequence was acknowledged before it could be redelivered
+        elif seq > self._highest:  # A lower sequence belongs to a message that was already acknowledged.
             self._highest = seq
             self.unanswered[seq] = _Delivery(timestamp + self._wait(1))
 
@@ -141,7 +141,7 @@ class Ledger:
         return self._is_whole and name in self._acked and seq not in self._acked[name]
 
     def differences(self, index: int, replica: Replica) -> Iterator[Difference]:
-        """Yield the differences between the ledger and a replica that has applied the log up to ``index``."""
+        """Yield the differences between the consumer model and a replica that has applied the log up to ``index``."""
         while self._committed and self._committed[0].index <= index:
             self._read(self._committed.popleft())
         if not self._is_whole or self.index != index:
@@ -183,10 +183,10 @@ class Ledger:
 
 
 def _is_followed(config: ConsumerConfig) -> bool:
-    """Return whether the ledger models a consumer with this configuration exactly.
+    """Return whether the independent consumer model can predict the state of a consumer with this configuration.
 
-    The ledger does not model ack policy ``all`` combined with ``max_deliver``. In that case, acknowledging a later
-    message does not acknowledge a message that has exhausted its deliveries.
+    The consumer model does not cover ack policy ``all`` combined with ``max_deliver``. Under ack policy ``all``, an ack
+    of a later message does not acknowledge a message that has already reached ``max_deliver``.
     """
     return config.ack_policy is AckPolicy.EXPLICIT or (config.ack_policy is AckPolicy.ALL and config.max_deliver <= 0)
 

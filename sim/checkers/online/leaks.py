@@ -1,6 +1,6 @@
 """Compares the disk space and memory that a server holds at the end of a run with the amount that it needs.
 
-Clients cannot observe such leaks until the disk is full or the process runs out of memory.
+Clients cannot observe a disk or memory leak until the disk is full or the process runs out of memory.
 """
 
 from __future__ import annotations
@@ -29,20 +29,24 @@ from sim.histories.records import Erased, LeaksChecked
 from sim.world.disk import SimDisk
 
 _IN_USE: Final = 2.25
-"""The allowed ratio of file size to live data.
+"""The highest allowed ratio of a stream's file size to its live data.
 
-Each segment may be half empty, and a further quarter is not worth compacting.
+Each segment file may be half empty, which gives a ratio of 2. A further 0.25 allows for unused space that is too small
+to be worth compacting.
 """
 _SPARE: Final = 8
-"""The number of extra segments allowed, for two saved states and for unused data that has not been counted yet."""
+"""The number of extra segment files allowed, to hold two copies of the saved state and garbage not yet counted."""
 _STATE: Final = 2_048
-"""The approximate size in bytes of the state at the start of a segment, which is significant for small segments."""
+"""The approximate size in bytes of the saved state at the start of a segment file, which matters in small files."""
 _STATES: Final = (StreamHost, Replica, ConsumerHost, Consumer)
 _NOT_ENTERED: Final = (type, ModuleType, CodeType, SimDisk, bytes, str, int)
 
 
 def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Node) -> None:
-    """Record a server's leaked files and objects. A damaged disk is skipped, as it may keep files for the operator."""
+    """Record a server's leaked files and objects.
+
+    A server with a damaged disk is skipped, because the server may keep damaged files for the operator to inspect.
+    """
     broker = core if isinstance(core, Broker) else core.broker
     assert broker.jetstream is not None, "every simulated server has JetStream"
     if broker.jetstream.ended or not disk.is_healthy or disk.full:
@@ -74,8 +78,8 @@ def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
     if not isinstance(store.body_store, StreamBodies | GroupBodies):
         return
     segments, counted = store.body_store.segments, StreamBodies(Segments(MemoryDisk(), ""))
-    # The replica has all its data in the log. Segments from an earlier process are removed when it writes its first
-    # segment.
+    # A replica that has not written a segment yet has all its data in the Raft log. Segments left by an earlier process
+    # are removed when the replica writes its first segment.
     if not segments.number:
         return
     for location, size in store.locations():
@@ -119,6 +123,7 @@ def _left_in_memory(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
 def _is_idle(thing: object) -> bool:
     """Return whether an object is a timer with no deadline.
 
-    The timer queue retains a few such timers and their targets.
+    The timer queue keeps references to a few inactive timers, so objects reachable from an inactive timer are not
+    leaks.
     """
     return isinstance(thing, Timer) and thing.deadline is None

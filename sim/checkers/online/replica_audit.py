@@ -1,8 +1,9 @@
 """Compares the state of a group's replicas field by field: with each other, with snapshots and with the disk.
 
-Digests are computed from the core's own serialisation, so they cannot reveal a field that the core fails to serialise.
-This module reads each field directly instead. It also compares consumers with the model in ``consumer_ledger``. The
-audit adds records to the history only if it finds a difference.
+State digests are computed from the server's own serialisation code, so a digest cannot reveal a field that the server
+fails to serialise. This module reads each field of a replica directly. This module also compares each consumer with the
+independent model of consumer state in ``consumer_ledger``. The comparisons add records to the history only if they find
+a difference.
 """
 
 from __future__ import annotations
@@ -39,11 +40,11 @@ Facts: TypeAlias = Mapping[str, object]
 """The fields of a replica's state, by name. All values are immutable and comparable."""
 
 EVERY: Final = 16
-"""The number of log entries between two comparisons of a stream's consumers with the ledger."""
+"""The number of log entries between two comparisons of a stream's consumers with the independent consumer model."""
 _CHECKED: Final = 4
-"""The average number of a stream's messages that the invariant checks inspect per step."""
+"""The average number of a stream's messages that the invariant checks inspect per simulation step."""
 _OVERHEAD: Final = 16
-"""The fixed cost of one invariant check, expressed as a number of messages."""
+"""The fixed cost of one invariant check, expressed as the number of messages that take as long to inspect."""
 _TEXT_MAX: Final = 200
 _ABSENT: Final = "nothing"
 
@@ -77,20 +78,19 @@ class Auditor:
 
     def __init__(self, history: History) -> None:
         self.due: dict[str, int] = {}
-        """For each stream's group, the log index of the next comparison with the ledger."""
+        """For each stream's Raft group, the log index at which its consumers are next compared with the model."""
         self._ledgers: dict[str, Ledger] = {}
         self._history = history
         self._first: dict[str, tuple[int, str, Facts]] = {}
-        """For each group, the highest index inspected so far, the first server inspected at that index, and its state.
-        """
+        """For each group, the highest log index inspected, the first server seen at that index, and its state."""
         self._looks: dict[str, int] = {}
         self._steps: dict[tuple[str, str], int] = {}
-        """The number of steps that each server has taken in each group since its replica's last invariant check."""
+        """For each server and group, the number of simulation steps since the replica's last invariant check."""
         self._due: dict[str, int] = {}
-        """For each group, the inspection number of the next snapshot check: 1, 2, 4 and so on."""
+        """For each group, the inspection at which a snapshot is next verified: the 1st, 2nd, 4th and so on."""
 
     def commit(self, group: str, entries: Sequence[Entry]) -> None:
-        """Pass a group's newly committed entries to the group's ledger."""
+        """Pass a Raft group's newly committed entries to the independent model of the group's consumers."""
         if group == META:
             return
         if group not in self._ledgers:
@@ -177,7 +177,7 @@ class Auditor:
                 state.check_invariants()
 
     def read_back(self, server: str, group: str, index: int, state: Replica | JetStream) -> None:
-        """Compare a state with the result of restoring its snapshot. A replica with unreadable messages is skipped."""
+        """Check that restoring a snapshot of ``state`` gives the same state, unless a message is unreadable."""
         if isinstance(state, JetStream):
             restored = _facts_of_streams(read_assignments(state.snapshot()))
         elif any(message.find_loss() is not None for message in state.stream.store.messages()):
@@ -230,7 +230,7 @@ def _facts_with_bodies(replica: Replica) -> Facts:
 
 
 def facts_of(state: Replica | JetStream) -> Facts:
-    """Return the fields of a state, excluding the messages, which the digests already cover."""
+    """Return the fields of a replica or of the metadata, without the messages, which the state digests cover."""
     if isinstance(state, JetStream):
         return _facts_of_streams(state.assignments())
     facts: dict[str, object] = {"revision": state.revision, "refilling": state.restoring}
